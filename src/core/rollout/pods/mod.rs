@@ -5,6 +5,7 @@ pub(crate) mod desired;
 pub(crate) mod evictions;
 pub(crate) mod patches;
 pub(crate) mod pod_reconciler;
+mod restart_limits;
 pub(crate) mod selection;
 pub(crate) mod state;
 pub(crate) mod throttle;

@@ -6,15 +6,14 @@ use std::sync::Arc;
 
 use super::counts::PodCounts;
 use super::desired::changes;
-use super::evictions;
+use super::restart_limits::RestartLimits;
 use super::state::{PodProgress, TrackedRunPod};
 use crate::core::journal::{Run, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resources::ContainerResources;
 use crate::core::rollout::types::effect::Resize;
-use crate::core::rollout::types::observation::{DisruptionBudget, Observation};
-use crate::core::startup::StartupCheck;
+use crate::core::rollout::types::observation::Observation;
 use crate::core::time::ConnectedInstant;
 
 /// Maximum resizes in flight per node. A kubelet applies them serially.
@@ -77,13 +76,7 @@ pub(crate) fn next_patches(
     if counts.needs_patch == 0 || request_slots == 0 || slots == 0 && resends == 0 {
         return out;
     }
-    let mut restart_slots = restart_slots(run, pods, counts, observation);
-    let mut budget = match &observation.budget {
-        DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::NeverAllows { .. } => 0,
-        DisruptionBudget::Unlimited => usize::MAX,
-        // The PDB still counts a pod that is about to restart as healthy.
-        DisruptionBudget::Limited { allowed, .. } => allowed.saturating_sub(counts.about_to_restart),
-    };
+    let mut restart_limits = RestartLimits::of(run, pods, counts, observation);
     let mut node_slots = NodeSlots::of(run, pods, observation);
     let template = observation.workload.pod_level();
     let mut unpatched = counts.unpatched - counts.surplus;
@@ -107,18 +100,8 @@ pub(crate) fn next_patches(
         let Some(changes) = pending_changes(run, uid, pod, view) else { continue };
         let restarts = restarts(view, &changes);
         // Restarting an unready pod is not a disruption.
-        if restarts && view.is_ready() && !pod.unavailable {
-            if budget == 0 {
-                out.blockers.permanent = observation.budget.permanent_block();
-                out.blockers.by_budget = true;
-                continue;
-            }
-            if restart_slots == 0 {
-                out.blockers.by_unavailable = true;
-                continue;
-            }
-            restart_slots -= 1;
-            budget -= 1;
+        if restarts && view.is_ready() && !restart_limits.admit(pod, view, &mut out.blockers) {
+            continue;
         }
         if !is_resend {
             node_slots.add(pod);
@@ -127,28 +110,10 @@ pub(crate) fn next_patches(
         unpatched -= usize::from(pod.is_unpatched());
         out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template) });
     }
-    out
-}
-
-/// How many more pods may restart within `--max-unavailable`.
-fn restart_slots(
-    run: &Run,
-    pods: &BTreeMap<PodUid, TrackedRunPod>,
-    counts: &PodCounts,
-    observation: &Observation<'_>,
-) -> usize {
-    // No restarts while an evicted pod awaits its replacement.
-    let is_replacing = !run.is_rolling_back() && evictions::awaited_eviction(run, pods, observation).is_some();
-    let mut restart_slots =
-        if is_replacing { 0 } else { run.started.policy.max_unavailable.saturating_sub(counts.unavailable) };
-    if run.is_rolling_back() {
-        // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
-        let missing =
-            evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
-        let remaining = restart_slots.saturating_sub(missing);
-        restart_slots = restart_slots.min(remaining.max(usize::from(counts.unavailable == 0)));
+    if out.blockers.by_budget {
+        out.blockers.permanent = observation.budget.permanent_block();
     }
-    restart_slots
+    out
 }
 
 /// Adds this run's resizes in flight to `others`, by node. A Deferred resize does not occupy the kubelet.
@@ -162,15 +127,6 @@ pub(crate) fn in_flight_by_node(
         *nodes.entry(node).or_default() += 1;
         nodes
     })
-}
-
-/// Whether the pod that the startup check evicted has no ready replacement.
-fn lacks_replacement(run: &Run, observation: &Observation<'_>) -> bool {
-    let Some(StartupCheck::Replacing(replacement)) = &run.startup else { return false };
-    !observation
-        .pods
-        .values()
-        .any(|pod| pod.is_ready() && (pod.uid == replacement.uid || replacement.is_new(pod)) && !pod.terminating)
 }
 
 /// The pods that need a patch, in priority order, each with the end of its backoff.

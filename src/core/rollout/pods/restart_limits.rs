@@ -1,0 +1,120 @@
+//! How many pods a resize may restart now, within `--max-unavailable` and the PDBs.
+
+use std::collections::BTreeMap;
+
+use super::counts::PodCounts;
+use super::evictions;
+use super::patches::PatchBlockers;
+use super::state::{PodProgress, TrackedRunPod};
+use crate::core::journal::Run;
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::rollout::types::observation::{DisruptionBudget, Observation};
+use crate::core::startup::StartupCheck;
+
+/// The restarts that each limit still allows.
+#[derive(Clone, Copy, Debug)]
+struct Allowance {
+    budget: usize,
+    max_unavailable: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct RestartLimits {
+    /// For a pod with no restart pending. Every pending restart counts, because a Deferred one can begin at any time.
+    available: Allowance,
+    /// For a pod whose restart is Deferred. New values may fit at once, so the limits apply to it again, but Deferred
+    /// restarts do not count against each other.
+    deferred: Allowance,
+}
+
+impl RestartLimits {
+    pub(super) fn of(
+        run: &Run,
+        pods: &BTreeMap<PodUid, TrackedRunPod>,
+        counts: &PodCounts,
+        observation: &Observation<'_>,
+    ) -> Self {
+        let allowed = match &observation.budget {
+            DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::NeverAllows { .. } => 0,
+            DisruptionBudget::Unlimited => usize::MAX,
+            DisruptionBudget::Limited { allowed, .. } => *allowed,
+        };
+        let is_deferred = |(uid, pod): &(&PodUid, &TrackedRunPod)| {
+            pod.unavailable && observation.pods.get(*uid).is_some_and(|view| is_restart_deferred(pod, view))
+        };
+        let deferred = if counts.about_to_restart == 0 { 0 } else { pods.iter().filter(is_deferred).count() };
+        let allowance = |ignored: usize| Allowance {
+            // The PDB still counts a pod that is about to restart as healthy.
+            budget: allowed.saturating_sub(counts.about_to_restart.saturating_sub(ignored)),
+            max_unavailable: restart_slots(run, pods, counts.unavailable.saturating_sub(ignored), observation),
+        };
+        Self { available: allowance(0), deferred: allowance(deferred) }
+    }
+
+    /// Whether this ready pod may be restarted now. If so, the restart is counted; if not, the limit is noted in `blockers`.
+    pub(super) fn admit(&mut self, pod: &TrackedRunPod, view: &PodView, blockers: &mut PatchBlockers) -> bool {
+        let allowance = match (pod.unavailable, is_restart_deferred(pod, view)) {
+            (false, _) => self.available,
+            (true, true) => self.deferred,
+            // Its restart is imminent with or without this patch.
+            (true, false) => return true,
+        };
+        if allowance.budget == 0 {
+            blockers.by_budget = true;
+            return false;
+        }
+        if allowance.max_unavailable == 0 {
+            blockers.by_unavailable = true;
+            return false;
+        }
+        self.deferred.spend();
+        if !pod.unavailable {
+            self.available.spend();
+        }
+        true
+    }
+}
+
+impl Allowance {
+    const fn spend(&mut self) {
+        self.budget = self.budget.saturating_sub(1);
+        self.max_unavailable = self.max_unavailable.saturating_sub(1);
+    }
+}
+
+/// Whether the pod is ready, and the kubelet has seen its latest resize without admitting it.
+fn is_restart_deferred(pod: &TrackedRunPod, view: &PodView) -> bool {
+    let is_observed = view.observed_generation.is_none_or(|observed| observed >= view.generation);
+    let is_patching = matches!(pod.progress, PodProgress::PatchSent { .. });
+    pod.observed.ready && view.resize_pending.is_some() && is_observed && !is_patching
+}
+
+/// How many more pods may restart within `--max-unavailable`.
+fn restart_slots(
+    run: &Run,
+    pods: &BTreeMap<PodUid, TrackedRunPod>,
+    unavailable: usize,
+    observation: &Observation<'_>,
+) -> usize {
+    // No restarts while an evicted pod awaits its replacement.
+    let is_replacing = !run.is_rolling_back() && evictions::awaited_eviction(run, pods, observation).is_some();
+    let mut restart_slots =
+        if is_replacing { 0 } else { run.started.policy.max_unavailable.saturating_sub(unavailable) };
+    if run.is_rolling_back() {
+        // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
+        let missing =
+            evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
+        let remaining = restart_slots.saturating_sub(missing);
+        restart_slots = restart_slots.min(remaining.max(usize::from(unavailable == 0)));
+    }
+    restart_slots
+}
+
+/// Whether the pod that the startup check evicted has no ready replacement.
+fn lacks_replacement(run: &Run, observation: &Observation<'_>) -> bool {
+    let Some(StartupCheck::Replacing(replacement)) = &run.startup else { return false };
+    !observation
+        .pods
+        .values()
+        .any(|pod| pod.is_ready() && (pod.uid == replacement.uid || replacement.is_new(pod)) && !pod.terminating)
+}
