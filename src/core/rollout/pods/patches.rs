@@ -158,15 +158,15 @@ fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
     }
 }
 
-/// Whether these changes restart a container. Reverting a pending resize does not.
+/// Whether these changes restart a container. A pending resize is admitted as a whole, so its other values count too,
+/// and reverting it restarts nothing.
 fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
-    changes.iter().filter_map(|(name, resources)| Some((view.containers.get(name.as_str())?, resources))).any(
-        |(container, resources)| {
-            let current =
-                if view.resize_pending.is_some() { resize::applied_resources(container) } else { container.desired };
-            container.restarts_for(&resources.changes_from(&current))
-        },
-    )
+    view.containers.iter().any(|(name, container)| {
+        let desired = changes.get(&**name).map_or(container.desired, |changes| container.desired.overlaid(changes));
+        let current =
+            if view.resize_pending.is_some() { resize::applied_resources(container) } else { container.desired };
+        container.restarts_for(&desired.changes_from(&current))
+    })
 }
 
 /// The keys to patch, if any.
