@@ -331,6 +331,8 @@ impl Checker {
         let uid = self.pods.iter().find(|(_, pod)| pod.live && pod.name == name).map(|(uid, _)| uid.clone());
         self.log(format!("kapr evicts {name}"));
         self.evicted.extend(uid);
+        // Its replacement may fill another node.
+        self.has_cluster_events = true;
     }
 
     /// Whether the PDB currently allows no disruption.

@@ -107,7 +107,9 @@ impl Run {
             "passed" => self.step = step + 1,
             "rollbackStarted" => (self.rolls_back, self.ended, self.ending) = (true, false, String::new()),
             "adopt" | "startupPending" => {
-                self.has_adopt_command |= std::mem::take(&mut self.ended);
+                if std::mem::take(&mut self.ended) {
+                    (self.has_adopt_command, self.evictions) = (true, 0);
+                }
                 self.ending.clear();
                 if *template == self.template_before {
                     self.startup_mode = entry["check"]["mode"].as_str().map(str::to_owned).or(self.startup_mode.take());
