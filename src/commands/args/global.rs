@@ -182,7 +182,7 @@ pub(crate) fn choice<T: Copy + Send + Sync + 'static>(
 /// The `jsonpath` format as shown in help and errors.
 pub(crate) const JSONPATH: &str = "jsonpath=TEMPLATE";
 
-/// The value of `-o`. Each command rejects unsupported formats with [`OutputFormat::expect_one_of`].
+/// The value of `-o`. Each command rejects unsupported formats with `OutputFormat::expect_one_of`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum OutputFormat {
     #[default]

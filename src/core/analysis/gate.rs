@@ -72,7 +72,7 @@ pub(crate) fn settled_since(
 }
 
 impl SettleGate {
-    /// Builds the gate from each pod's name and [`settled_since`] result. Without pods, the gate is open.
+    /// Builds the gate from each pod's name and `settled_since` result. Without pods, the gate is open.
     pub fn new(
         pods: impl IntoIterator<Item = (Box<str>, Result<Timestamp, Unsettled>)>,
         settle_duration: Duration,

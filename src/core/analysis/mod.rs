@@ -2,7 +2,7 @@
 //! data is insufficient.
 //!
 //! [`gate`] decides when to measure, [`evaluator`] defines the queries, and [`window`] gives each expected container a
-//! state. [`compare`] and [`verdict`] reduce the states to a verdict, and [`AnalysisState`](state::AnalysisState) turns
+//! state. `compare` and [`verdict`] reduce the states to a verdict, and [`AnalysisState`](state::AnalysisState) turns
 //! verdicts into a decision. `engine` sends the queries through `metrics`.
 
 pub(crate) mod auto;

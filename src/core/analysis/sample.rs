@@ -9,7 +9,7 @@ use super::expected::AnalysisGroup;
 use super::oom::OomCounters;
 use crate::core::model::pod::PodUid;
 
-/// The state of a container's sample. A pod takes the state of one of its containers; see [`PodSample::of_containers`].
+/// The state of a container's sample. A pod takes the state of one of its containers; see `PodSample::of_containers`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all_fields = "camelCase")]
 pub enum SampleState {

@@ -121,7 +121,7 @@ pub struct Labels {
     /// `__name__`.
     pub metric: Box<str>,
     pub namespace: Box<str>,
-    /// [`WORKLOAD_LABEL`].
+    /// `WORKLOAD_LABEL`.
     pub workload: Box<str>,
     pub pod: Box<str>,
     pub container: Box<str>,

@@ -23,7 +23,7 @@ pub enum ResizeState {
     /// The kubelet failed to apply it and keeps retrying.
     Failed(Box<str>),
     Applied,
-    /// Allocated, with no condition, but the actual values differ. Transient unless it lasts for [`DIVERGENCE_GRACE`].
+    /// Allocated, with no condition, but the actual values differ. Transient unless it lasts for `DIVERGENCE_GRACE`.
     Unsettled(String),
     /// Another client changed the spec.
     Foreign(String),

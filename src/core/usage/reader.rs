@@ -37,7 +37,7 @@ pub struct UsageTarget {
 }
 
 impl UsageTarget {
-    /// With the queries that [`WorkloadUsage::history`] needs.
+    /// With the queries that `WorkloadUsage::history` needs.
     pub fn for_history(workload: WorkloadRef) -> Self {
         Self {
             workload,
