@@ -49,11 +49,13 @@ fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
     if is_known_scheme && uri.host().is_some_and(|host| !host.is_empty()) { Ok(uri) } else { Err(invalid_proxy()) }
 }
 
-/// Removes the user and password from a URL, for display.
+/// Removes the user, password, query and fragment from a URL, for display.
 pub(crate) fn without_credentials(address: &str) -> String {
     let (scheme, rest) = address.split_once("://").map_or((None, address), |(scheme, rest)| (Some(scheme), rest));
-    // A password may contain a slash, so anything before the last @ may be secret.
-    let host_and_path = rest.rsplit_once('@').map_or(rest, |(_, after)| after);
+    let (before_query, query) = rest.split_once(['?', '#']).unwrap_or((rest, ""));
+    // A password may contain a slash, so anything before the last @ may be secret. After a `?`, the text on both sides
+    // of an @ may be.
+    let host_and_path = if query.contains('@') { "..." } else { before_query.rsplit('@').next().unwrap_or_default() };
     match scheme {
         Some(scheme) => format!("{scheme}://{host_and_path}"),
         None => host_and_path.to_owned(),
@@ -219,8 +221,11 @@ mod tests {
         assert_eq!(error, "HTTPS_PROXY is \"ftp://p:21\", which is not an http, https or socks5 URL");
     }
 
-    #[test]
-    fn a_password_with_an_at_sign_and_a_slash_is_removed() {
-        assert_eq!(without_credentials("http://ann:p@ss/word@proxy:3128"), "http://proxy:3128");
+    #[rstest]
+    #[case::at_sign_and_slash("http://ann:p@ss/word@proxy:3128", "http://proxy:3128")]
+    #[case::query("https://host:bad/x?token=SECRET", "https://host:bad/x")]
+    #[case::at_sign_in_the_query("https://host/x?user=a@b&token=SECRET", "https://...")]
+    fn secrets_are_removed_for_display(#[case] address: &str, #[case] expected: &str) {
+        assert_eq!(without_credentials(address), expected);
     }
 }
