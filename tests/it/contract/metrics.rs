@@ -23,6 +23,7 @@ use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use crate::metrics::{SandboxTransport, by_url};
+use crate::support::cpu_load;
 use crate::support::eventually::eventually;
 
 const LOOKBACK: Duration = Duration::from_secs(30);
@@ -47,11 +48,6 @@ fn worker(name: &str, script: &str, demand: &str, limits: &Value) -> Value {
         "spec": {"terminationGracePeriodSeconds": 0, "containers": [{"name": "app", "image": "kapr.test/busybox:1",
             "imagePullPolicy": "Never", "command": ["sh", "-c", script],
             "resources": {"requests": requests, "limits": limits}}]}})
-}
-
-/// A script that alternates between a busy loop and 80 ms of sleep. Each thousand iterations take about 6 ms.
-fn bursts(thousands: u32) -> String {
-    format!("while :; do i=0; while [ $i -lt {thousands}000 ]; do i=$((i+1)); done; usleep 80000; done")
 }
 
 fn throttling() -> Box<dyn Evaluator> {
@@ -144,9 +140,9 @@ pub async fn prometheus_errors(cluster: &Cluster) {
 pub async fn prometheus_counters(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
     let limit = |cpu: &str| json!({"cpu": cpu, "memory": "16Mi"});
-    cluster.create_ready_pod(worker("work-0", &bursts(6), "120m", &limit("20m"))).await;
-    cluster.create_ready_pod(worker("work-1", &bursts(1), "20m", &limit("400m"))).await;
-    cluster.create_ready_pod(worker("work-2", &bursts(1), "20m", &json!({"memory": "16Mi"}))).await;
+    cluster.create_ready_pod(worker("work-0", &cpu_load::bursts(80), "120m", &limit("20m"))).await;
+    cluster.create_ready_pod(worker("work-1", cpu_load::LIGHT, "20m", &limit("400m"))).await;
+    cluster.create_ready_pod(worker("work-2", cpu_load::LIGHT, "20m", &json!({"memory": "16Mi"}))).await;
     cluster.create_ready_pod(worker("work-3", "exec sleep 100000", "0", &limit("40m"))).await;
     let measured = |states: &BTreeMap<String, SampleState>| {
         ["work-0", "work-1"].iter().all(|pod| states[*pod].measured().is_some())
@@ -170,7 +166,9 @@ pub async fn prometheus_counters(cluster: &Cluster) {
 
 pub async fn prometheus_over_a_resize(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
-    cluster.create_ready_pod(worker("work-0", &bursts(6), "120m", &json!({"cpu": "500m", "memory": "16Mi"}))).await;
+    cluster
+        .create_ready_pod(worker("work-0", &cpu_load::bursts(80), "120m", &json!({"cpu": "500m", "memory": "16Mi"})))
+        .await;
     let (before, _) = wait(cluster, &prometheus, |states| value(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "40m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
@@ -183,7 +181,7 @@ pub async fn prometheus_over_a_resize(cluster: &Cluster) {
 
 pub async fn prometheus_after_a_restart(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
-    let mut pod = worker("work-0", &bursts(6), "120m", &json!({"cpu": "100m", "memory": "16Mi"}));
+    let mut pod = worker("work-0", &cpu_load::bursts(80), "120m", &json!({"cpu": "100m", "memory": "16Mi"}));
     pod["spec"]["containers"][0]["resizePolicy"] =
         json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
     cluster.create_ready_pod(pod).await;

@@ -13,6 +13,7 @@ use super::Version::{self, V1_38};
 use super::workloads::{deployment, script, workload};
 use super::{Running, TestNamespace, wait_for};
 use crate::metrics::by_url;
+use crate::support::cpu_load;
 
 /// The node refreshes its counters every second, so a collection lag of 3 s is enough.
 const ANALYSIS_FLAGS: [&str; 3] = ["--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s"];
@@ -21,11 +22,10 @@ const LOOKBACK_SECONDS: i32 = 30;
 /// The lookback plus the collection lag. The settle gate also adds the scrape interval.
 const SETTLE_SECONDS: u32 = 33;
 
-/// Pods with this CPU limit that work in bursts of about 36 ms, five times a second. A limit of 20m throttles nearly
-/// every period, even on a contended node; 400m never does.
+/// Pods with this CPU limit that work in bursts of 20 ms, about four times a second. A limit of 20m throttles most
+/// periods, even on a contended node; 400m never does.
 fn busy_deployment(pods: usize, limit: &str) -> Value {
-    let work = "while :; do i=0; while [ $i -lt 6000 ]; do i=$((i+1)); done; usleep 150000; done";
-    let mut app = script("app", work);
+    let mut app = script("app", &cpu_load::bursts(200));
     app["resources"] = json!({"requests": {"cpu": "10m", "memory": "8Mi"}, "limits": {"cpu": limit, "memory": "16Mi"}});
     workload("Deployment", "web", pods, vec![app])
 }

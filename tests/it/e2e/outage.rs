@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::Version::{self, V1_34, V1_38};
 use super::workloads::{CPU, deployment, script, workload};
 use super::{Running, TestNamespace, wait_for};
+use crate::support::cpu_load;
 
 const SET: &str = "app=requests.cpu=25m";
 
@@ -87,7 +88,7 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "prometheus");
-    let mut app = script("app", "while :; do i=0; while [ $i -lt 500 ]; do i=$((i+1)); done; usleep 40000; done");
+    let mut app = script("app", cpu_load::LIGHT);
     app["resources"]["limits"] = json!({"cpu": "300m", "memory": "24Mi"});
     ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
     let url = format!("--prometheus-url={}", ns.prometheus());

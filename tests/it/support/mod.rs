@@ -1,6 +1,8 @@
 //! Helpers shared by the integration tests.
 
 #[cfg(test)]
+pub mod cpu_load;
+#[cfg(test)]
 pub mod crashing_lifecycle;
 #[cfg(test)]
 pub mod eventually;
