@@ -52,14 +52,9 @@ fn run(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
     let config = folder.path().join("config");
     std::fs::write(&config, proxy.kubeconfig(&json!({"token": "admin-token"}))).unwrap();
     let started = Instant::now();
-    for _ in 0..10 {
-        let flags = [&FLAGS[..], &["--kubeconfig", config.to_str().unwrap()]].concat();
-        let output = ns.rollout(name, SET, &flags);
-        if output.code != Some(1) {
-            output.expect(0);
-            break;
-        }
-    }
+    let flags = [&FLAGS[..], &["--kubeconfig", config.to_str().unwrap()]].concat();
+    let mut attempts = (0..10).map(|_| ns.rollout(name, SET, &flags));
+    attempts.find(|output| output.code != Some(1)).expect("one of ten attempts starts").expect(0);
     started.elapsed()
 }
 
