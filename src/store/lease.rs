@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use super::configmap::{KubeStore, UID_ANNOTATION, metadata, object_name, read_error, write_error};
 use super::{LeaseClaim, RecordOwner, StoreError};
+use crate::cluster::error_class::ApiErrorClass;
 use crate::core::lease::{LEASE_DURATION, LeaseView};
 
 fn api(store: &KubeStore, owner: &RecordOwner) -> Api<Lease> {
@@ -67,10 +68,14 @@ pub(super) async fn acquire(
             merge_patch(store, owner, version, &json!({"spec": spec})).await
         }
     };
-    let lease = written.map_err(|error| match (claim, write_error("cannot acquire the lease", &error)) {
-        // A JSON patch test failed: the lease is held, or belongs to a deleted workload of the same name.
-        (LeaseClaim::Free, StoreError::Denied { reason, .. }) => StoreError::Conflict { what: reason },
-        (_, error) => error,
+    let lease = written.map_err(|error| match &error {
+        // A JSON patch test failed: the lease has a holder, or belongs to a deleted workload of the same name.
+        kube::Error::Api(status)
+            if claim == LeaseClaim::Free && ApiErrorClass::of(status) == ApiErrorClass::Invalid =>
+        {
+            StoreError::Conflict { what: "the lease".to_owned() }
+        }
+        _ => write_error("cannot acquire the lease", &error),
     })?;
     Ok(lease.metadata.resource_version.unwrap_or_default())
 }

@@ -7,12 +7,12 @@ use kapr::clock::Clock as _;
 use kapr::core::rollout::types::event::Event;
 use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome};
 use kapr::core::rollout::types::wait_reason::WaitReason;
-use kapr::sandbox::{Fault, LoggedRequest, Phase, StatusError, WatchEnd};
+use kapr::engine::RunError;
+use kapr::sandbox::{Fault, LoggedRequest, Phase, SeededRng, StatusError, WatchEnd};
 use rstest::rstest;
 use tokio::time::Instant;
 
 use crate::runs::harness::{RunHarness, TestCommand, policy};
-use kapr::sandbox::SeededRng;
 
 /// Injects faults into 10% of kapr's requests, and counts them.
 fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
@@ -212,4 +212,29 @@ async fn an_outage_is_reported_within_5_s(#[case] is_trigger: fn(&LoggedRequest)
 
 fn is_api_server_wait(event: &Event) -> bool {
     matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::ApiServer { .. }))
+}
+
+/// A released lease is claimed with a JSON patch, whose failed test counts as a conflict. Other rejections do not.
+#[rstest]
+#[case::permission(403, "leases is forbidden: User \"bob\" cannot patch resource \"leases\"", "Forbidden")]
+#[case::webhook(400, "admission webhook \"team.example.com\" denied the request: no label", "Denied")]
+#[case::policy(422, "ValidatingAdmissionPolicy 'team' with binding 'team' denied request: no label", "Denied")]
+#[tokio::test(start_paused = true)]
+async fn a_rejected_claim_of_a_released_lease_is_not_retried(
+    #[case] code: u16,
+    #[case] message: &'static str,
+    #[case] variant: &str,
+) {
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let writes_the_lease = |request: &LoggedRequest| request.is_write() && request.path.contains("/leases/kapr-");
+    harness.sandbox.clear_requests();
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        let is_rejected = phase == Phase::Before && writes_the_lease(request);
+        if is_rejected { Fault::Error(StatusError::new(code, "", message)) } else { Fault::None }
+    })));
+    let failed = harness.process("bob").execute(TestCommand::Rollout("app=requests.cpu=200m", policy())).await;
+    let Err(RunError::Lease(error)) = failed else { panic!("{failed:?}") };
+    assert!(format!("{error:?}").starts_with(&format!("Store({variant} ")), "{error:?}");
+    assert_eq!(harness.sandbox.requests().into_iter().filter(writes_the_lease).count(), 1);
 }
