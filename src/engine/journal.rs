@@ -64,7 +64,7 @@ impl Journal {
             // Recomputed on each attempt, so that a concurrently removed denial is not restored.
             let compacted = match starts_run {
                 Some((run, supersedes)) => self.compaction(run, supersedes, at),
-                None => self.should_redact(&append).then(|| self.record.snapshot()),
+                None => (self.needs_recreate() || self.should_redact(&append)).then(|| self.record.snapshot()),
             };
             let resolved = match store.append(&self.subject, &self.version, &append, compacted.as_ref()).await {
                 Ok(version) => {
@@ -132,36 +132,14 @@ impl Journal {
         }
     }
 
-    /// Rewrites the record from memory after it was deleted while the workload and the lease still exist.
-    pub(crate) async fn recreate(
-        &mut self,
-        store: &impl Store,
-        entries: Vec<Entry>,
-        at: Timestamp,
-    ) -> Result<AppendResult, StoreError> {
-        let append = Append::new(at, self.by.clone(), entries).with_schema_for(&self.record);
-        let next = self.record.clone().append(append.clone()).map_err(|e| self.unreadable(e.to_string()))?;
-        loop {
-            match store.append(&self.subject, &Version::Absent, &append, Some(&self.record.snapshot())).await {
-                Ok(version) => {
-                    (self.version, self.record) = (version, next);
-                    return Ok(AppendResult::Done);
-                }
-                Err(StoreError::Conflict { .. }) => {
-                    let stored = store.read(&self.subject).await?;
-                    // Our own write, whose response was lost.
-                    if stored.record == next {
-                        (self.record, self.version) = (stored.record, stored.version);
-                        return Ok(AppendResult::Done);
-                    }
-                    return Ok(AppendResult::Lost);
-                }
-                Err(StoreError::Unknown { .. } | StoreError::WebhookUnavailable { .. }) => {
-                    tokio::time::sleep(WRITE_RETRY_DELAY).await;
-                }
-                Err(error) => return Err(error),
-            }
-        }
+    /// Makes the next append recreate a deleted record from memory.
+    pub(crate) fn recreate_on_next_append(&mut self) {
+        self.version = Version::Absent;
+    }
+
+    /// Whether the record exists only in memory.
+    fn needs_recreate(&self) -> bool {
+        self.version == Version::Absent && self.record.run.is_some()
     }
 
     /// Merges a polled record. Changes that need no lease are accepted; any other change means a takeover.

@@ -151,13 +151,14 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
     }
 
     /// Handles a deleted record: rewrites it from memory if the workload exists and the lease is still held. If the
-    /// workload is gone, the record was deleted with it.
+    /// workload is gone, the record was deleted with it. Sets `stop` if the process cannot continue.
     pub(super) async fn restore_record(
         &mut self,
         journal: &mut Journal,
         entries: Vec<Entry>,
         report: RunEventSink<'_>,
     ) -> Result<(), EngineError> {
+        self.record_needs_restore = false;
         let current = loop {
             match self.runner.cluster.workload(&self.reference).await {
                 Err(ClusterError::Unknown { .. }) if self.lease.is_valid() => {
@@ -175,19 +176,22 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             self.stop = Some(lost_to_unknown_holder());
             return Ok(());
         }
+        journal.recreate_on_next_append();
+        // This process has the only copy of the baselines, so it waits out an outage as for any other write.
+        let written = self.write(entries, journal, report).await;
         let now = self.runner.clock.now();
-        match journal.recreate(self.runner.store, entries, now).await {
-            Ok(AppendResult::Done) => {
-                let message = "the record was deleted during the run and has been recreated".to_owned();
-                report(now, &Event::Notice { level: Level::Warning, message });
-            }
-            Ok(AppendResult::Lost | AppendResult::RecordDeleted) => self.stop = Some(lost_to_unknown_holder()),
-            Err(StoreError::NamespaceTerminating { .. }) => {
+        let mut warn =
+            |message: &str| report(now, &Event::Notice { level: Level::Warning, message: message.to_owned() });
+        match written {
+            None => warn("the record was deleted during the run and may not have been recreated"),
+            Some(Ok(AppendResult::Done)) => warn("the record was deleted during the run and has been recreated"),
+            Some(Ok(AppendResult::Lost | AppendResult::RecordDeleted)) => self.stop = Some(lost_to_unknown_holder()),
+            Some(Err(StoreError::NamespaceTerminating { .. })) => {
                 self.namespace_terminating = true;
                 self.handle_record_deleted();
             }
-            Err(error @ StoreError::Unreadable { .. }) => return Err(error.into()),
-            Err(error) => self.stop = Some(StopReason::Refused { message: error.to_string() }),
+            Some(Err(error @ StoreError::Unreadable { .. })) => return Err(error.into()),
+            Some(Err(error)) => self.stop = Some(StopReason::Refused { message: error.to_string() }),
         }
         Ok(())
     }

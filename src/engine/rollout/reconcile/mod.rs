@@ -174,8 +174,10 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
             let uids = state.cache.pods.keys().cloned().collect::<Vec<_>>();
             state.preemptions = Some(PreemptionTracker::begin(runner.cluster, &rollout, &uids).await);
         }
-        if std::mem::take(&mut state.record_needs_restore) {
+        if state.record_needs_restore {
             state.restore_record(journal, Vec::new(), report).await?;
+            // Observe again first: the write may have taken long, or stopped this process.
+            continue;
         }
         let (command, responses) = (state.command.take(), std::mem::take(&mut state.responses));
         // While disconnected, changes and results stay queued.

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use kapr::core::model::policy::Policy;
 use kapr::core::rollout::types::cause::Cause;
 use kapr::core::rollout::types::event::{Event, PodState};
-use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome};
+use kapr::core::rollout::types::observation::Command;
+use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::core::rollout::types::wait_reason::WaitReason;
-use kapr::sandbox::{Fault, SandboxConfig};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use serde_json::{Value, json};
 
 use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, policy};
@@ -199,6 +200,55 @@ async fn a_deleted_record_is_recreated_and_the_run_continues() {
         harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
         assert!(harness.all_have("100m"), "after {seconds} s: {:?}", harness.cpus());
     }
+}
+
+/// Deletes the record after 3 s, and fails every attempt to create it for the next five minutes.
+fn delete_record_and_fail_creates(harness: &RunHarness) {
+    let path = "/api/v1/namespaces/shop/configmaps/kapr-deployment-web".to_owned();
+    request_after(harness, 3, "DELETE", path, Value::Null);
+    let started = tokio::time::Instant::now();
+    harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
+        let is_create = phase == Phase::Before && request.method == "POST" && request.path.ends_with("/configmaps");
+        if is_create && (3..300).contains(&started.elapsed().as_secs()) {
+            Fault::Error(StatusError::new(500, "InternalError", "etcdserver: request timed out"))
+        } else {
+            Fault::None
+        }
+    })));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_signal_ends_the_attempts_to_recreate_the_record() {
+    let harness = RunHarness::with_eleven_pods().await;
+    delete_record_and_fail_creates(&harness);
+    let ann = harness.process("ann");
+    let interrupt = async {
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
+    };
+    let run = ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(30), run), interrupt);
+    let conclusion = result.expect("the process stops").unwrap().conclusion;
+    assert_eq!(conclusion, Conclusion::Stopped(StopReason::Interrupted { signal: 2 }));
+    assert!(ann.events_json().iter().any(|event| event.to_string().contains("may not have been recreated")));
+    assert!(harness.lease_is_free());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lease_is_renewed_until_the_record_can_be_recreated() {
+    let harness = RunHarness::with_eleven_pods().await;
+    delete_record_and_fail_creates(&harness);
+    let ann = harness.process("ann");
+    let result = ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    assert!(
+        ann.events_json().iter().any(|event| event["kind"] == "Waiting" && event.to_string().contains("etcdserver"))
+    );
+    let is_renewal = |request: &LoggedRequest| request.method == "PATCH" && request.path.contains("/leases/kapr-");
+    let renewals = harness.sandbox.requests().into_iter().filter(is_renewal).count();
+    assert!(renewals >= 15, "{renewals} renewals in five minutes");
+    harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }
 
 #[tokio::test(start_paused = true)]
