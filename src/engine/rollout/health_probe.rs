@@ -94,12 +94,22 @@ pub(crate) async fn send_probe(store: &impl Store, subject: &RecordOwner) -> Res
     response.map_err(timed_out)?
 }
 
-/// Appends entries. The loop is blocked meanwhile, so an outage is reported from here, once.
+/// What a record write does when an admission webhook does not respond.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum OnWebhookOutage {
+    /// Before the run starts, when the user can simply try again.
+    Fail,
+    /// An active run waits it out like an API server outage.
+    Wait,
+}
+
+/// Appends entries. No probe runs meanwhile, so an outage is reported from here, once.
 pub(crate) async fn append_reporting_outage(
     journal: &mut Journal,
     store: &impl Store,
     entries: Vec<Entry>,
     now: Timestamp,
+    on_webhook_outage: OnWebhookOutage,
     report: impl FnMut(WaitingOn),
 ) -> Result<AppendResult, StoreError> {
     let report = RefCell::new(Some(report));
@@ -111,8 +121,7 @@ pub(crate) async fn append_reporting_outage(
     let append = async {
         loop {
             match journal.append(store, entries.clone(), now, |error| report_once(error.to_string())).await {
-                // An active run waits out a webhook timeout like an API server outage.
-                Err(error @ StoreError::WebhookUnavailable { .. }) => {
+                Err(error @ StoreError::WebhookUnavailable { .. }) if on_webhook_outage == OnWebhookOutage::Wait => {
                     report_once(error.to_string());
                     tokio::time::sleep(WRITE_RETRY_DELAY).await;
                 }

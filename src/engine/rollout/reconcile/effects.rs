@@ -22,7 +22,7 @@ use crate::engine::adopt::AdoptionExecutor;
 use crate::engine::analysis::measure;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::persist::install_policies;
-use crate::engine::rollout::health_probe::append_reporting_outage;
+use crate::engine::rollout::health_probe::{OnWebhookOutage, append_reporting_outage};
 use crate::engine::{EngineError, RunEventSink};
 use crate::store::{Store, StoreError};
 
@@ -112,7 +112,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         };
         let (mut deferred, mut requested) = (Vec::new(), None::<(Instant, Command)>);
         let written = {
-            let append = append_reporting_outage(journal, store, entries, now, report_wait);
+            let append = append_reporting_outage(journal, store, entries, now, OnWebhookOutage::Wait, report_wait);
             tokio::pin!(append);
             loop {
                 self.renew_when_due();

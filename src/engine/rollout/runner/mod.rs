@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
+use super::health_probe::{OnWebhookOutage, append_reporting_outage};
 use super::in_flight::InFlightByNode;
 use super::reconcile::{PodEvictor, run_reconcile_loop};
 use crate::clock::Clock;
@@ -273,12 +274,12 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         report: RunEventSink<'_>,
     ) -> Result<AppendResult, StoreError> {
         let (now, mut reported) = (self.clock.now(), false);
-        let mut report_outage = |error: &StoreError| {
-            if !std::mem::replace(&mut reported, true) {
-                report(now, &Event::Waiting { on: Some(api_server_wait(error, now)) });
-            }
+        let report_wait = |on: WaitingOn| {
+            reported = true;
+            report(now, &Event::Waiting { on: Some(on) });
         };
-        let written = journal.append(self.store, entries, now, &mut report_outage).await;
+        let written =
+            append_reporting_outage(journal, self.store, entries, now, OnWebhookOutage::Fail, report_wait).await;
         if reported {
             report(self.clock.now(), &Event::Waiting { on: None });
         }

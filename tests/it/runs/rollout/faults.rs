@@ -210,6 +210,16 @@ async fn an_outage_is_reported_within_5_s(#[case] is_trigger: fn(&LoggedRequest)
     assert!(after.map(|(_, event)| event).any(|event| matches!(event, Event::Waiting { .. })), "its end is reported");
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_outage_during_the_first_write_is_reported_within_5_s() {
+    let harness = RunHarness::with_eleven_pods().await;
+    let process = harness.process("ann");
+    start_outage(&harness, |_, request| request.method == "POST" && request.path.ends_with("/configmaps"));
+    let run = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+    assert!(tokio::time::timeout(Duration::from_secs(5), run).await.is_err());
+    assert!(process.events.lock().unwrap().iter().any(|(_, event)| is_api_server_wait(event)));
+}
+
 fn is_api_server_wait(event: &Event) -> bool {
     matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::ApiServer { .. }))
 }
