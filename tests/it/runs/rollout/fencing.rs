@@ -7,26 +7,13 @@ use std::time::Duration;
 
 use kapr::clock::{Clock as _, TokioClock};
 use kapr::core::model::policy::Policy;
-use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, SeededRng};
 
 use crate::runs::harness::{RunHarness, TestCommand, WEB, policy};
 
-/// splitmix64: the same delays in every run of the test.
-struct SplitMix(u64);
-
-impl SplitMix {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound
-    }
-}
-
 /// Every request takes up to 300 ms.
 fn inject_latency(harness: &RunHarness, seed: u64) {
-    let rng = Mutex::new(SplitMix(seed));
+    let rng = Mutex::new(SeededRng(seed));
     harness.sandbox.intercept(Some(Arc::new(move |_: Phase, request: &LoggedRequest| {
         if request.user_agent.starts_with("sandbox/") {
             return Fault::None;
@@ -51,7 +38,7 @@ fn rollout_command() -> TestCommand<'static> {
 /// Kills Ann's process or suspends it past its lease at a random moment, while Bob takes over with a clock that is one
 /// hour off. Returns the number of Ann's patches after Bob's first record write, and whether Bob wrote.
 async fn run_seed(seed: u64) -> (usize, bool) {
-    let mut rng = SplitMix(seed);
+    let mut rng = SeededRng(seed);
     let harness = RunHarness::with(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
     inject_latency(&harness, seed);
     let ann = harness.process("ann");
