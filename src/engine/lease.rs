@@ -42,7 +42,7 @@ pub(crate) struct HeldLease {
 #[derive(Debug, thiserror::Error)]
 pub enum LeaseError {
     /// The holder was observed to be alive.
-    #[error("{workload} is held by {}{}", format_holder(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
+    #[error("{workload} is locked by {}{}", format_holder(holder), since.as_ref().map(|s| format!(" since {s}")).unwrap_or_default())]
     Held { workload: WorkloadRef, holder: String, since: Option<String> },
     #[error(transparent)]
     Store(#[from] StoreError),

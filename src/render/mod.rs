@@ -171,7 +171,7 @@ mod tests {
         for second in 1..=59 {
             plain.tick(started + jiff::SignedDuration::from_secs(second));
         }
-        let held = "deployment/payments is held by ann@laptop (pid 7); waiting for its lease to expire";
+        let held = "deployment/payments is locked by ann@laptop (pid 7); waiting for its lease to expire";
         let want = format!(
             "1970-01-01T00:00:01Z wait     {held} (at most 59s more)\n\
              1970-01-01T00:00:30Z status   {held} (at most 30s more)\n"

@@ -114,7 +114,7 @@ pub(crate) fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
         WaitReason::Pause => "the pause after the step".to_owned(),
         WaitReason::Lease { workload, holder } => {
             format!(
-                "{} is held by {}; waiting for its lease to expire",
+                "{} is locked by {}; waiting for its lease to expire",
                 text::sanitize(workload),
                 text::sanitize(holder)
             )

@@ -267,14 +267,14 @@ mod tests {
         let (mut term, started) = (TestTerminal::new(80, 24), Timestamp::UNIX_EPOCH);
         let after = |seconds| started + SignedDuration::from_secs(seconds);
         term.live.event(started, &event_fixtures::held_by("ann@laptop (pid 7)", started));
-        let held = "◷ deployment/payments is held by ann@laptop (pid 7); waiting for its lease to\n  expire";
+        let held = "◷ deployment/payments is locked by ann@laptop (pid 7); waiting for its lease to\n  expire";
         assert!(term.screen().starts_with(&format!("{held} (at most 60s more)")), "{}", term.screen());
         term.live.tick(after(50));
         assert!(term.screen().starts_with(&format!("{held} (at most 10s more)")), "{}", term.screen());
         term.live.event(after(60), &Event::Waiting { on: None });
         term.live.event(after(61), &unfinished().events[0].1);
         assert!(term.screen().starts_with("░░░"), "{}", term.screen());
-        assert!(!term.screen().contains("is held by"), "{}", term.screen());
+        assert!(!term.screen().contains("is locked by"), "{}", term.screen());
     }
 
     #[test]

@@ -22,7 +22,7 @@ fn a_second_process_is_refused_until_the_lease_expires(#[values(V1_38)] version:
     let second = ns.spawn(&rollout).wait().expect(6);
     let operator = first.events()[0]["operator"].as_str().unwrap().to_owned();
     assert!(operator.contains('@'), "{operator}");
-    let reported = format!("deployment/web is held by {operator} (pid {}) since 20", first.id());
+    let reported = format!("deployment/web is locked by {operator} (pid {}) since 20", first.id());
     assert!(second.stderr.contains(&reported), "{}", second.stderr);
     assert!(second.elapsed.as_secs() < 40, "took {:?}", second.elapsed);
 

@@ -64,7 +64,7 @@ async fn a_second_process_is_refused_with_the_lease_holder() {
     });
     assert_eq!(results.0.unwrap().exit_code, 0);
     let Err(RunError::Lease(error @ LeaseError::Held { .. })) = results.1 else { panic!("{:?}", results.1) };
-    assert!(error.to_string().contains("held by ann@test (pid "), "{error}");
+    assert!(error.to_string().contains("locked by ann@test (pid "), "{error}");
     assert!(error.to_string().contains(" since 2"), "{error}");
     assert!(harness.all_have("150m"));
 }
