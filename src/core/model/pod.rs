@@ -191,6 +191,11 @@ impl PodView {
         self.ready_since.is_some()
     }
 
+    /// Whether `status.observedGeneration` shows that the kubelet has not seen the latest spec yet.
+    pub(crate) fn has_unobserved_spec(&self) -> bool {
+        self.observed_generation.is_some_and(|observed| observed < self.generation)
+    }
+
     /// The spec resources of the named containers. Missing containers are omitted.
     pub(crate) fn desired_of<'a>(&self, names: impl IntoIterator<Item = &'a String>) -> ContainerResources {
         names.into_iter().filter_map(|name| Some((name.clone(), self.containers.get(name.as_str())?.desired))).collect()

@@ -42,7 +42,7 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
         return ResizeState::Foreign(difference);
     }
     // Before 1.34 the kubelet reports no observedGeneration, so only conditions and values are available.
-    if view.observed_generation.is_some_and(|observed| observed < view.generation) {
+    if view.has_unobserved_spec() {
         return ResizeState::Pending;
     }
     let is_current = |condition: &&ResizeCondition| condition.observed_generation.is_none_or(|g| g >= view.generation);

@@ -84,9 +84,8 @@ impl Allowance {
 
 /// Whether the pod is ready, and the kubelet has seen its latest resize without admitting it.
 fn is_restart_deferred(pod: &TrackedRunPod, view: &PodView) -> bool {
-    let is_observed = view.observed_generation.is_none_or(|observed| observed >= view.generation);
     let is_patching = matches!(pod.progress, PodProgress::PatchSent { .. });
-    pod.observed.ready && view.resize_pending.is_some() && is_observed && !is_patching
+    pod.observed.ready && view.resize_pending.is_some() && !view.has_unobserved_spec() && !is_patching
 }
 
 /// How many more pods may restart within `--max-unavailable`.

@@ -159,9 +159,8 @@ impl PodReconciler<'_> {
     }
 
     fn observe(&self, recorded: Option<&RecordedPod>, view: &PodView) -> PodFacts {
-        let is_unobserved = view.observed_generation.is_some_and(|observed| observed < view.generation);
         let has_resize_condition = view.resize_in_progress.is_some() || view.resize_pending.is_some();
-        let resize_outstanding = is_unobserved || has_resize_condition;
+        let resize_outstanding = view.has_unobserved_spec() || has_resize_condition;
         let spec_has = |values: &ContainerResources| {
             let container_has = |name: &String, resources: &Resources| {
                 view.containers
@@ -184,7 +183,7 @@ impl PodReconciler<'_> {
             ObservedWorkload::Gone(_) => true,
         };
         // An earlier resize may still be in progress beside an Infeasible one.
-        let is_infeasible = !is_unobserved
+        let is_infeasible = !view.has_unobserved_spec()
             && view.resize_in_progress.is_none()
             && view.resize_pending.as_ref().is_some_and(|pending| &*pending.reason == "Infeasible");
         PodFacts {
@@ -376,8 +375,7 @@ const fn is_temporary(reason: &IneligibleReason) -> bool {
 
 /// Whether a resize that is in flight, and neither deferred nor infeasible, will restart a container.
 fn awaits_restart(view: &PodView) -> bool {
-    let is_unobserved = view.observed_generation.is_some_and(|observed| observed < view.generation);
-    (is_unobserved || view.resize_in_progress.is_some()) && has_unapplied_restart(view)
+    (view.has_unobserved_spec() || view.resize_in_progress.is_some()) && has_unapplied_restart(view)
 }
 
 /// Whether applying the spec's resources would restart a container.
