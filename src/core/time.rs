@@ -59,7 +59,7 @@ impl Add<Duration> for ConnectedInstant {
 }
 
 /// Checks deadlines and remembers the earliest pending one, so that no separate timer list is needed.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Deadlines {
     now: ConnectedInstant,
     next: Option<ConnectedInstant>,

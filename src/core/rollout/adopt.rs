@@ -3,9 +3,9 @@
 
 use super::pods::selection;
 use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
-use super::reconciler::{PendingOutput, ProcessState, Rollout, warning};
+use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use super::result::current_template;
-use super::types::event::{Event, Level, PodState};
+use super::types::event::PodState;
 use super::types::observation::{Observation, ObservedWorkload};
 use super::types::outcome::{RunOutcome, StopReason};
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask, with_live_requests};
@@ -40,10 +40,6 @@ pub(super) struct AdoptionProgress {
 impl Rollout {
     /// Advances the adoption after the last step. Returns whether the state changed.
     pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        if let ObservedWorkload::Gone(_) = observation.workload {
-            self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
-            return true;
-        }
         if let Some(since) = self.adopting.adopted_at {
             return self.resize_pods_created_during_hold(since, observation, out);
         }
@@ -59,7 +55,7 @@ impl Rollout {
         let Some(response) = self.poll_adoption_task(is_rollback, observation, out) else { return false };
         let outcome = match response {
             AdoptionOutcome::Planned(adoption) => {
-                self.record(out, Entry::Adopting(adoption), observation.now);
+                self.record(out, Entry::Adopting(adoption));
                 return true;
             }
             AdoptionOutcome::Stuck(message) if is_rollback => {
@@ -72,11 +68,11 @@ impl Rollout {
                 return self.fail_adoption("no manifest with these values was applied", out);
             }
             AdoptionOutcome::Refused(message) => {
-                out.events.push(not_persisted_warning(&message));
+                out.warn(not_persisted_warning(&message));
                 RunOutcome::ValidatedWithoutPersistence
             }
             AdoptionOutcome::Released { why, .. } => {
-                out.events.push(forced_release_warning(&self.workload, &why));
+                out.warn(forced_release_warning(&self.workload, &why));
                 RunOutcome::ValidatedWithoutPersistence
             }
             AdoptionOutcome::Done | AdoptionOutcome::NothingToUndo | AdoptionOutcome::NormalRollout { .. }
@@ -92,11 +88,11 @@ impl Rollout {
                 return true;
             }
             AdoptionOutcome::NormalRollout { why, has_values } => {
-                out.events.push(normal_rollout_warning(&why));
+                out.warn(format!("{why}: a normal rollout replaces the pods"));
                 if has_values { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }
             }
         };
-        self.end(outcome, observation.now, out);
+        self.end(outcome, out);
         true
     }
 
@@ -126,9 +122,8 @@ impl Rollout {
             .find(|(_, pod)| lacks_values(pod) || pod.disposition == Some(PodDisposition::Skipped) && !pod.is_gone())
         {
             let name = &self.run.pods[uid].name;
-            out.events
-                .push(not_persisted_warning(&format!("pod {name} was created since the run and could not be resized")));
-            self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
+            out.warn(not_persisted_warning(&format!("pod {name} was created since the run and could not be resized")));
+            self.end(RunOutcome::ValidatedWithoutPersistence, out);
         } else {
             // Pods that are created from now on are resized after the adoption.
             self.adopting.resizing = Some((since, Vec::new()));
@@ -157,11 +152,7 @@ impl Rollout {
             .filter(|(_, pod)| matches!(pod.disposition, Some(PodDisposition::Selected { .. })) && is_stuck(pod));
         let pods = stuck.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if !pods.is_empty() {
-            self.record(
-                out,
-                Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: pods.clone() },
-                observation.now,
-            );
+            self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: pods.clone() });
             self.reconcile_pods(pods.into_iter().collect(), observation, out);
         }
         self.counts.restoring > 0
@@ -181,7 +172,7 @@ impl Rollout {
         if !uids.is_empty() {
             let last = self.run.started.policy.steps.shares().len() - 1;
             let (entry, _) = selection::selection_entry(&self.run, last, uids.len(), &uids, observation.pods);
-            self.record(out, entry, observation.now);
+            self.record(out, entry);
             self.reconcile_pods(uids.into_iter().collect(), observation, out);
         }
     }
@@ -205,7 +196,7 @@ impl Rollout {
         let added = (adds_keys && adoption.manifest_deadline.is_none())
             .then_some("the template has new resource fields, which applying the old manifest does not remove");
         for message in undo.into_iter().chain(conflict).chain(added).filter(|_| adoption.desired != adoption.previous) {
-            out.events.push(Event::Notice { level: Level::Info, message: message.to_owned() });
+            out.info(message.to_owned());
         }
     }
 
@@ -223,19 +214,18 @@ impl Rollout {
         {
             return false;
         }
-        let name_of = |uid| observation.pods.get(uid).map(|view| view.name.clone());
-        let outdated = self.pods.iter().filter(|(_, pod)| lacks_values(pod)).filter_map(|(uid, _)| name_of(uid));
-        let warnings = outdated
-            .map(|pod| warning(format!("pod {pod} was created during the adoption and does not have the values")));
-        let events_before = out.events.len();
-        out.events.extend(warnings);
-        self.adopting.has_outdated_pods = out.events.len() > events_before;
+        let outdated = self.pods.iter().filter(|(_, pod)| lacks_values(pod));
+        let outdated = outdated.filter_map(|(uid, _)| observation.pods.get(uid)).collect::<Vec<_>>();
+        for pod in &outdated {
+            out.warn(format!("pod {} was created during the adoption and does not have the values", pod.name));
+        }
+        self.adopting.has_outdated_pods = !outdated.is_empty();
         self.finish_adoption(observation, out);
         true
     }
 
     fn fail_adoption(&mut self, message: &str, out: &mut PendingOutput) -> bool {
-        out.events.push(not_persisted_warning(message));
+        out.warn(not_persisted_warning(message));
         self.adopting.has_failed = true;
         true
     }
@@ -245,21 +235,21 @@ impl Rollout {
     pub(super) fn restore_template(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let (AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) = self.run.adoption.clone()?
         else {
-            self.end_undo(None, observation, out);
+            self.end_undo(None, out);
             return Some(true);
         };
         let Some(response) = self.poll_adoption_task(true, observation, out) else { return Some(false) };
         // A template that another tool applied is never restored.
         let written = Some(&adoption).filter(|adoption| adoption.manifest_deadline.is_none());
         match response {
-            AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption), observation.now),
+            AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption)),
             AdoptionOutcome::Stuck(message) => {
                 self.stop(StopReason::Refused { message }, observation);
                 return Some(false);
             }
             AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_values: true, .. } => {
                 self.track_written_values();
-                self.end_undo(None, observation, out);
+                self.end_undo(None, out);
                 let workload = &self.workload;
                 let message = if written.is_none() {
                     format!("{workload} is released")
@@ -270,32 +260,28 @@ impl Rollout {
                          revert it: applying it would replace the pods"
                     )
                 };
-                out.events.push(Event::Notice { level: Level::Info, message });
+                out.info(message);
                 self.roll_back_new_pods(&adoption, observation, out);
             }
             // A stopping process does not retry failed requests, so it leaves the undo to the next process.
             AdoptionOutcome::Released { has_values: false, .. } if self.adopting.deferred_stop.is_some() => {}
             AdoptionOutcome::Released { why, has_values } => {
-                out.events.push(forced_release_warning(&self.workload, &why));
+                out.warn(forced_release_warning(&self.workload, &why));
                 if has_values {
                     self.track_written_values();
                 }
-                self.end_undo(written.filter(|_| !has_values), observation, out);
+                self.end_undo(written.filter(|_| !has_values), out);
             }
             AdoptionOutcome::NothingToUndo | AdoptionOutcome::ManifestNotApplied => {
-                self.end_undo(None, observation, out);
+                self.end_undo(None, out);
             }
             AdoptionOutcome::NormalRollout { why, .. } => {
-                out.events.push(warning(format!("the template was not restored: {why}")));
-                self.end_undo(written, observation, out);
+                out.warn(format!("the template was not restored: {why}"));
+                self.end_undo(written, out);
             }
             AdoptionOutcome::Refused(message) => {
-                out.events.push(warning(format!("the template is unchanged: {message}")));
-                self.end_undo(
-                    Some(&adoption).filter(|_| observation.workload.managed_by().is_none()),
-                    observation,
-                    out,
-                );
+                out.warn(format!("the template is unchanged: {message}"));
+                self.end_undo(Some(&adoption).filter(|_| observation.workload.managed_by().is_none()), out);
             }
         }
         if let Some(stop) = self.adopting.deferred_stop.take() {
@@ -305,10 +291,10 @@ impl Rollout {
     }
 
     /// Records the end of the undo. `remaining` is the adoption if its values are still in the template.
-    fn end_undo(&mut self, remaining: Option<&Adoption>, observation: &Observation<'_>, out: &mut PendingOutput) {
+    fn end_undo(&mut self, remaining: Option<&Adoption>, out: &mut PendingOutput) {
         let old = remaining.map(|adoption| if adoption.is_undo { &adoption.desired } else { &adoption.previous });
         let unrestored = old.into_iter().flatten().map(|(name, old)| (name.clone(), old.values())).collect();
-        self.record(out, Entry::TemplateRestored { unrestored }, observation.now);
+        self.record(out, Entry::TemplateRestored { unrestored });
     }
 
     fn track_written_values(&mut self) {
@@ -398,13 +384,9 @@ impl Rollout {
         }
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
         let step = superseding_step.unwrap_or(self.run.started.policy.steps.shares().len() - 1);
-        self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }, observation.now);
+        self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines, pods });
         if !is_rollback {
-            self.record(
-                out,
-                Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: uids.clone() },
-                observation.now,
-            );
+            self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: uids.clone() });
         }
         self.reconcile_pods(uids.into_iter().collect(), observation, out);
     }
@@ -438,14 +420,10 @@ fn values_without_adoption(pod: &PodView, undo: &Adoption) -> ContainerResources
     baseline
 }
 
-fn normal_rollout_warning(why: &str) -> Event {
-    warning(format!("{why}: a normal rollout replaces the pods"))
+fn forced_release_warning(workload: &WorkloadRef, why: &str) -> String {
+    format!("{workload} was released before its template was restored, so its pods may be replaced: {why}")
 }
 
-fn forced_release_warning(workload: &WorkloadRef, why: &str) -> Event {
-    warning(format!("{workload} was released before its template was restored, so its pods may be replaced: {why}"))
-}
-
-fn not_persisted_warning(message: &str) -> Event {
-    warning(format!("the values are not persisted: {message}"))
+fn not_persisted_warning(message: &str) -> String {
+    format!("the values are not persisted: {message}")
 }

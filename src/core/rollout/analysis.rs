@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
-use super::reconciler::{PendingOutput, Rollout, warning};
+use super::reconciler::{PendingOutput, Rollout};
 use super::types::cause::Cause;
 use super::types::event::Event;
 use super::types::observation::{CompletedQuery, Observation};
@@ -128,7 +128,7 @@ fn apply_results(
         .collect::<Vec<_>>();
     progress.state.apply_round(&rollout.run.started.policy.analysis, evaluators, measurements.clone());
     if !to_record.is_empty() {
-        rollout.record(out, Entry::Measured { step, measurements: to_record }, observation.now);
+        rollout.record(out, Entry::Measured { step, measurements: to_record });
     }
     out.events.extend(
         measurements.into_iter().map(|measurement| Event::Measured { step, measurement: Box::new(measurement) }),
@@ -177,15 +177,15 @@ fn measurements_from(
 fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut PendingOutput) -> AnalysisStep {
     match decision {
         AnalysisDecision::Pass { skipped } => {
-            let skip_warning =
-                |evaluator| warning(format!("{evaluator} does not apply to any pod of this step and was skipped"));
-            out.events.extend(skipped.into_iter().map(skip_warning));
+            for evaluator in skipped {
+                out.warn(format!("{evaluator} does not apply to any pod of this step and was skipped"));
+            }
             AnalysisStep::Pass
         }
         AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure_cause(progress, evaluator)),
         AnalysisDecision::Inconclusive { evaluator, why, action } => match action {
             OnInconclusive::Continue => {
-                out.events.push(warning(format!("{evaluator} was inconclusive ({why}); --on-inconclusive=continue")));
+                out.warn(format!("{evaluator} was inconclusive ({why}); --on-inconclusive=continue"));
                 AnalysisStep::Pass
             }
             OnInconclusive::Rollback => AnalysisStep::Fail(Cause::Inconclusive { evaluator, message: why }),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::reconciler::{PendingOutput, Rollout, warning};
+use super::reconciler::{PendingOutput, Rollout};
 use super::result::current_template;
 use super::types::event::{Event, Level};
 use super::types::observation::{Observation, ObservedWorkload};
@@ -27,7 +27,8 @@ pub(super) fn outcome(
         // Only occurs with `--persist=adopt`.
         PersistOutcome::Template(_) => (RunOutcome::ValidatedWithoutPersistence, None, None),
         PersistOutcome::Failed { message, leftovers } => {
-            let notice = warning(format!("the values are not persisted: {message}"));
+            let message = format!("the values are not persisted: {message}");
+            let notice = Event::Notice { level: Level::Warning, message };
             (RunOutcome::ValidatedWithoutPersistence, (!leftovers).then_some(Entry::PersistenceCleared), Some(notice))
         }
     }

@@ -97,8 +97,10 @@ pub struct ReconcileOutput {
 }
 
 /// The output accumulated during a reconcile.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct PendingOutput {
+    /// The time of the entries.
+    now: Timestamp,
     pub entries: Vec<Entry>,
     pub resizes: Vec<Resize>,
     pub evictions: Vec<Target>,
@@ -117,23 +119,26 @@ pub(crate) struct PendingOutput {
     pub deadlines: Deadlines,
 }
 
+impl PendingOutput {
+    pub(super) fn info(&mut self, message: String) {
+        self.events.push(Event::Notice { level: Level::Info, message });
+    }
+
+    pub(super) fn warn(&mut self, message: String) {
+        self.events.push(Event::Notice { level: Level::Warning, message });
+    }
+}
+
 /// Reconciles once: returns the next rollout and the effects to perform.
 pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> ReconcileOutput {
     let mut out = PendingOutput {
-        entries: Vec::new(),
-        resizes: Vec::new(),
-        evictions: Vec::new(),
-        events: Vec::new(),
-        queries: None,
-        persist_request: None,
-        adopt_request: None,
+        now: observation.now,
         adopt_response: match &observation.persist_outcome {
             Some(PersistOutcome::Template(response)) => Some(response.clone()),
             _ => None,
         },
-        stop_awaiting_deploy: false,
-        startup: None,
         deadlines: Deadlines::at(observation.connected_now),
+        ..PendingOutput::default()
     };
     let mut blockers = PatchBlockers::default();
     if !rollout.is_finished() {
@@ -238,8 +243,8 @@ impl Rollout {
     }
 
     /// Emits an entry and applies it exactly as a resume would replay it.
-    pub(super) fn record(&mut self, out: &mut PendingOutput, entry: Entry, now: Timestamp) {
-        self.run.apply(entry.clone(), now).expect("the state machine emits only valid entries");
+    pub(super) fn record(&mut self, out: &mut PendingOutput, entry: Entry) {
+        self.run.apply(entry.clone(), out.now).expect("the state machine emits only valid entries");
         out.entries.push(entry);
     }
 
@@ -266,8 +271,7 @@ impl Rollout {
             }
             if let ResizePatchResult::Throttled { wait, .. } = response {
                 if self.throttle == PatchThrottle::Unthrottled {
-                    let message = "the API server is throttling requests: sending patches more slowly".to_owned();
-                    out.events.push(Event::Notice { level: Level::Info, message });
+                    out.info("the API server is throttling requests: sending patches more slowly".to_owned());
                 }
                 self.throttle = self.throttle.throttled(
                     self.counts.requests_in_flight,
@@ -400,7 +404,7 @@ impl Rollout {
         let mut excluded_uids = BTreeSet::new();
         for (reason, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
             excluded_uids.extend(pods.iter().cloned());
-            self.record(out, Entry::PodsExcluded { why: reason, pods }, observation.now);
+            self.record(out, Entry::PodsExcluded { why: reason, pods });
         }
         self.counts = PodCounts::of(&self.pods, &self.run);
         self.reconcile_pods(excluded_uids, observation, out);
@@ -435,7 +439,7 @@ impl Rollout {
         {
             let (entry, _) =
                 selection::selection_entry(&self.run, step, self.counts.touched(), &restarted, observation.pods);
-            self.record(out, entry, observation.now);
+            self.record(out, entry);
             for uid in &restarted {
                 self.pods.entry(uid.clone()).and_modify(|pod| pod.observed.restarted = false);
             }
@@ -455,12 +459,8 @@ impl Rollout {
         let ProcessState::Stopping { reason, since } = self.process.clone() else { return };
         let has_request_in_flight = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
         if self.delete_trial_on_stop(since, observation, out) && !has_request_in_flight {
-            self.record(out, Entry::Stopped(reason.clone()), observation.now);
+            self.record(out, Entry::Stopped(reason.clone()));
             self.process = ProcessState::Finished(Conclusion::Stopped(reason));
         }
     }
-}
-
-pub(super) fn warning(message: String) -> Event {
-    Event::Notice { level: Level::Warning, message }
 }

@@ -100,11 +100,7 @@ impl Rollout {
         let done = is_full && self.counts.ready == self.counts.selected && self.counts.restoring == 0;
         if done {
             let pods = self.counts.ready;
-            self.record(
-                out,
-                Entry::AtTarget { step, pods, generations: self.generations(observation) },
-                observation.now,
-            );
+            self.record(out, Entry::AtTarget { step, pods, generations: self.generations(observation) });
             out.events.push(Event::StepAtTarget { step, pods });
         }
         done
@@ -132,7 +128,7 @@ impl Rollout {
         if !uids.is_empty() {
             let eligible = self.counts.eligible();
             let (entry, pods) = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
-            self.record(out, entry, observation.now);
+            self.record(out, entry);
             out.events.push(Event::StepStarted { step, share, wanted: slots.desired, eligible, pods });
             self.reconcile_pods(uids.into_iter().collect(), observation, out);
         }
@@ -174,11 +170,11 @@ impl Rollout {
         if self.run.awaited_approval().is_some() {
             self.stop(StopReason::AwaitingApproval { step }, observation);
         } else if has_passed || is_empty {
-            self.pass_step(step, observation, out);
+            self.pass_step(step, out);
         } else if !self.run.started.policy.analysis.is_enabled() {
             self.pass_if_approved(step, observation, out);
         } else {
-            self.record(out, Entry::Analyzing { step }, observation.now);
+            self.record(out, Entry::Analyzing { step });
             self.analysis = None;
             out.events.push(analysis::started(&self.run, step));
         }
@@ -196,12 +192,12 @@ impl Rollout {
         if policy.pause == Pause::Manual && adds_pods && !self.run.steps.iter().any(is_approved) {
             self.stop(StopReason::AwaitingApproval { step }, observation);
         } else {
-            self.pass_step(step, observation, out);
+            self.pass_step(step, out);
         }
     }
 
-    fn pass_step(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) {
-        self.record(out, Entry::Passed { step }, observation.now);
+    fn pass_step(&mut self, step: usize, out: &mut PendingOutput) {
+        self.record(out, Entry::Passed { step });
         let share = selection::share(&self.run, step);
         out.events.push(Event::StepPassed { step, share, pods: self.counts.selected });
     }
@@ -275,13 +271,13 @@ impl Rollout {
             return false;
         }
         match self.run.started.policy.persist {
-            Persist::None => self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out),
+            Persist::None => self.end(RunOutcome::ValidatedWithoutPersistence, out),
             Persist::Adopt => {
                 let allow_unhealthy = self.run.started.policy.allow_unhealthy;
-                self.record(out, Entry::Adopt { until: None, allow_unhealthy }, observation.now);
+                self.record(out, Entry::Adopt { until: None, allow_unhealthy });
             }
             Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => {
-                self.record(out, Entry::Persisting, observation.now);
+                self.record(out, Entry::Persisting);
             }
         }
         true
@@ -289,7 +285,7 @@ impl Rollout {
 
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
         let pods = self.run.pods.values().filter(|recorded| recorded.disposition != PodDisposition::Foreign).count();
-        self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false }, observation.now);
+        self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false });
         // Deny the revision now, regardless of how the rollback ends.
         // The exception is a failed replacement pod: the rollback must first show that it starts with the old values.
         if cause.denies_revision() && !matches!(self.run.startup, Some(StartupCheck::Replacing(_))) {
@@ -328,10 +324,10 @@ impl Rollout {
             || self.removed_policy.as_ref().is_some_and(RemovedPolicy::is_due);
         if observation.outage.is_none() && !needs_restore && !self.pods.values().any(has_pending_resize) {
             self.pods.values_mut().filter(|pod| pod.disposition.is_some()).for_each(TrackedRunPod::freeze);
-            return self.end(RunOutcome::Aborted { by: by.to_owned() }, observation.now, out);
+            return self.end(RunOutcome::Aborted { by: by.to_owned() }, out);
         }
         let cause = Cause::Requested { by: by.to_owned() };
-        self.record(out, Entry::RollbackStarted { cause, is_abort: true }, observation.now);
+        self.record(out, Entry::RollbackStarted { cause, is_abort: true });
         self.reconcile_new_goal(observation, out);
     }
 
@@ -369,8 +365,7 @@ impl Rollout {
         } else {
             (RunOutcome::RollbackIncomplete { cause }, not_restored)
         };
-        self.record(out, Entry::Ended { ending: ending.clone(), not_restored, preempted: Vec::new() }, observation.now);
-        self.process = ProcessState::Finished(Conclusion::Ended(ending));
+        self.end_with_unrestored(ending, not_restored, out);
         true
     }
 
@@ -386,8 +381,12 @@ impl Rollout {
         timed_out
     }
 
-    pub(super) fn end(&mut self, ending: RunOutcome, now: Timestamp, out: &mut PendingOutput) {
-        self.record(out, Entry::Ended { ending: ending.clone(), not_restored: Vec::new(), preempted: Vec::new() }, now);
+    pub(super) fn end(&mut self, ending: RunOutcome, out: &mut PendingOutput) {
+        self.end_with_unrestored(ending, Vec::new(), out);
+    }
+
+    fn end_with_unrestored(&mut self, ending: RunOutcome, not_restored: Vec<Box<str>>, out: &mut PendingOutput) {
+        self.record(out, Entry::Ended { ending: ending.clone(), not_restored, preempted: Vec::new() });
         self.process = ProcessState::Finished(Conclusion::Ended(ending));
     }
 
@@ -396,12 +395,12 @@ impl Rollout {
         if let Some(changed) = self.refuse_unhealthy(observation, out) {
             return changed;
         }
+        if let ObservedWorkload::Gone(_) = observation.workload {
+            self.end(RunOutcome::ValidatedWithoutPersistence, out);
+            return true;
+        }
         if self.run.adoption.is_some() {
             return self.adopt(observation, out);
-        }
-        if let ObservedWorkload::Gone(_) = observation.workload {
-            self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
-            return true;
         }
         let Some(persist_outcome) = &observation.persist_outcome else {
             if self.process == ProcessState::Running {
@@ -411,7 +410,7 @@ impl Rollout {
             return false;
         };
         let (ending, entry, notice) = persist::outcome(self, persist_outcome);
-        self.end(ending, observation.now, out);
+        self.end(ending, out);
         out.entries.extend(entry);
         out.events.extend(notice);
         true

@@ -6,7 +6,7 @@ use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck::{describe, unhealthy_pods};
 use crate::core::model::pod::PodView;
 use crate::core::rollout::pods::state::PodProgress;
-use crate::core::rollout::reconciler::{PendingOutput, ProcessState, Rollout, warning};
+use crate::core::rollout::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::rollout::types::observation::Observation;
 use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
 
@@ -28,9 +28,9 @@ impl Rollout {
             if self.finish_resizes(observation.connected_now, observation, out) {
                 return Some(false);
             }
-            out.events.push(warning(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this")));
+            out.warn(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this"));
             self.adopting.deferred_stop = Some(StopReason::Refused { message });
-            self.end(RunOutcome::ValidatedWithoutPersistence, observation.now, out);
+            self.end(RunOutcome::ValidatedWithoutPersistence, out);
         } else {
             // An interrupted process may have installed a policy, so the run stays open for `rollback` or `abort`.
             self.stop(StopReason::Refused { message }, observation);

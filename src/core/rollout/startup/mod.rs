@@ -5,7 +5,7 @@ mod trial;
 
 use std::time::Duration;
 
-use super::reconciler::{PendingOutput, Rollout, warning};
+use super::reconciler::{PendingOutput, Rollout};
 use super::types::cause::Cause;
 use super::types::event::{Event, Level};
 use super::types::observation::{Observation, ObservedWorkload};
@@ -86,12 +86,8 @@ impl Rollout {
             Some(StartupCheck::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
             // The `adopt` command has changed nothing yet, so no rollback is needed: the pods keep their values.
             Some(StartupCheck::Inconclusive { message }) if matches!(self.run.stage, Stage::Persisting { .. }) => {
-                out.events.push(warning(Cause::StartupInconclusive { message }.to_string()));
-                self.end(
-                    if is_adopted { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence },
-                    observation.now,
-                    out,
-                );
+                out.warn(Cause::StartupInconclusive { message }.to_string());
+                self.end(if is_adopted { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }, out);
             }
             Some(StartupCheck::Inconclusive { message }) => {
                 self.roll_back(Cause::StartupInconclusive { message }, observation, out);
@@ -104,9 +100,9 @@ impl Rollout {
         Some(true)
     }
 
-    fn enter_phase(&mut self, check: StartupCheck, observation: &Observation<'_>, out: &mut PendingOutput) {
+    fn enter_phase(&mut self, check: StartupCheck, out: &mut PendingOutput) {
         self.startup.reset_phase();
-        self.record(out, Entry::Startup { check }, observation.now);
+        self.record(out, Entry::Startup { check });
     }
 
     /// Sends a request. An identical request is repeated at most once per poll interval.

@@ -10,7 +10,7 @@ use crate::core::model::resources::contains_values;
 use crate::core::model::stable_hash::stable_order;
 use crate::core::rollout::health;
 use crate::core::rollout::pods::state::PodProgress;
-use crate::core::rollout::reconciler::{PendingOutput, Rollout, warning};
+use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::rollout::result::current_template;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
@@ -38,7 +38,7 @@ impl Rollout {
     /// Ends the run once the template has the values, unless a pod has to be replaced first.
     pub(in crate::core::rollout) fn finish_adoption(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         if self.run.startup != Some(StartupCheck::Pending { mode: StartupMode::Replace }) {
-            return self.end(RunOutcome::Persisted, observation.now, out);
+            return self.end(RunOutcome::Persisted, out);
         }
         // A signal that was deferred while the workload was paused.
         if let Some(stop) = self.adopting.deferred_stop.take() {
@@ -51,7 +51,7 @@ impl Rollout {
             let message = "the workload has no pod to replace".to_owned();
             return self.roll_back(Cause::StartupInconclusive { message }, observation, out);
         };
-        self.enter_phase(StartupCheck::Replacing(Replacement::new(pod, observation.pods.values())), observation, out);
+        self.enter_phase(StartupCheck::Replacing(Replacement::new(pod, observation.pods.values())), out);
     }
 
     pub(super) fn watch_replacement(
@@ -89,8 +89,8 @@ impl Rollout {
             None => return false,
             Some(StartupVerdict::Started) => {
                 out.events.push(notice("passed: the replacement pod started and stayed ready"));
-                self.enter_phase(StartupCheck::Passed, observation, out);
-                self.end(RunOutcome::Persisted, observation.now, out);
+                self.enter_phase(StartupCheck::Passed, out);
+                self.end(RunOutcome::Persisted, out);
             }
             Some(StartupVerdict::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
             Some(StartupVerdict::Blocked(message)) => {
@@ -126,11 +126,11 @@ impl Rollout {
         let Some(check) = self.attribute_failure(failure, pod, observation, out) else { return Some(false) };
         if let StartupCheck::Inconclusive { message } = &check {
             let cause = Cause::StartupInconclusive { message: message.clone() };
-            self.record(out, Entry::RollbackStarted { cause, is_abort }, observation.now);
+            self.record(out, Entry::RollbackStarted { cause, is_abort });
         } else {
             out.entries.push(Entry::Denied { revision: self.run.started.revision.clone(), cause: cause.clone() });
         }
-        self.enter_phase(check, observation, out);
+        self.enter_phase(check, out);
         Some(true)
     }
 
@@ -161,11 +161,7 @@ impl Rollout {
         let Some(baseline) = self.run.distinct_baselines().into_iter().next() else { return };
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect();
         let step = self.run.started.policy.steps.shares().len() - 1;
-        self.record(
-            out,
-            Entry::PodsSelected { step, wanted: pods.len(), baselines: vec![baseline], pods },
-            observation.now,
-        );
+        self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines: vec![baseline], pods });
         self.reconcile_pods(uids, observation, out);
     }
 
@@ -173,7 +169,7 @@ impl Rollout {
     /// backoff and works on every Kubernetes version. Returns whether the deletion is in progress.
     fn recreate(&mut self, pod: &PodView, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         if let Some(Response::Rejected(error)) = self.startup.response.take() {
-            out.events.push(warning(format!("cannot delete pod {}: {error}", pod.name)));
+            out.warn(format!("cannot delete pod {}: {error}", pod.name));
             self.startup.last_request = None;
         }
         let action = Action::DeleteReplacement(target(pod));

@@ -7,7 +7,7 @@ use crate::core::adopt::{AdoptionState, with_live_requests};
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::{ContainerResources, contains_values};
 use crate::core::persist::with_earlier_values;
-use crate::core::rollout::reconciler::{PendingOutput, Rollout, warning};
+use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::rollout::result::current_template;
 use crate::core::rollout::types::observation::Observation;
 use crate::core::rollout::types::outcome::StopReason;
@@ -31,7 +31,7 @@ impl Rollout {
         out: &mut PendingOutput,
     ) -> bool {
         if !self.run.has_trial_pod {
-            self.record(out, Entry::TrialPodRequested, observation.now);
+            self.record(out, Entry::TrialPodRequested);
         }
         let Some(verdict) = self.poll_trial(failure.is_some(), observation, out) else { return false };
         let check = match (failure, verdict) {
@@ -50,7 +50,7 @@ impl Rollout {
             }
             (Some(failure), StartupVerdict::Blocked(message)) => StartupCheck::control_failed(&failure, &message),
         };
-        self.enter_phase(check, observation, out);
+        self.enter_phase(check, out);
         true
     }
 
@@ -142,7 +142,7 @@ impl Rollout {
         match self.startup.response.take().filter(|_| self.is_deleting_trial()) {
             Some(Response::NotFound) if !may_appear => {}
             Some(Response::Terminating) if timed_out => {
-                out.events.push(warning(format!("trial pod {} is still terminating", self.trial_pod_name())));
+                out.warn(format!("trial pod {} is still terminating", self.trial_pod_name()));
             }
             Some(Response::Rejected(message)) => return self.stop_on_failed_deletion(&message, observation),
             Some(Response::Retry(message)) if timed_out => return self.stop_on_failed_deletion(&message, observation),
@@ -152,7 +152,7 @@ impl Rollout {
             }
         }
         self.startup.reset_phase();
-        self.record(out, Entry::TrialPodDeleted, observation.now);
+        self.record(out, Entry::TrialPodDeleted);
         self.restart_hold_timeout(observation, out);
         true
     }
@@ -175,11 +175,7 @@ impl Rollout {
             (&self.run.stage, &self.run.adoption)
         {
             let until = Some(after(observation.now, elapsed(*since, *until)));
-            self.record(
-                out,
-                Entry::Adopt { until, allow_unhealthy: self.run.started.policy.allow_unhealthy },
-                observation.now,
-            );
+            self.record(out, Entry::Adopt { until, allow_unhealthy: self.run.started.policy.allow_unhealthy });
         }
     }
 
