@@ -83,7 +83,7 @@ impl ControlAction {
     pub fn select(self, record: &Record, skip_analysis: bool) -> Result<(&Run, ControlIntent), ControlError> {
         let run = record.run.as_ref().ok_or(ControlError::NoRun)?;
         let (number, is_rollback) = (run.started.run, self == Self::RollBack);
-        if let Stage::Ended { outcome, .. } = &run.stage
+        if let Some(outcome) = run.outcome()
             && !(is_rollback && can_roll_back(run))
         {
             return Err(if matches!(outcome, RunOutcome::RolledBack { .. }) {

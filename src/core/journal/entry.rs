@@ -85,7 +85,7 @@ pub enum Entry {
     Adopt {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         allow_unhealthy: bool,
     },
     /// The startup check enters a phase. Reopens a finished run.
@@ -114,7 +114,7 @@ pub enum Entry {
     RollbackStarted {
         cause: Cause,
         /// The run was aborted: pods keep their applied values, and only pending resizes are cancelled.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         #[serde(rename = "keeps")]
         is_abort: bool,
     },
@@ -167,7 +167,7 @@ pub struct RunStarted {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<UsageHistory>,
     /// The pods have pod-level resources (`spec.resources`), which are resized along with the containers.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "wholePods")]
     pub has_pod_level_resources: bool,
     /// Version of this program.
@@ -227,13 +227,10 @@ pub enum ExclusionReason {
     Evicted,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-pub(super) const fn is_false(value: &bool) -> bool {
-    !*value
-}
-
 /// The first format with adoption.
 const ADOPTION_SCHEMA: u32 = 3;
+/// The first format with pod-level resources.
+const POD_LEVEL_SCHEMA: u32 = 4;
 /// The first format with startup checks. An older reader would skip the check, or leave its trial pod behind.
 const STARTUP_CHECK_SCHEMA: u32 = 5;
 /// The first format with manual approval and the `latency` and `errors` evaluators.
@@ -280,7 +277,7 @@ impl Entry {
             return STARTUP_CHECK_SCHEMA;
         }
         if matches!(self, Self::RunStarted(started) if started.has_pod_level_resources) {
-            return 4;
+            return POD_LEVEL_SCHEMA;
         }
         let adopts = matches!(self, Self::RunStarted(started) if matches!(started.policy.persist, Persist::Adopt));
         let needs_format_3 = matches!(

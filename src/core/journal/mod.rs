@@ -73,10 +73,9 @@ pub enum JournalError {
 impl Record {
     /// Replays appends in the order they were written.
     pub fn replay(
-        compacted: CompactedHistory,
+        mut compacted: CompactedHistory,
         appends: impl IntoIterator<Item = Append>,
     ) -> Result<Self, JournalError> {
-        let mut compacted = compacted;
         let run = compacted.unfinished.take().map(|compacted_run| compacted_run.into_run()).transpose()?;
         let record = Self { compacted, run, supersede_request: None, had_secrets: false };
         let mut record = appends.into_iter().try_fold(record, Self::append)?;
@@ -144,12 +143,9 @@ impl Record {
 
     /// Whether any run or denial has data of a startup check.
     fn has_startup_check(&self) -> bool {
-        self.run.as_ref().is_some_and(|run| run.startup.is_some() || run.started.policy.verify_startup.is_some())
-            || self
-                .compacted
-                .runs
-                .iter()
-                .any(|run| run.startup.is_some() || run.started.policy.verify_startup.is_some())
+        self.policies().any(|policy| policy.verify_startup.is_some())
+            || self.run.as_ref().is_some_and(|run| run.startup.is_some())
+            || self.compacted.runs.iter().any(|run| run.startup.is_some())
             || self.compacted.denied.values().any(|denial| matches!(denial.cause, Cause::StartupFailed(_)))
     }
 
@@ -199,18 +195,10 @@ impl Record {
             Entry::Allowed { revision } => {
                 self.compacted.denied.remove(revision.full());
             }
-            Entry::SupersedeRequested { revision } => {
-                self.supersede_request = Some((revision, by.to_owned()));
-            }
-            Entry::Persisted { revision } => {
-                self.apply_persisted(&revision, at);
-            }
-            Entry::PersistenceCleared => {
-                self.apply_cleared();
-            }
-            Entry::PersistenceRestored => {
-                self.apply_restored();
-            }
+            Entry::SupersedeRequested { revision } => self.supersede_request = Some((revision, by.to_owned())),
+            Entry::Persisted { revision } => self.apply_persisted(&revision, at),
+            Entry::PersistenceCleared => self.apply_cleared(),
+            Entry::PersistenceRestored => self.apply_restored(),
             entry @ (Entry::PodsSelected { .. }
             | Entry::AtTarget { .. }
             | Entry::Analyzing { .. }

@@ -6,7 +6,7 @@ use super::Record;
 use super::compacted::{Persistence, RunSummary};
 use super::entry::{Entry, RunStarted};
 use super::run::Stage;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{Persist, PersistRequest};
@@ -32,39 +32,26 @@ impl Record {
         if self.active().is_some() {
             return None;
         }
-        let run = self.finished().find(|(run, _)| run.revision.short() == annotated_revision)?;
-        let is_in_template = |(name, target): (&String, &Resources)| {
-            workload.template.get(name).is_some_and(|resources| target.changes_from(resources).is_empty())
-        };
-        let (started, outcome) = run;
-        (may_be_persisted(outcome) && started.target.iter().all(is_in_template))
+        let (started, outcome) = self.finished().find(|(run, _)| run.revision.short() == annotated_revision)?;
+        (may_be_persisted(outcome) && contains_values(&workload.template, &started.target))
             .then(|| Entry::Persisted { revision: started.revision.clone() })
+    }
+
+    /// The persistence whose values are not in the pod template yet.
+    pub(crate) fn pending_persistence(&self) -> Option<&Persistence> {
+        self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending())
     }
 
     /// Finished runs, newest first.
     fn finished(&self) -> impl Iterator<Item = (&RunStarted, &RunOutcome)> {
-        let last = self.run.as_ref().and_then(|run| match &run.stage {
-            Stage::Ended { outcome, .. } => Some((&run.started, outcome)),
-            Stage::Stepping { .. }
-            | Stage::Pausing { .. }
-            | Stage::Analyzing { .. }
-            | Stage::Persisting { .. }
-            | Stage::RollingBack { .. } => None,
-        });
+        let last = self.run.as_ref().and_then(|run| Some((&run.started, run.outcome()?)));
         last.into_iter().chain(self.compacted.runs.iter().rev().map(|run| (&run.started, &run.outcome)))
     }
 
     /// The values that finished runs may have left on pods, with their run numbers, newest first.
     pub(crate) fn values_left_on_pods(&self) -> Vec<(u32, ContainerResources)> {
-        let leaves_values = |outcome: &RunOutcome| match outcome {
-            RunOutcome::ValidatedWithoutPersistence
-            | RunOutcome::ValidatedAwaitingPersistence
-            | RunOutcome::Persisted
-            | RunOutcome::Aborted { .. } => true,
-            RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } | RunOutcome::Superseded { .. } => {
-                false
-            }
-        };
+        let leaves_values =
+            |outcome: &RunOutcome| outcome.is_validated() || matches!(outcome, RunOutcome::Aborted { .. });
         self.finished()
             .filter(|(_, outcome)| leaves_values(outcome))
             .map(|(run, _)| (run.run, run.target.clone()))
@@ -94,11 +81,7 @@ impl Record {
 
     /// The values that an admission policy sets on new pods, overriding the template.
     pub(crate) fn new_pod_overrides(&self) -> Option<&ContainerResources> {
-        let persistence = self
-            .compacted
-            .persistence
-            .as_ref()
-            .filter(|persistence| persistence.is_pending() && persistence.mode == Persist::Pods)?;
+        let persistence = self.pending_persistence().filter(|persistence| persistence.mode == Persist::Pods)?;
         self.finished().find(|(run, _)| run.run == persistence.run).map(|(run, _)| &run.target)
     }
 
@@ -138,8 +121,7 @@ impl Record {
     /// Whether the active run must remove pending policies before it continues. `is_rollback` is set if the run is
     /// about to be rolled back.
     pub(crate) fn must_clear_policies(&self, is_rollback: bool) -> bool {
-        let pending = self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending());
-        let (Some(run), Some(persistence)) = (self.active(), pending) else { return false };
+        let (Some(run), Some(persistence)) = (self.active(), self.pending_persistence()) else { return false };
         match run.stage {
             // A policy would modify the template concurrently with the adoption.
             Stage::Persisting { .. } => is_rollback || run.adoption.is_some(),
@@ -151,8 +133,7 @@ impl Record {
 
     /// The request that reinstalls an earlier run's policy if the current run is rolled back.
     pub(crate) fn earlier_persist_request(&self, workload: &WorkloadRef) -> Option<PersistRequest> {
-        let pending = self.compacted.persistence.as_ref().filter(|persistence| persistence.is_pending());
-        let earlier = pending.filter(|persistence| self.is_of_earlier_run(persistence));
+        let earlier = self.pending_persistence().filter(|persistence| self.is_of_earlier_run(persistence));
         let persistence = self.compacted.removed_persistence.as_ref().or(earlier)?;
         let run = self.compacted.runs.iter().find(|run| run.started.run == persistence.run)?;
         let baselines = run.baselines.iter().map(|(baseline, _)| baseline.clone()).collect::<Vec<_>>();

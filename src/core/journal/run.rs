@@ -1,5 +1,7 @@
 //! The recorded state of a run, and the effect of each entry on it.
 
+use std::borrow::Borrow;
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::JournalError;
 use super::compacted::RunSummary;
-use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod, is_false};
+use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod};
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
@@ -49,6 +51,12 @@ pub enum PodDisposition {
     /// Restored to its baseline and evicted. Its replacement takes its slot.
     Evicted,
     Foreign,
+}
+
+impl PodDisposition {
+    pub(crate) const fn is_selected(self) -> bool {
+        matches!(self, Self::Selected { .. })
+    }
 }
 
 /// The recorded state of a run.
@@ -117,7 +125,7 @@ pub enum Stage {
         cause: Cause,
         since: Timestamp,
         /// The run was aborted: pods keep their applied values.
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         #[serde(rename = "keeps")]
         is_abort: bool,
     },
@@ -168,15 +176,15 @@ impl StepRecord {
 const RETAINED_SAMPLES: usize = 5;
 
 /// Distinct values with their counts, most frequent first.
-pub(crate) fn most_frequent<'a>(
-    values: impl Iterator<Item = &'a ContainerResources>,
+pub(crate) fn most_frequent(
+    values: impl Iterator<Item = impl Borrow<ContainerResources> + Ord>,
 ) -> Vec<(ContainerResources, usize)> {
-    let mut counts = BTreeMap::<&ContainerResources, usize>::new();
+    let mut counts = BTreeMap::<_, usize>::new();
     for value in values {
         *counts.entry(value).or_default() += 1;
     }
-    let mut sorted = counts.into_iter().map(|(value, n)| (value.clone(), n)).collect::<Vec<_>>();
-    sorted.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
+    let mut sorted = counts.into_iter().map(|(value, n)| (value.borrow().clone(), n)).collect::<Vec<_>>();
+    sorted.sort_by_key(|(_, n)| Reverse(*n));
     sorted
 }
 
@@ -187,6 +195,16 @@ impl Run {
 
     pub const fn is_ended(&self) -> bool {
         matches!(self.stage, Stage::Ended { .. })
+    }
+
+    /// How the run ended, if it has.
+    pub(crate) const fn outcome(&self) -> Option<&RunOutcome> {
+        if let Stage::Ended { outcome, .. } = &self.stage { Some(outcome) } else { None }
+    }
+
+    /// The index of the policy's last step.
+    pub(crate) fn last_step(&self) -> usize {
+        self.started.policy.steps.shares().len() - 1
     }
 
     /// The operator that last worked on the run.
@@ -214,13 +232,10 @@ impl Run {
 
     /// The run's summary. An unfinished run is summarized as superseded by run number `by_run`.
     pub fn summary(&self, by_run: u32, at: Timestamp) -> RunSummary {
-        let (outcome, ended, not_restored) = match &self.stage {
-            Stage::Ended { outcome, at, not_restored } => (outcome.clone(), *at, not_restored.clone()),
-            Stage::Stepping { .. }
-            | Stage::Pausing { .. }
-            | Stage::Analyzing { .. }
-            | Stage::Persisting { .. }
-            | Stage::RollingBack { .. } => (RunOutcome::Superseded { by_run }, at, Vec::new()),
+        let (outcome, ended, not_restored) = if let Stage::Ended { outcome, at, not_restored } = &self.stage {
+            (outcome.clone(), *at, not_restored.clone())
+        } else {
+            (RunOutcome::Superseded { by_run }, at, Vec::new())
         };
         RunSummary {
             started: self.started.clone(),
@@ -240,13 +255,13 @@ impl Run {
 
     /// Applies one entry. The state machine uses this too, so a resumed run cannot differ from an uninterrupted one.
     pub fn apply(&mut self, entry: Entry, at: Timestamp) -> Result<(), JournalError> {
-        let illegal = |entry: &Entry, run: u32| JournalError::Inconsistent {
+        let run = self.started.run;
+        let illegal = |entry: &Entry| JournalError::Inconsistent {
             entry: entry.name(),
             state: format!("in run {run} after it ended"),
         };
-
         if self.is_ended() && !entry.reopens_run() {
-            return Err(illegal(&entry, self.started.run));
+            return Err(illegal(&entry));
         }
         self.check_step(&entry)?;
         match entry {
@@ -295,7 +310,7 @@ impl Run {
             | Entry::PersistenceCleared
             | Entry::PersistenceRestored
             | Entry::SupersedeRequested { .. }) => {
-                return Err(illegal(&entry, self.started.run));
+                return Err(illegal(&entry));
             }
         }
         Ok(())
@@ -428,9 +443,7 @@ impl Run {
         if *generations == Generations::default() {
             return;
         }
-        for (uid, recorded) in
-            self.pods.iter_mut().filter(|(_, pod)| matches!(pod.disposition, PodDisposition::Selected { .. }))
-        {
+        for (uid, recorded) in self.pods.iter_mut().filter(|(_, pod)| pod.disposition.is_selected()) {
             let generation = generations.get(uid);
             if recorded.settled.is_none_or(|(_, known)| known != generation) {
                 recorded.settled = Some((at, generation));

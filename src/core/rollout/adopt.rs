@@ -170,7 +170,7 @@ impl Rollout {
             .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.observed.spec != SpecMatches::Target);
         let uids = outdated.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if !uids.is_empty() {
-            let last = self.run.started.policy.steps.shares().len() - 1;
+            let last = self.run.last_step();
             let (entry, _) = selection::selection_entry(&self.run, last, uids.len(), &uids, observation.pods);
             self.record(out, entry);
             self.reconcile_pods(uids.into_iter().collect(), observation, out);
@@ -383,7 +383,7 @@ impl Rollout {
             return;
         }
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
-        let step = superseding_step.unwrap_or(self.run.started.policy.steps.shares().len() - 1);
+        let step = superseding_step.unwrap_or(self.run.last_step());
         self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines, pods });
         if !is_rollback {
             self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: uids.clone() });

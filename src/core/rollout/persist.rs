@@ -7,7 +7,7 @@ use super::result::current_template;
 use super::types::event::{Event, Level};
 use super::types::observation::{Observation, ObservedWorkload};
 use super::types::outcome::RunOutcome;
-use crate::core::journal::{Entry, PodDisposition};
+use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::contains_values;
@@ -36,8 +36,7 @@ pub(super) fn outcome(
 
 pub(super) fn request(rollout: &Rollout, observation: &Observation<'_>) -> PersistRequest {
     let started = &rollout.run.started;
-    let selected =
-        rollout.run.pods.iter().filter(|(_, recorded)| matches!(recorded.disposition, PodDisposition::Selected { .. }));
+    let selected = rollout.run.pods.iter().filter(|(_, recorded)| recorded.disposition.is_selected());
     let owner_of = |uid| Some(observation.pods.get(uid)?.owner_uid.as_deref()?.to_owned());
     let mut owners = selected.filter_map(|(uid, _)| owner_of(uid)).collect::<BTreeSet<_>>();
     // Every validated pod may have been replaced by now.

@@ -14,8 +14,7 @@ use super::types::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunRes
 use crate::core::adopt::AdoptionState;
 use crate::core::evidence::Checks;
 use crate::core::exit::Exit;
-use crate::core::journal::RunSummary;
-use crate::core::journal::{Entry, PodDisposition, RecordedPod, most_frequent};
+use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::pod::PodUid;
 use crate::core::model::policy::OnDeferred;
 use crate::core::model::resources::{
@@ -41,13 +40,10 @@ pub(crate) fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &
 pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &Observation<'_>) -> RunResult {
     let mut pods =
         rollout.run.pods.iter().map(|(uid, recorded)| pod_result(rollout, uid, recorded)).collect::<Vec<_>>();
-    if let Conclusion::Ended(outcome) = conclusion
-        && outcome.is_validated()
-        && selection::covers_all_pods(&rollout.run, &rollout.counts)
-    {
+    let validated = conclusion.is_validated();
+    if validated && selection::covers_all_pods(&rollout.run, &rollout.counts) {
         pods.extend(ineligible_pods(rollout, observation).chain(replacements(rollout, observation)));
     }
-    let validated = matches!(conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
     // An adoption can end before it has patched the new pods that it selected.
     for pod in
         pods.iter_mut().filter(|pod| validated && rollout.run.adoption.is_some() && pod.state == PodState::Chosen)
@@ -94,7 +90,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
 
 fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Exit {
     // Skipped pods make only a validated run partial: after a rollback, they are at their baseline like all others.
-    let validated = matches!(conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
+    let validated = conclusion.is_validated();
     let lacks_values = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
     let needs_attention = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks_values(pod.state);
     let is_partial = pods.iter().any(needs_attention)

@@ -13,6 +13,7 @@ use super::types::cause::Cause;
 use super::types::event::Event;
 use super::types::observation::{Observation, ObservedWorkload};
 use super::types::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::control::resized_pods;
 use crate::core::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
 use crate::core::model::pod::PodUid;
 use crate::core::model::policy::Pause;
@@ -49,9 +50,7 @@ impl Rollout {
             return changed;
         }
         match self.run.stage.clone() {
-            Stage::Stepping { step } if step >= self.run.started.policy.steps.shares().len() => {
-                self.finish(observation, out)
-            }
+            Stage::Stepping { step } if step > self.run.last_step() => self.finish(observation, out),
             Stage::Stepping { step } => self.advance_step(step, observation, out),
             Stage::Pausing { step, since } => self.advance_pause(step, since, observation, out),
             Stage::Analyzing { step, .. } => {
@@ -258,7 +257,7 @@ impl Rollout {
     /// After the last step, resizes any pods that were created in the meantime and waits for pods that are starting.
     /// Ineligible pods are listed in the result.
     fn finish(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        let last = self.run.started.policy.steps.shares().len() - 1;
+        let last = self.run.last_step();
         let slots = StepSlots::of(&self.run, last, &self.counts);
         if slots.missing > 0 && self.counts.selectable > 0 {
             return self.select_pods(last, observation, out).is_some();
@@ -284,7 +283,7 @@ impl Rollout {
     }
 
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let pods = self.run.pods.values().filter(|recorded| recorded.disposition != PodDisposition::Foreign).count();
+        let pods = resized_pods(&self.run);
         self.record(out, Entry::RollbackStarted { cause: cause.clone(), is_abort: false });
         // Deny the revision now, regardless of how the rollback ends.
         // The exception is a failed replacement pod: the rollback must first show that it starts with the old values.

@@ -111,8 +111,7 @@ fn new_pods(result: &RunResult) -> Option<String> {
         let restored = wording::values_in_prose(&result.restored_persistence);
         return Some(format!("The next template change applies {restored}, as before this run."));
     }
-    let still =
-        if matches!(&result.conclusion, Conclusion::Ended(outcome) if outcome.is_validated()) { " still" } else { "" };
+    let still = if result.conclusion.is_validated() { " still" } else { "" };
     (!result.new_pod_values.is_empty())
         .then(|| format!("New pods{still} get {}.", wording::values_in_prose(&result.new_pod_values)))
 }

@@ -294,8 +294,7 @@ pub(crate) fn preempted_summary(pods: &[String]) -> String {
 
 /// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
 pub(crate) fn uncovered_suffix(result: &RunResult, steps: &[Share], eligible: usize) -> String {
-    let is_validated = matches!(&result.conclusion, Conclusion::Ended(outcome) if outcome.is_validated());
-    let excluded = describe_uncovered(steps, eligible).filter(|_| is_validated);
+    let excluded = describe_uncovered(steps, eligible).filter(|_| result.conclusion.is_validated());
     excluded.map_or(String::new(), |excluded| format!(" ({excluded})"))
 }
 

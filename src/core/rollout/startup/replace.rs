@@ -160,7 +160,7 @@ impl Rollout {
         }
         let Some(baseline) = self.run.distinct_baselines().into_iter().next() else { return };
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect();
-        let step = self.run.started.policy.steps.shares().len() - 1;
+        let step = self.run.last_step();
         self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines: vec![baseline], pods });
         self.reconcile_pods(uids, observation, out);
     }

@@ -90,6 +90,11 @@ impl Conclusion {
     pub const fn cause(&self) -> Option<&Cause> {
         if let Self::Ended(outcome) = self { outcome.cause() } else { None }
     }
+
+    /// Whether the run ended and every step passed.
+    pub(crate) const fn is_validated(&self) -> bool {
+        matches!(self, Self::Ended(outcome) if outcome.is_validated())
+    }
 }
 
 /// The last event of a run, and the last line of `-o json`.
@@ -153,13 +158,9 @@ pub struct PodResult {
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// The pod's baseline; empty if the run did not touch it.
-    #[serde(skip_serializing_if = "is_empty")]
+    #[serde(skip_serializing_if = "ContainerResources::is_empty")]
     #[serde(rename = "before")]
     pub baseline: Arc<ContainerResources>,
-}
-
-fn is_empty(resources: &Arc<ContainerResources>) -> bool {
-    resources.is_empty()
 }
 
 impl PodResult {

@@ -3,8 +3,6 @@
 
 mod acquire;
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -14,7 +12,7 @@ use super::in_flight::InFlightByNode;
 use super::reconcile::{PodEvictor, run_reconcile_loop};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::core::journal::{Entry, Record, Run, Stage, StepRecord};
+use crate::core::journal::{Entry, Record, Run, Stage, StepRecord, most_frequent};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
@@ -390,8 +388,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
 
 /// The revision with pending persistence, according to the record.
 fn pending_revision(record: &Record) -> Option<String> {
-    let known = record.compacted.persistence.as_ref().filter(|known| known.is_pending());
-    known.map(|known| known.revision.short().to_owned())
+    record.pending_persistence().map(|pending| pending.revision.short().to_owned())
 }
 
 /// The wait for an unreachable API server.
@@ -408,15 +405,12 @@ fn resumed_step(run: &Run, step: &StepRecord) -> ResumedStep {
 
 /// The distinct baselines, most frequent first: recorded values for touched pods, current values for the rest.
 fn planned_baselines(run: &Run, plan: &Plan) -> Vec<ContainerResources> {
-    let mut counts = BTreeMap::<ContainerResources, usize>::new();
-    for (pod, _) in plan.eligible() {
+    let baselines = plan.eligible().map(|(pod, _)| {
         let mut baseline = (*pod.before).clone();
         if let Some(recorded) = run.pods.get(&pod.uid) {
             baseline.extend(recorded.baseline.iter().map(|(name, resources)| (name.clone(), *resources)));
         }
-        *counts.entry(baseline).or_default() += 1;
-    }
-    let mut baselines = counts.into_iter().collect::<Vec<_>>();
-    baselines.sort_by_key(|(_, pods)| std::cmp::Reverse(*pods));
-    baselines.into_iter().map(|(baseline, _)| baseline).collect()
+        baseline
+    });
+    most_frequent(baselines).into_iter().map(|(baseline, _)| baseline).collect()
 }

@@ -103,21 +103,20 @@ impl PodReconciler<'_> {
     /// Whether pods of a superseded run must be restored now. They keep their values until a step selects them, to
     /// avoid shrinking only to grow again. Those that no step selects are restored after the last step.
     fn restores_superseded(&self) -> bool {
-        let steps = self.run.started.policy.steps.shares().len();
-        self.run.is_rolling_back() || matches!(self.run.stage, Stage::Stepping { step } if step >= steps)
+        self.run.is_rolling_back() || matches!(self.run.stage, Stage::Stepping { step } if step > self.run.last_step())
     }
 
     fn goal(&self, recorded: &RecordedPod, before: Option<&TrackedRunPod>) -> PodGoal {
         match (&self.run.stage, before.map(|pod| &pod.goal)) {
             // A pod whose restore was abandoned is not retried.
             (_, Some(goal @ PodGoal::RestoreAbandoned(_)))
-                if self.run.is_rolling_back() || !matches!(recorded.disposition, PodDisposition::Selected { .. }) =>
+                if self.run.is_rolling_back() || !recorded.disposition.is_selected() =>
             {
                 goal.clone()
             }
             (Stage::RollingBack { is_abort: true, .. }, _) => PodGoal::Current,
             (Stage::RollingBack { .. }, _) => PodGoal::Baseline,
-            _ if matches!(recorded.disposition, PodDisposition::Selected { .. }) => PodGoal::Target,
+            _ if recorded.disposition.is_selected() => PodGoal::Target,
             _ => PodGoal::Baseline,
         }
     }
