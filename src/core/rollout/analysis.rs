@@ -22,7 +22,7 @@ use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, OnInconclusive};
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::state::{self, AnalysisDecision, AnalysisState, AnalysisWait, build_queries};
-use crate::core::journal::{Entry, PodDisposition, Run};
+use crate::core::journal::{Entry, Run};
 use crate::core::model::pod::PodUid;
 
 /// Maximum pods listed in a failure message.
@@ -69,7 +69,8 @@ pub(super) fn advance(
         state::AnalysisAction::Wait { .. } => AnalysisStep::Wait,
         state::AnalysisAction::Query(due) => {
             let baseline_at = rollout.run.superseded_targets.is_empty().then_some(rollout.run.at);
-            let selector = selector(&rollout.workload, &policy);
+            let scope = SelectorScope::Workload(&rollout.workload);
+            let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: policy.lookback };
             out.queries = Some(build_queries(&evaluators, &due, &selector, observation.now, baseline_at));
             progress.in_flight = Some(observation.now);
             rollout.analysis = Some(progress);
@@ -153,23 +154,18 @@ fn measurements_from(
                 .find(|completed| completed.query.evaluator == name && completed.query.is_baseline == baseline)
         };
         let current = find_query(false)?;
-        // A failed baseline query is an error, because judging without the baseline would change the comparison.
-        let failed = [Some(current), find_query(true)]
-            .into_iter()
-            .flatten()
-            .find_map(|completed| completed.response.as_ref().err());
-        let measurement = match (&current.response, failed) {
-            (Ok(result), None) => {
-                let baseline = find_query(true)
-                    .and_then(|completed| Some((completed.query.at, completed.response.as_ref().ok()?)));
+        let baseline =
+            find_query(true).map(|baseline| baseline.response.as_ref().map(|result| (baseline.query.at, result)));
+        Some(match (&current.response, baseline.transpose()) {
+            (Ok(result), Ok(baseline)) => {
                 let results = EvaluatorResults { current: result, baseline };
                 Measurement::new(policy, evaluator, &current.query, &expected, results, &server)
             }
-            (Err(failed), _) | (Ok(_), Some(failed)) => {
+            // A failed baseline query is an error, because judging without the baseline would change the comparison.
+            (Err(failed), _) | (Ok(_), Err(failed)) => {
                 Measurement::error(policy, evaluator, &current.query, failed.message.clone(), failed.is_permanent)
             }
-        };
-        Some(measurement)
+        })
     };
     evaluators.iter().filter_map(|evaluator| measure(&**evaluator)).collect()
 }
@@ -222,10 +218,7 @@ fn next_action(
 
 /// The run's selected pods that still exist.
 fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
-    rollout
-        .pods
-        .iter()
-        .filter(|(_, pod)| matches!(pod.disposition, Some(PodDisposition::Selected { .. })) && !pod.is_gone())
+    rollout.pods.iter().filter(|(_, pod)| pod.is_selected())
 }
 
 /// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.
@@ -260,26 +253,15 @@ fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPo
         (*uid, CanaryPod { name: &recorded.name, restarts_before: &recorded.restarts, resize_restarts })
     });
     let canary = canary.collect::<BTreeMap<_, _>>();
+    // Pods resized by a superseded run are not in the control group.
+    let unselected =
+        rollout.pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.disposition.is_none());
     let control = match rollout.run.started.policy.analysis.control {
-        // Pods resized by a superseded run are not in the control group.
-        ControlMode::Auto => {
-            let unselected = rollout
-                .pods
-                .iter()
-                .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.disposition.is_none());
-            unselected.map(|(uid, _)| uid).collect::<BTreeSet<_>>()
-        }
+        ControlMode::Auto => unselected.map(|(uid, _)| uid).collect(),
         ControlMode::None => BTreeSet::new(),
     };
     ExpectedPods::new(&rollout.workload, &target_containers(&rollout.run), &canary, &control, observation.pods)
         .with_memory_requests(&rollout.run.started.target)
-}
-
-fn selector<'a>(
-    workload: &'a crate::core::model::workload::WorkloadRef,
-    policy: &'a AnalysisPolicy,
-) -> SeriesSelector<'a> {
-    SeriesSelector { scope: SelectorScope::Workload(workload), source: &policy.prometheus, lookback: policy.lookback }
 }
 
 /// The failure message: the failing pods with their values and cutoffs.

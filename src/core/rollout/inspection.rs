@@ -77,7 +77,7 @@ pub(crate) fn inspect_run(
         if is_aborted && recorded.is_some_and(|recorded| recorded.disposition != PodDisposition::Foreign) {
             if pod.observed.spec == SpecMatches::Baseline && matches!(pod.progress, PodProgress::Foreign(_)) {
                 // The abort reverted the resize; no other client did.
-                pod.progress = PodProgress::NeedsPatch { tries: 0, retry_at: None };
+                pod.progress = PodProgress::NEEDS_FIRST_PATCH;
             }
             pod.freeze();
         }

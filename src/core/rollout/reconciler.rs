@@ -30,8 +30,7 @@ use super::types::wait_reason::WaitingOn;
 use crate::core::adopt;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::eviction::objects::Target;
-use crate::core::journal::RunSummary;
-use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Record, Run, Stage};
+use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Record, Run, RunSummary, Stage};
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
@@ -374,11 +373,7 @@ impl Rollout {
             now: observation.connected_now,
             server_minor: self.server_minor,
         };
-        let mut excluded = [
-            (ExclusionReason::Foreign, Vec::new()),
-            (ExclusionReason::Skipped, Vec::new()),
-            (ExclusionReason::Evicted, Vec::new()),
-        ];
+        let mut excluded = BTreeMap::<ExclusionReason, Vec<PodUid>>::new();
         for uid in uids {
             let view = observation.pods.get(&uid);
             let before = self.pods.get(&uid);
@@ -386,23 +381,15 @@ impl Rollout {
                 self.pods.remove(&uid);
                 continue;
             };
-            out.events.extend(self.pod_event(
-                &uid,
-                &pod,
-                before.and_then(TrackedRunPod::state_and_message).as_ref(),
-                observation,
-            ));
-            match (&pod.progress, pod.disposition) {
-                (PodProgress::Foreign(_), Some(PodDisposition::Foreign)) => {}
-                (PodProgress::Foreign(_), _) => excluded[0].1.push(uid.clone()),
-                (PodProgress::DoesNotFit { evict: true, .. }, _) => excluded[2].1.push(uid.clone()),
-                (PodProgress::DoesNotFit { .. }, _) => excluded[1].1.push(uid.clone()),
-                _ => {}
+            let shown = before.and_then(TrackedRunPod::state_and_message);
+            out.events.extend(self.pod_event(&uid, &pod, shown.as_ref(), observation));
+            if let Some(reason) = pod.unrecorded_exclusion() {
+                excluded.entry(reason).or_default().push(uid.clone());
             }
             self.pods.insert(uid, pod);
         }
         let mut excluded_uids = BTreeSet::new();
-        for (reason, pods) in excluded.into_iter().filter(|(_, pods)| !pods.is_empty()) {
+        for (reason, pods) in excluded {
             excluded_uids.extend(pods.iter().cloned());
             self.record(out, Entry::PodsExcluded { why: reason, pods });
         }
@@ -428,22 +415,7 @@ impl Rollout {
             pod.unavailable |= resize.restarts;
             pod.attempt_started.get_or_insert(now);
         }
-        // Record the restart counts again, so that the resize is not blamed for earlier restarts.
-        let candidates = if self.counts.restarted > 0 { Some(&self.pods) } else { None };
-        let restarted = candidates.into_iter().flatten();
-        let restarted = restarted
-            .filter(|(_, pod)| pod.observed.restarted && !matches!(pod.progress, PodProgress::NeedsPatch { .. }));
-        let restarted = restarted.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
-        if let Stage::Stepping { step } = self.run.stage
-            && !restarted.is_empty()
-        {
-            let (entry, _) =
-                selection::selection_entry(&self.run, step, self.counts.touched(), &restarted, observation.pods);
-            self.record(out, entry);
-            for uid in &restarted {
-                self.pods.entry(uid.clone()).and_modify(|pod| pod.observed.restarted = false);
-            }
-        }
+        self.record_early_restarts(observation, out);
         let to_evict = evictions::next_evictions(&self.run, &self.pods, observation);
         evictions::mark_requested(&mut self.pods, &to_evict, now);
         if !batch.resizes.is_empty() || !to_evict.is_empty() {
@@ -452,6 +424,26 @@ impl Rollout {
         out.resizes.extend(batch.resizes);
         out.evictions.extend(to_evict);
         batch.blockers
+    }
+
+    /// Records the restart counts of pods that restarted before their resize, so that the resize is not blamed.
+    fn record_early_restarts(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let Stage::Stepping { step } = self.run.stage else { return };
+        if self.counts.restarted == 0 {
+            return;
+        }
+        let mut restarted = Vec::new();
+        for (uid, pod) in &mut self.pods {
+            if pod.observed.restarted && !matches!(pod.progress, PodProgress::NeedsPatch { .. }) {
+                pod.observed.restarted = false;
+                restarted.push(uid.clone());
+            }
+        }
+        if !restarted.is_empty() {
+            let (entry, _) =
+                selection::selection_entry(&self.run, step, self.counts.touched(), &restarted, observation.pods);
+            self.record(out, entry);
+        }
     }
 
     /// Records a requested stop once no request is in flight.

@@ -114,9 +114,10 @@ impl PodCounts {
             PodProgress::Eligible => self.selectable += 1,
             PodProgress::Ineligible { temporary } => self.temporarily_ineligible += usize::from(temporary),
             PodProgress::PatchSent { .. } => self.requests_in_flight += 1,
+            PodProgress::Resizing(ResizeState::Deferred(_)) => self.deferred += 1,
+            PodProgress::Resizing(_) => self.resizing += 1,
             PodProgress::Failed(..) if self.failed.is_none() => self.failed = Some(uid.clone()),
             PodProgress::NeedsPatch { .. }
-            | PodProgress::Resizing(_)
             | PodProgress::AtTarget { .. }
             | PodProgress::Restored
             | PodProgress::NotRestored(_)
@@ -155,11 +156,6 @@ impl PodCounts {
             && self.deadline.is_none_or(|first| until < first)
         {
             self.deadline = Some(until);
-        }
-        if let PodProgress::Resizing(state) = &pod.progress {
-            let is_deferred = matches!(state, ResizeState::Deferred(_));
-            self.deferred += usize::from(is_deferred);
-            self.resizing += usize::from(!is_deferred);
         }
         // An abort does not wait for pods that it leaves unchanged.
         let is_settled = pod.goal == PodGoal::Current && pod.is_settled();

@@ -10,7 +10,7 @@ use super::restart_limits::RestartLimits;
 use super::state::{PodProgress, TrackedRunPod};
 use crate::core::journal::{Run, Stage};
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::resize::{self, ResizeState};
+use crate::core::model::resize;
 use crate::core::model::resources::ContainerResources;
 use crate::core::rollout::types::effect::Resize;
 use crate::core::rollout::types::observation::Observation;
@@ -116,17 +116,16 @@ pub(crate) fn next_patches(
     out
 }
 
-/// Adds this run's resizes in flight to `others`, by node. A Deferred resize does not occupy the kubelet.
+/// Adds this run's resizes in flight to the counts in `nodes`. A Deferred resize does not occupy the kubelet.
 pub(crate) fn in_flight_by_node(
     pods: &BTreeMap<PodUid, TrackedRunPod>,
-    others: BTreeMap<Arc<str>, usize>,
+    mut nodes: BTreeMap<Arc<str>, usize>,
 ) -> BTreeMap<Arc<str>, usize> {
-    let is_deferred = |pod: &TrackedRunPod| matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
-    let in_flight = pods.values().filter(|pod| pod.is_in_flight() && !is_deferred(pod));
-    in_flight.filter_map(|pod| pod.node.clone()).fold(others, |mut nodes, node| {
+    let in_flight = pods.values().filter(|pod| pod.is_in_flight() && !pod.progress.is_deferred());
+    for node in in_flight.filter_map(|pod| pod.node.clone()) {
         *nodes.entry(node).or_default() += 1;
-        nodes
-    })
+    }
+    nodes
 }
 
 /// The pods that need a patch, in priority order, each with the end of its backoff.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::core::backoff::Backoff;
-use crate::core::journal::PodDisposition;
+use crate::core::journal::{ExclusionReason, PodDisposition};
 use crate::core::model::resize::ResizeState;
 use crate::core::rollout::health::readiness::ReadinessLosses;
 use crate::core::rollout::types::cause::Cause;
@@ -140,6 +140,13 @@ pub(crate) enum PodProgress {
 }
 
 impl PodProgress {
+    /// Needs a patch, with no failed attempt so far.
+    pub(crate) const NEEDS_FIRST_PATCH: Self = Self::NeedsPatch { tries: 0, retry_at: None };
+
+    pub(crate) const fn is_deferred(&self) -> bool {
+        matches!(self, Self::Resizing(ResizeState::Deferred(_)))
+    }
+
     /// Whether both are the same state, ignoring messages and counters.
     pub(crate) fn is_same_state(&self, other: &Self) -> bool {
         match (self, other) {
@@ -177,6 +184,11 @@ impl TrackedRunPod {
         }
     }
 
+    /// Whether a step has selected the pod, and it still exists.
+    pub(crate) const fn is_selected(&self) -> bool {
+        matches!(self.disposition, Some(PodDisposition::Selected { .. })) && !self.is_gone()
+    }
+
     pub(crate) const fn is_gone(&self) -> bool {
         matches!(self.progress, PodProgress::Gone(_))
     }
@@ -187,6 +199,18 @@ impl TrackedRunPod {
             && !self.is_gone()
     }
 
+    /// Why the run must exclude the pod, unless the record already shows that.
+    pub(crate) const fn unrecorded_exclusion(&self) -> Option<ExclusionReason> {
+        match (&self.progress, self.disposition) {
+            (PodProgress::Foreign(_), disposition) if !matches!(disposition, Some(PodDisposition::Foreign)) => {
+                Some(ExclusionReason::Foreign)
+            }
+            (PodProgress::DoesNotFit { evict: true, .. }, _) => Some(ExclusionReason::Evicted),
+            (PodProgress::DoesNotFit { .. }, _) => Some(ExclusionReason::Skipped),
+            _ => None,
+        }
+    }
+
     /// Selected, but never patched.
     pub(crate) const fn is_unpatched(&self) -> bool {
         matches!((&self.progress, &self.goal), (PodProgress::NeedsPatch { tries: 0, .. }, PodGoal::Target))
@@ -195,10 +219,7 @@ impl TrackedRunPod {
     /// Whether the pod counts toward `--max-in-flight`. A Deferred pod in a rollback does not, because restoring
     /// another pod may free the capacity that it needs.
     pub(crate) const fn is_in_flight(&self) -> bool {
-        let is_deferred_restore = matches!(
-            (&self.progress, &self.goal),
-            (PodProgress::Resizing(ResizeState::Deferred(_)), PodGoal::Baseline)
-        );
+        let is_deferred_restore = self.progress.is_deferred() && matches!(self.goal, PodGoal::Baseline);
         let needs_resend = matches!(self.progress, PodProgress::NeedsPatch { .. }) && self.observed.resize_outstanding;
         matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)) && !is_deferred_restore
             || needs_resend
@@ -286,7 +307,7 @@ impl TrackedRunPod {
         };
         self.progress = match response {
             // The response is about a previous goal.
-            _ if goal_changed => PodProgress::NeedsPatch { tries: 0, retry_at: None },
+            _ if goal_changed => PodProgress::NEEDS_FIRST_PATCH,
             ResizePatchResult::Accepted => PodProgress::Resizing(ResizeState::Pending),
             ResizePatchResult::NodeCapacity { message } => {
                 refused(message, |pod, message| Cause::Infeasible { pod, message }, PodState::Infeasible)

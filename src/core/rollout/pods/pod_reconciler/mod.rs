@@ -3,7 +3,6 @@
 
 mod transitions;
 
-use self::transitions::FOREIGN;
 use std::time::Duration;
 
 use crate::core::journal::{PodDisposition, RecordedPod, Run, Stage};
@@ -39,15 +38,12 @@ pub(crate) fn reconcile_pod(
     view: Option<&PodView>,
     before: Option<&TrackedRunPod>,
 ) -> Option<TrackedRunPod> {
-    let Some(recorded) = reconciler
-        .run
-        .pods
-        .get(uid)
-        .filter(|recorded| recorded.disposition != PodDisposition::Superseded || reconciler.restores_superseded())
-    else {
-        return view
-            .filter(|view| resize::gone_reason(view).is_none())
-            .map(|view| reconciler.reconcile_unselected(uid, view, before));
+    let has_goal = |recorded: &&RecordedPod| {
+        recorded.disposition != PodDisposition::Superseded || reconciler.restores_superseded()
+    };
+    let Some(recorded) = reconciler.run.pods.get(uid).filter(has_goal) else {
+        let view = view.filter(|view| resize::gone_reason(view).is_none())?;
+        return Some(reconciler.reconcile_unselected(uid, view, before));
     };
     let mut pod = reconciler.with_current_goal(recorded, before);
     if let Some(view) = view {
@@ -60,9 +56,7 @@ pub(crate) fn reconcile_pod(
         pod.since = reconciler.now;
     }
     // Time spent Deferred does not count toward the resize timeout.
-    let was_deferred = matches!(pod.progress, PodProgress::Resizing(ResizeState::Deferred(_)));
-    let is_deferred = matches!(progress, PodProgress::Resizing(ResizeState::Deferred(_)));
-    if was_deferred && !is_deferred {
+    if pod.progress.is_deferred() && !progress.is_deferred() {
         pod.attempt_started = None;
     }
     if matches!(progress, PodProgress::Resizing(_)) {
@@ -123,38 +117,22 @@ impl PodReconciler<'_> {
 
     /// The pod with its current goal. Progress toward a different goal is discarded.
     fn with_current_goal(&self, recorded: &RecordedPod, before: Option<&TrackedRunPod>) -> TrackedRunPod {
-        let goal = self.goal(recorded, before);
-        match before {
-            Some(pod) if pod.goal == goal => TrackedRunPod { disposition: Some(recorded.disposition), ..pod.clone() },
-            Some(pod) => {
-                // An abort leaves a resized pod as it is, and a foreign pod stays foreign.
-                let is_final = matches!(
-                    (&pod.progress, &goal),
-                    (PodProgress::AtTarget { .. }, PodGoal::Current) | (PodProgress::Foreign(_), _)
-                );
-                let progress = if let PodProgress::PatchSent { tries, .. } = pod.progress {
-                    PodProgress::PatchSent { tries, goal_changed: true }
-                } else if is_final {
-                    pod.progress.clone()
-                } else {
-                    PodProgress::NeedsPatch { tries: 0, retry_at: None }
-                };
-                let TrackedRunPod { lost_patch_until, eviction, mutated, losses, .. } = *pod;
-                TrackedRunPod {
-                    lost_patch_until,
-                    eviction,
-                    mutated,
-                    losses,
-                    ..TrackedRunPod::new(Some(recorded.disposition), goal, progress, self.now)
-                }
-            }
-            None => TrackedRunPod::new(
-                Some(recorded.disposition),
-                goal,
-                PodProgress::NeedsPatch { tries: 0, retry_at: None },
-                self.now,
-            ),
+        let (disposition, goal) = (Some(recorded.disposition), self.goal(recorded, before));
+        let Some(pod) = before else {
+            return TrackedRunPod::new(disposition, goal, PodProgress::NEEDS_FIRST_PATCH, self.now);
+        };
+        if pod.goal == goal {
+            return TrackedRunPod { disposition, ..pod.clone() };
         }
+        let progress = match (&pod.progress, &goal) {
+            (PodProgress::PatchSent { tries, .. }, _) => PodProgress::PatchSent { tries: *tries, goal_changed: true },
+            // An abort leaves a resized pod as it is, and a foreign pod stays foreign.
+            (PodProgress::AtTarget { .. }, PodGoal::Current) | (PodProgress::Foreign(_), _) => pod.progress.clone(),
+            _ => PodProgress::NEEDS_FIRST_PATCH,
+        };
+        let TrackedRunPod { lost_patch_until, eviction, mutated, losses, .. } = *pod;
+        let next = TrackedRunPod::new(disposition, goal, progress, self.now);
+        TrackedRunPod { lost_patch_until, eviction, mutated, losses, ..next }
     }
 
     fn observe(&self, recorded: Option<&RecordedPod>, view: &PodView) -> PodFacts {
@@ -248,15 +226,15 @@ impl PodReconciler<'_> {
 
     /// The progress implied by the pod's spec and status, ignoring timeouts.
     fn observed_progress(&self, recorded: &RecordedPod, view: Option<&PodView>, pod: &TrackedRunPod) -> PodProgress {
-        let gone = view.map_or(Some("the pod is gone"), resize::gone_reason);
-        let Some(view) = view.filter(|_| gone.is_none()) else {
-            return PodProgress::Gone(gone.unwrap_or_default());
-        };
+        let Some(view) = view else { return PodProgress::Gone("the pod is gone") };
+        if let Some(reason) = resize::gone_reason(view) {
+            return PodProgress::Gone(reason);
+        }
         if recorded.disposition == PodDisposition::Foreign {
             return if let PodProgress::Foreign(_) = &pod.progress {
                 pod.progress.clone()
             } else {
-                PodProgress::Foreign(FOREIGN.into())
+                PodProgress::Foreign("another client changed its resources".into())
             };
         }
         if let PodProgress::PatchSent { .. }
@@ -399,11 +377,7 @@ const fn is_resize_unstarted(progress: &PodProgress) -> bool {
 
 /// `NeedsPatch`, keeping the retry count and backoff if the pod is already in that state.
 fn needs_patch(progress: &PodProgress) -> PodProgress {
-    if let PodProgress::NeedsPatch { .. } = progress {
-        progress.clone()
-    } else {
-        PodProgress::NeedsPatch { tries: 0, retry_at: None }
-    }
+    if let PodProgress::NeedsPatch { .. } = progress { progress.clone() } else { PodProgress::NEEDS_FIRST_PATCH }
 }
 
 /// Whether the record shows the pod at target and ready, with no spec or readiness change since.

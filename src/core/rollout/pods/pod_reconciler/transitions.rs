@@ -1,5 +1,7 @@
 //! Health checks and timeouts, which decide when a pod fails or its restore is abandoned.
 
+use std::time::Duration;
+
 use super::{MIN_READY_AFTER_RESTART, PodReconciler};
 use crate::core::journal::RecordedPod;
 use crate::core::model::pod::PodView;
@@ -12,7 +14,6 @@ use crate::core::rollout::pods::state::{PodGoal, PodProgress, TrackedRunPod, kub
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::event::PodState;
 use crate::core::time::{ConnectedInstant, Deadlines};
-use std::time::Duration;
 
 /// How long a resize error is tolerated. The kubelet retries on every sync (10 s), and a container that has just
 /// started has no memory usage statistics to check a limit against.
@@ -30,7 +31,6 @@ impl PodTransition {
     }
 }
 
-pub(super) const FOREIGN: &str = "another client changed its resources";
 const CANCEL_FAILED: &str = "its pending resize could not be cancelled";
 
 impl PodReconciler<'_> {
@@ -59,14 +59,9 @@ impl PodReconciler<'_> {
                 PodTransition::To(progress) if progress.is_same_state(&pod.progress) => pod.progress = progress,
                 PodTransition::To(progress) => (pod.progress, pod.since) = (progress, self.now),
                 PodTransition::AbandonRestore(reason) => {
-                    let lost_patch_until = pod.lost_patch_until;
-                    let next = TrackedRunPod::new(
-                        pod.disposition,
-                        PodGoal::RestoreAbandoned(reason),
-                        PodProgress::NeedsPatch { tries: 0, retry_at: None },
-                        self.now,
-                    );
-                    let TrackedRunPod { restarts, mutated, observed, eviction, node, .. } = pod;
+                    let TrackedRunPod { lost_patch_until, restarts, mutated, observed, eviction, node, .. } = pod;
+                    let goal = PodGoal::RestoreAbandoned(reason);
+                    let next = TrackedRunPod::new(pod.disposition, goal, PodProgress::NEEDS_FIRST_PATCH, self.now);
                     let mut pod =
                         TrackedRunPod { lost_patch_until, eviction, restarts, mutated, observed, node, ..next };
                     pod.progress = self.observed_progress(recorded, Some(view), &pod);
@@ -110,10 +105,8 @@ impl PodReconciler<'_> {
         if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
             && deadlines.has_elapsed(began, policy.resize_timeout)
         {
-            return PodTransition::failed(
-                PodState::Chosen,
-                Cause::NotSent { pod: name, waited: self.now.since(began) },
-            );
+            let cause = Cause::NotSent { pod: name, waited: self.now.since(began) };
+            return PodTransition::failed(PodState::Chosen, cause);
         }
         if let PodProgress::Resizing(state) = &pod.progress {
             return self.evaluate_resizing(name, state, (pod.since, began), deadlines);
@@ -131,10 +124,8 @@ impl PodReconciler<'_> {
             if ready_since.is_some_and(|ready_since| deadlines.has_elapsed(ready_since, min_ready)) {
                 *awaiting_ready_since = None;
             } else if deadlines.has_elapsed(since, policy.resize_timeout.saturating_add(min_ready)) {
-                return PodTransition::failed(
-                    PodState::Applied,
-                    Cause::NotReady { pod: name, waited: self.now.since(since) },
-                );
+                let cause = Cause::NotReady { pod: name, waited: self.now.since(since) };
+                return PodTransition::failed(PodState::Applied, cause);
             }
         }
         PodTransition::Unchanged
@@ -224,9 +215,12 @@ impl PodReconciler<'_> {
             return PodTransition::AbandonRestore("the patch could not be applied".into());
         }
         if let PodProgress::Resizing(state) = &pod.progress {
-            let is_deferred = matches!(state, ResizeState::Deferred(_));
-            let timeout = if is_deferred { policy.deferred_timeout } else { policy.resize_timeout };
-            if deadlines.has_elapsed(if is_deferred { pod.since } else { began }, timeout) {
+            let (since, timeout) = if pod.progress.is_deferred() {
+                (pod.since, policy.deferred_timeout)
+            } else {
+                (began, policy.resize_timeout)
+            };
+            if deadlines.has_elapsed(since, timeout) {
                 let (pod_state, message) = (to_pod_state(state), kubelet_message(state));
                 let colon = if message.is_empty() { "" } else { ": " };
                 return PodTransition::AbandonRestore(
