@@ -1,6 +1,8 @@
 //! A run's adoption stage: `--persist=adopt` writes the validated values into the template, and a rollback or abort
 //! removes them. One task is in flight at a time, and its plan is recorded before any write.
 
+use std::collections::BTreeMap;
+
 use super::pods::selection;
 use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
@@ -9,13 +11,12 @@ use super::types::event::PodState;
 use super::types::observation::{Observation, ObservedWorkload};
 use super::types::outcome::{RunOutcome, StopReason};
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask, with_live_requests};
-use crate::core::journal::{Entry, ExclusionReason, PodDisposition, SelectedPod, Stage};
+use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::with_earlier_values;
-use crate::core::rollout::health;
+use crate::core::persist::{ResourceBlock, with_earlier_values};
 use crate::core::time::ConnectedInstant;
 
 /// Adoption state that is kept in memory only.
@@ -75,9 +76,7 @@ impl Rollout {
                 out.warn(forced_release_warning(&self.workload, &why));
                 RunOutcome::ValidatedWithoutPersistence
             }
-            AdoptionOutcome::Done | AdoptionOutcome::NothingToUndo | AdoptionOutcome::NormalRollout { .. }
-                if is_rollback =>
-            {
+            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { .. } if is_rollback => {
                 RunOutcome::ValidatedWithoutPersistence
             }
             AdoptionOutcome::NothingToUndo => RunOutcome::ValidatedWithoutPersistence,
@@ -167,8 +166,8 @@ impl Rollout {
             .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.observed.spec != SpecMatches::Target);
         let uids = outdated.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if !uids.is_empty() {
-            let last = self.run.last_step();
-            let (entry, _) = selection::selection_entry(&self.run, last, uids.len(), &uids, observation.pods);
+            let entry =
+                selection::selection_entry(&self.run, self.run.last_step(), uids.len(), &uids, observation.pods);
             self.record(out, entry);
             self.reconcile_pods(uids.into_iter().collect(), observation, out);
         }
@@ -290,14 +289,13 @@ impl Rollout {
     /// Records the end of the undo. `remaining` is the adoption if its values are still in the template.
     fn end_undo(&mut self, remaining: Option<&Adoption>, out: &mut PendingOutput) {
         let old = remaining.map(|adoption| if adoption.is_undo { &adoption.desired } else { &adoption.previous });
-        let unrestored = old.into_iter().flatten().map(|(name, old)| (name.clone(), old.values())).collect();
+        let unrestored = old.map(block_values).unwrap_or_default();
         self.record(out, Entry::TemplateRestored { unrestored });
     }
 
     fn track_written_values(&mut self) {
         if let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption {
-            self.adopting.written =
-                adoption.desired.iter().map(|(name, resources)| (name.clone(), resources.values())).collect();
+            self.adopting.written = block_values(&adoption.desired);
         }
     }
 
@@ -349,11 +347,7 @@ impl Rollout {
         if !is_rollback && superseding_step.is_none() {
             return;
         }
-        let adopted = undo
-            .previous
-            .iter()
-            .map(|(name, previous)| (name.clone(), previous.values()))
-            .collect::<ContainerResources>();
+        let adopted = block_values(&undo.previous);
         let values = if is_rollback { &self.run.started.target } else { &adopted };
         let new_pods = observation.pods.values().filter(|pod| {
             let is_new =
@@ -362,31 +356,24 @@ impl Rollout {
                 !pod.is_ready() && values_without_adoption(pod, undo) != pod.desired_of(undo.desired.keys());
             is_new && contains_values(&pod.desired_of(values.keys()), values) && (is_rollback || is_unready)
         });
-        let (mut baselines, mut pods) = (Vec::new(), Vec::new());
-        for pod in new_pods {
-            let before = values_without_adoption(pod, undo);
-            let baseline = baselines.iter().position(|resources| *resources == before).unwrap_or_else(|| {
-                baselines.push(before);
-                baselines.len() - 1
-            });
-            pods.push(SelectedPod {
-                uid: pod.uid.clone(),
-                name: pod.name.clone(),
-                baseline,
-                restarts: health::restarts(pod),
-            });
-        }
+        let pods = new_pods.collect::<Vec<_>>();
         if pods.is_empty() {
             return;
         }
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect::<Vec<_>>();
         let step = superseding_step.unwrap_or(self.run.last_step());
-        self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines, pods });
+        let baselines = pods.into_iter().map(|pod| (pod, values_without_adoption(pod, undo)));
+        self.record(out, selection::entry_with_baselines(step, uids.len(), baselines));
         if !is_rollback {
             self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: uids.clone() });
         }
         self.reconcile_pods(uids.into_iter().collect(), observation, out);
     }
+}
+
+/// The parsed values of a template's `resources` blocks.
+pub(super) fn block_values(blocks: &BTreeMap<String, ResourceBlock>) -> ContainerResources {
+    blocks.iter().map(|(name, block)| (name.clone(), block.values())).collect()
 }
 
 /// Whether the pod's resize is in flight, or can start as soon as the pod runs.

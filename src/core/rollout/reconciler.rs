@@ -440,7 +440,7 @@ impl Rollout {
             }
         }
         if !restarted.is_empty() {
-            let (entry, _) =
+            let entry =
                 selection::selection_entry(&self.run, step, self.counts.touched(), &restarted, observation.pods);
             self.record(out, entry);
         }

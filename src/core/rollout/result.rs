@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::adopt::block_values;
 use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
@@ -140,7 +141,7 @@ fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool
     let run = &rollout.run;
     let template = match &run.adoption {
         Some(AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) => {
-            adoption.previous.iter().map(|(name, resources)| (name.clone(), resources.values())).collect()
+            block_values(&adoption.previous)
         }
         Some(AdoptionState::Requested { .. }) | None => current_template(rollout, observation),
     };
@@ -383,7 +384,7 @@ fn ineligible_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -
 }
 
 /// The exit code of a conclusion. `is_partial` is set if some pods or the template lack the intended values.
-pub(super) fn exit_of(conclusion: &Conclusion, is_partial: bool) -> Exit {
+fn exit_of(conclusion: &Conclusion, is_partial: bool) -> Exit {
     match conclusion {
         Conclusion::Ended(RunOutcome::Aborted { .. }) => Exit::Done,
         Conclusion::Ended(

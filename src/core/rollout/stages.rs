@@ -126,8 +126,9 @@ impl Rollout {
         let uids = selection::pods_to_select(&self.run, &self.pods, slots.missing);
         if !uids.is_empty() {
             let eligible = self.counts.eligible();
-            let (entry, pods) = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
+            let entry = selection::selection_entry(&self.run, step, slots.desired, &uids, observation.pods);
             self.record(out, entry);
+            let pods = uids.iter().filter_map(|uid| Some(observation.pods.get(uid)?.name.clone())).collect();
             out.events.push(Event::StepStarted { step, share, wanted: slots.desired, eligible, pods });
             self.reconcile_pods(uids.into_iter().collect(), observation, out);
         }

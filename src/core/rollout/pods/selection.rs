@@ -4,7 +4,6 @@
 //! its slot for another pod; a step that keeps losing pods fails the run.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use super::counts::PodCounts;
 use super::state::{PodProgress, SpecMatches, TrackedRunPod};
@@ -69,28 +68,35 @@ pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, 
     order
 }
 
-/// The entry that records the newly selected pods and their baselines, and the pod names.
+/// The entry that selects these pods, with their current values as the baselines.
 pub(crate) fn selection_entry(
     run: &Run,
     step: usize,
     desired: usize,
     uids: &[PodUid],
     views: &BTreeMap<PodUid, PodView>,
-) -> (Entry, Vec<Box<str>>) {
-    let mut baselines = Vec::new();
-    let mut index = BTreeMap::<Arc<ContainerResources>, usize>::new();
-    let mut pods = Vec::with_capacity(uids.len());
-    for view in uids.iter().filter_map(|uid| views.get(uid)) {
-        let baseline = Arc::new(baseline(run, view));
-        let baseline_index = *index.entry(baseline).or_insert_with_key(|resources| {
-            baselines.push((**resources).clone());
+) -> Entry {
+    let views = uids.iter().filter_map(|uid| views.get(uid));
+    entry_with_baselines(step, desired, views.map(|view| (view, baseline(run, view))))
+}
+
+/// The entry that selects these pods. Each distinct baseline is stored once.
+pub(crate) fn entry_with_baselines<'a>(
+    step: usize,
+    desired: usize,
+    selected: impl Iterator<Item = (&'a PodView, ContainerResources)>,
+) -> Entry {
+    let (mut baselines, mut pods) = (Vec::new(), Vec::new());
+    let mut indexes = BTreeMap::<ContainerResources, usize>::new();
+    for (view, baseline) in selected {
+        let baseline = *indexes.entry(baseline).or_insert_with_key(|baseline| {
+            baselines.push(baseline.clone());
             baselines.len() - 1
         });
         let restarts = health::restarts(view);
-        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: baseline_index, restarts });
+        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline, restarts });
     }
-    let names = pods.iter().map(|pod| pod.name.clone()).collect();
-    (Entry::PodsSelected { step, wanted: desired, baselines, pods }, names)
+    Entry::PodsSelected { step, wanted: desired, baselines, pods }
 }
 
 /// The container's effective resources. A CPU decrease in the spec counts as applied, because it always succeeds unless

@@ -3,12 +3,12 @@
 
 use super::{notice, wrong_values};
 use crate::core::eviction::objects::Target;
-use crate::core::journal::{Entry, SelectedPod};
+use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::contains_values;
 use crate::core::model::stable_hash::stable_order;
-use crate::core::rollout::health;
+use crate::core::rollout::pods::selection;
 use crate::core::rollout::pods::state::PodProgress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::rollout::result::current_template;
@@ -60,18 +60,14 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> bool {
-        let policy = self.run.started.policy.clone();
+        let (policy, now) = (self.run.started.policy.clone(), observation.connected_now);
         let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
         let old = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
         let verdict = match (new_pods(replacement, observation).first(), old) {
-            (Some(pod), _) => wrong_values(pod, &self.run.started.target).map(StartupVerdict::Blocked).or_else(|| {
-                self.startup.monitor(pod, observation.connected_now).observe(
-                    pod,
-                    &policy,
-                    observation.connected_now,
-                    &mut out.deadlines,
-                )
-            }),
+            (Some(pod), _) => match wrong_values(pod, &self.run.started.target) {
+                Some(message) => Some(StartupVerdict::Blocked(message)),
+                None => self.startup.monitor(pod, now).observe(pod, &policy, now, &mut out.deadlines),
+            },
             (None, Some(old)) if !self.startup.phase.has_acted => {
                 self.startup.phase.has_acted = true;
                 out.events.push(notice(&format!("evicting pod {}", old.name)));
@@ -147,21 +143,14 @@ impl Rollout {
         out: &mut PendingOutput,
     ) {
         let pods = pods.iter().filter(|pod| !self.run.pods.contains_key(&pod.uid) && self.has_new_values(pod));
-        let pods = pods
-            .map(|pod| SelectedPod {
-                uid: pod.uid.clone(),
-                name: pod.name.clone(),
-                baseline: 0,
-                restarts: health::restarts(pod),
-            })
-            .collect::<Vec<_>>();
+        let pods = pods.copied().collect::<Vec<_>>();
         if pods.is_empty() {
             return;
         }
         let Some(baseline) = self.run.distinct_baselines().into_iter().next() else { return };
         let uids = pods.iter().map(|pod| pod.uid.clone()).collect();
-        let step = self.run.last_step();
-        self.record(out, Entry::PodsSelected { step, wanted: pods.len(), baselines: vec![baseline], pods });
+        let baselines = pods.iter().map(|pod| (*pod, baseline.clone()));
+        self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), baselines));
         self.reconcile_pods(uids, observation, out);
     }
 
