@@ -3,9 +3,10 @@
 use jiff::Timestamp;
 
 use super::analysis;
+use super::persist::RemovedPolicy;
 use super::pods::evictions;
 use super::pods::patches::PatchBlockers;
-use super::pods::state::{PodGoal, PodProgress, SERVER_REQUEST_TIMEOUT, TrackedRunPod};
+use super::pods::state::{PodGoal, PodProgress, SERVER_REQUEST_TIMEOUT};
 use super::reconciler::{ProcessState, Rollout};
 use super::types::event::PodState;
 use super::types::observation::{DisruptionBudget, Observation};
@@ -22,13 +23,10 @@ pub(super) fn current_wait(
     let policy = &rollout.run.started.policy;
     match (&rollout.process, &observation.outage) {
         (ProcessState::Finished(_), _) => return None,
-        (_, Some((since, message))) => {
-            let reason = WaitReason::ApiServer { message: message.clone() };
-            return Some(WaitingOn { reason, since: *since, until: None });
-        }
+        (_, Some((since, message))) => return Some(WaitingOn::api_server(message.clone(), *since)),
         (ProcessState::Stopping { since, .. }, None) => {
             let reason = WaitReason::Responses { pods: rollout.counts.requests_in_flight };
-            return Some(WaitingOn { reason, since: observation.wall_time(*since), until: None });
+            return Some(observation.waiting_on(reason, *since, None));
         }
         (ProcessState::Running | ProcessState::AwaitingPersistence, None) => {}
     }
@@ -38,8 +36,7 @@ pub(super) fn current_wait(
     if let Some(since) = rollout.no_pods_since
         && !rollout.run.is_rolling_back()
     {
-        let until = Some(observation.wall_time(since + policy.resize_timeout));
-        return Some(WaitingOn { reason: WaitReason::NoPods, since: observation.wall_time(since), until });
+        return Some(observation.waiting_on(WaitReason::NoPods, since, Some(since + policy.resize_timeout)));
     }
     let pod_wait = || most_urgent_wait(rollout, observation, blockers);
     match &rollout.run.stage {
@@ -63,16 +60,11 @@ pub(super) fn current_wait(
         Stage::Persisting { since } if rollout.run.adoption.is_some() => Some(template_wait(rollout, *since)),
         Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
         Stage::RollingBack { since, .. } => {
-            let policy_wait = || {
-                let reason = WaitReason::Persistence;
-                rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.is_due()).map(|_| WaitingOn {
-                    reason,
-                    since: *since,
-                    until: None,
-                })
-            };
+            let restores_policy = rollout.removed_policy.as_ref().is_some_and(RemovedPolicy::is_due);
+            let policy_wait =
+                restores_policy.then_some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None });
             let pods = pod_wait().or_else(|| lost_patch_wait(rollout, observation));
-            pods.or_else(|| eviction_wait(rollout, observation)).or_else(policy_wait)
+            pods.or_else(|| eviction_wait(rollout, observation)).or(policy_wait)
         }
         Stage::Stepping { .. } => {
             pod_wait().or_else(|| eviction_wait(rollout, observation)).or_else(|| new_pod_wait(rollout, observation))
@@ -98,7 +90,6 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     let policy = &rollout.run.started.policy;
     let (state, message) = pod.state_and_message()?;
     let is_blocked = blockers.by_unavailable || blockers.by_budget && observation.budget != DisruptionBudget::Unknown;
-    let until = pod.deadline.map(|until| observation.wall_time(until));
     let is_restoring = pod.goal != PodGoal::Target;
     let reason = if state == PodState::Chosen && is_blocked {
         let budget =
@@ -116,11 +107,7 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     } else {
         WaitReason::Resizing { pods: rollout.counts.resizing.max(1), pod: name, state: state_label(state), message }
     };
-    Some(WaitingOn {
-        reason,
-        since: observation.wall_time(*since),
-        until: until.filter(|_| !is_blocked || state != PodState::Chosen),
-    })
+    Some(observation.waiting_on(reason, *since, pod.deadline.filter(|_| !is_blocked || state != PodState::Chosen)))
 }
 
 /// The wait for patches with lost responses, which the API server may still apply.
@@ -128,11 +115,7 @@ fn lost_patch_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<W
     let deadlines = rollout.pods.values().filter_map(|pod| pod.lost_patch_until);
     let reason = WaitReason::Responses { pods: deadlines.clone().count() };
     let last = deadlines.max()?;
-    Some(WaitingOn {
-        reason,
-        since: observation.wall_time(last.before(SERVER_REQUEST_TIMEOUT)),
-        until: Some(observation.wall_time(last)),
-    })
+    Some(observation.waiting_on(reason, last.before(SERVER_REQUEST_TIMEOUT), Some(last)))
 }
 
 /// The wait for evictions and replacement pods.
@@ -143,15 +126,14 @@ fn eviction_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<Wai
         0 => WaitReason::EvictedReplacement { pod },
         pods => WaitReason::Evicting { pods, pod },
     };
-    let until = Some(observation.wall_time(awaited.since + rollout.run.started.policy.deferred_timeout));
-    Some(WaitingOn { reason, since: observation.wall_time(awaited.since), until })
+    let until = awaited.since + rollout.run.started.policy.deferred_timeout;
+    Some(observation.waiting_on(reason, awaited.since, Some(until)))
 }
 
 /// The wait for pods that were created during the run and are still starting.
 fn new_pod_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<WaitingOn> {
     let starting = rollout.pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Ineligible { temporary: true });
-    let (uid, pod): (_, &TrackedRunPod) = starting.max_by_key(|(_, pod)| pod.since)?;
-    let until = Some(observation.wall_time(pod.since + rollout.run.started.policy.resize_timeout));
+    let (uid, pod) = starting.max_by_key(|(_, pod)| pod.since)?;
     let view = observation.pods.get(uid)?;
     let (pods, name) = (rollout.counts.temporarily_ineligible, view.name.clone());
     let reason = if view.is_ready() && view.containers.values().any(|container| container.is_boosted) {
@@ -159,7 +141,7 @@ fn new_pod_wait(rollout: &Rollout, observation: &Observation<'_>) -> Option<Wait
     } else {
         WaitReason::Readiness { pods, pod: name }
     };
-    Some(WaitingOn { reason, since: observation.wall_time(pod.since), until })
+    Some(observation.waiting_on(reason, pod.since, Some(pod.since + rollout.run.started.policy.resize_timeout)))
 }
 
 const fn state_label(state: PodState) -> &'static str {

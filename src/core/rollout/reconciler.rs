@@ -153,13 +153,8 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
         rollout.stop_when_drained(observation, &mut out);
     }
     let waiting = current_wait(&rollout, observation, &blockers);
-    let until = rollout
-        .counts
-        .deadline
-        .into_iter()
-        .chain(out.deadlines.next())
-        .filter(|until| *until > observation.connected_now)
-        .min();
+    let deadlines = rollout.counts.deadline.into_iter().chain(out.deadlines.next());
+    let until = deadlines.filter(|until| *until > observation.connected_now).min();
     let mut effects = Vec::new();
     if !out.entries.is_empty() {
         effects.push(Effect::Record(out.entries));
@@ -272,11 +267,8 @@ impl Rollout {
                 if self.throttle == PatchThrottle::Unthrottled {
                     out.info("the API server is throttling requests: sending patches more slowly".to_owned());
                 }
-                self.throttle = self.throttle.throttled(
-                    self.counts.requests_in_flight,
-                    observation.connected_now,
-                    observation.connected_now + *wait,
-                );
+                let now = observation.connected_now;
+                self.throttle = self.throttle.throttled(self.counts.requests_in_flight, now, now + *wait);
             }
             let (Some(mut pod), Some(recorded)) = (self.pods.get(uid).cloned(), self.run.pods.get(uid)) else {
                 continue;
@@ -312,20 +304,16 @@ impl Rollout {
     }
 
     fn handle_command(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let stop = match &observation.command {
-            None => return,
-            Some(Command::Interrupt { signal }) => StopReason::Interrupted { signal: *signal },
-            Some(Command::TimedOut) => StopReason::TimedOut,
-            Some(Command::Refused { message }) => StopReason::Refused { message: message.clone() },
-            Some(Command::Supersede { by }) => StopReason::SupersedeRequested { by: by.clone() },
-            Some(Command::RollBack { by }) => {
-                if !matches!(self.run.stage, Stage::RollingBack { is_abort: false, .. }) {
-                    self.roll_back(Cause::Requested { by: by.clone() }, observation, out);
-                }
-                return;
-            }
-            Some(Command::Abort { by }) => return self.abort(by, observation, out),
-        };
+        let Some(command) = &observation.command else { return };
+        if let Command::Abort { by } = command {
+            return self.abort(by, observation, out);
+        }
+        if let Command::RollBack { by } = command
+            && !matches!(self.run.stage, Stage::RollingBack { is_abort: false, .. })
+        {
+            return self.roll_back(Cause::Requested { by: by.clone() }, observation, out);
+        }
+        let Some(stop) = command.stop_reason() else { return };
         // Do not stop while the workload may be paused for adoption.
         if self.process == ProcessState::AwaitingPersistence && self.run.adoption.is_some() {
             self.adopting.deferred_stop = Some(stop);

@@ -221,18 +221,17 @@ impl Rollout {
 
     /// Blocks the step until evicted pods have ready replacements. Returns `None` if no eviction is pending.
     fn await_replacements(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
-        match evictions::eviction_progress(&self.run, &self.pods, observation, &mut out.deadlines) {
-            evictions::EvictionProgress::None => {
-                // Every evicted pod is replaced. If a replacement disappears later, its timeout starts then.
-                self.restart_replacement_timeouts(observation);
-                None
-            }
-            evictions::EvictionProgress::InProgress => Some(false),
-            evictions::EvictionProgress::TimedOut(cause) => {
-                self.roll_back(cause, observation, out);
-                Some(true)
-            }
+        let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else {
+            // Every evicted pod is replaced. If a replacement disappears later, its timeout starts then.
+            self.restart_replacement_timeouts(observation);
+            return None;
+        };
+        let timed_out = out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout);
+        if timed_out {
+            let cause = awaited.timeout_cause(&self.run, &self.pods, observation.connected_now);
+            self.roll_back(cause, observation, out);
         }
+        Some(timed_out)
     }
 
     fn restart_replacement_timeouts(&mut self, observation: &Observation<'_>) {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::core::journal::Entry;
-use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::rollout::types::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal, WRITE_RETRY_DELAY};
 use crate::store::{RecordOwner, Store, StoreError};
 
@@ -115,7 +115,7 @@ pub(crate) async fn append_reporting_outage(
     let report = RefCell::new(Some(report));
     let report_once = |message: String| {
         if let Some(mut report) = report.borrow_mut().take() {
-            report(WaitingOn { reason: WaitReason::ApiServer { message }, since: now, until: None });
+            report(WaitingOn::api_server(message, now));
         }
     };
     let append = async {

@@ -11,15 +11,7 @@ use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::WorkloadView;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
-use crate::core::time::{ConnectedInstant, Deadlines};
-
-pub(crate) enum EvictionProgress {
-    None,
-    /// An eviction is in progress, or a replacement is not ready yet.
-    InProgress,
-    /// No progress within `--deferred-timeout`.
-    TimedOut(Cause),
-}
+use crate::core::time::ConnectedInstant;
 
 /// The pod that the step waits on: the one with the oldest pending eviction, or else the last evicted pod, whose
 /// replacement is not ready yet. A rollback waits only for replacements.
@@ -100,24 +92,22 @@ pub(crate) fn awaited_eviction<'a>(
     is_missing.then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
 }
 
-pub(crate) fn eviction_progress(
-    run: &Run,
-    pods: &BTreeMap<PodUid, TrackedRunPod>,
-    observation: &Observation<'_>,
-    deadlines: &mut Deadlines,
-) -> EvictionProgress {
-    let Some(awaited) = awaited_eviction(run, pods, observation) else { return EvictionProgress::None };
-    if !deadlines.has_elapsed(awaited.since, run.started.policy.deferred_timeout) {
-        return EvictionProgress::InProgress;
+impl AwaitedEviction<'_> {
+    /// Why the run fails if this wait outlasts `--deferred-timeout`.
+    pub(crate) fn timeout_cause(
+        &self,
+        run: &Run,
+        pods: &BTreeMap<PodUid, TrackedRunPod>,
+        now: ConnectedInstant,
+    ) -> Cause {
+        let message = match pods[self.uid].eviction {
+            _ if self.pending == 0 => "it was evicted, and no replacement with the values is ready",
+            Some(_) => "its eviction did not complete",
+            None => "its eviction is blocked by --max-unavailable",
+        };
+        let pod = run.pods[self.uid].name.clone();
+        Cause::NotReplaced { pod, message: message.to_owned(), waited: now.since(self.since) }
     }
-    let message = match pods[awaited.uid].eviction {
-        _ if awaited.pending == 0 => "it was evicted, and no replacement with the values is ready",
-        Some(_) => "its eviction did not complete",
-        None => "its eviction is blocked by --max-unavailable",
-    };
-    let pod = run.pods[awaited.uid].name.clone();
-    let duration = observation.connected_now.since(awaited.since);
-    EvictionProgress::TimedOut(Cause::NotReplaced { pod, message: message.to_owned(), waited: duration })
 }
 
 /// The pods to evict now.

@@ -166,12 +166,8 @@ impl fmt::Display for Cause {
                 write!(f, "pod {pod}: Infeasible on its node: {}", shorten_capacity_error(message))
             }
             Self::DeferredTooLong { pod, message, waited } => {
-                write!(
-                    f,
-                    "pod {pod}: still Deferred after {}: {}",
-                    format_wait(waited),
-                    shorten_capacity_error(message)
-                )
+                let message = shorten_capacity_error(message);
+                write!(f, "pod {pod}: still Deferred after {}: {message}", format_wait(waited))
             }
             Self::NotReplaced { pod, message, waited } => {
                 write!(f, "pod {pod}: {message} after {}", format_wait(waited))
@@ -192,8 +188,8 @@ impl fmt::Display for Cause {
                 write!(f, "pod {pod}: at target but not ready after {}", format_wait(waited))
             }
             Self::Unhealthy { pod, container, message } => write!(f, "pod {pod}, container {container}: {message}"),
-            Self::Analysis { evaluator, message, seen: observed, .. } => {
-                let times = match observed.len() {
+            Self::Analysis { evaluator, message, seen, .. } => {
+                let times = match seen.len() {
                     0 | 1 => String::new(),
                     2 => ", seen twice".to_owned(),
                     n => format!(", seen {n} times"),

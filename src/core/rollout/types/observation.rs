@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::outcome::StopReason;
+use super::wait_reason::{WaitReason, WaitingOn};
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::analysis::series::QueryResult;
 use crate::core::model::pod::{PodUid, PodView};
@@ -69,6 +71,16 @@ impl<'a> Observation<'a> {
     /// Converts a connected-time instant to wall-clock time.
     pub(crate) fn wall_time(&self, instant: ConnectedInstant) -> Timestamp {
         instant.to_wall_time(self.connected_now, self.now)
+    }
+
+    /// A wait whose start and deadline are given in connected time.
+    pub(crate) fn waiting_on(
+        &self,
+        reason: WaitReason,
+        since: ConnectedInstant,
+        until: Option<ConnectedInstant>,
+    ) -> WaitingOn {
+        WaitingOn { reason, since: self.wall_time(since), until: until.map(|until| self.wall_time(until)) }
     }
 }
 
@@ -135,6 +147,19 @@ pub enum Command {
     RollBack { by: String },
     /// `kubectl kapr abort`.
     Abort { by: String },
+}
+
+impl Command {
+    /// Why the process stops; `None` for a command that changes the run's goal instead.
+    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
+        match self {
+            Self::Interrupt { signal } => Some(StopReason::Interrupted { signal: *signal }),
+            Self::TimedOut => Some(StopReason::TimedOut),
+            Self::Refused { message } => Some(StopReason::Refused { message: message.clone() }),
+            Self::Supersede { by } => Some(StopReason::SupersedeRequested { by: by.clone() }),
+            Self::RollBack { .. } | Self::Abort { .. } => None,
+        }
+    }
 }
 
 /// A Prometheus query and its result.

@@ -20,6 +20,13 @@ pub struct WaitingOn {
     pub until: Option<Timestamp>,
 }
 
+impl WaitingOn {
+    /// The wait for an unreachable API server, which has no deadline.
+    pub(crate) const fn api_server(message: String, since: Timestamp) -> Self {
+        Self { reason: WaitReason::ApiServer { message }, since, until: None }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "reason", rename_all_fields = "camelCase")]
 pub enum WaitReason {
@@ -154,12 +161,8 @@ impl fmt::Display for WaitReason {
                 write!(f, "the node to resize {pod}{}{}", and_more(*pods), state_suffix(state, message))
             }
             Self::Deferred { pods, pod, message } => {
-                write!(
-                    f,
-                    "node capacity for {pod}{}{}",
-                    and_more(*pods),
-                    paren_suffix(&shorten_capacity_error(message))
-                )
+                let message = shorten_capacity_error(message);
+                write!(f, "node capacity for {pod}{}{}", and_more(*pods), paren_suffix(&message))
             }
             Self::Readiness { pods: 1, pod } => write!(f, "pod {pod} to be ready"),
             Self::Readiness { pods, pod } => write!(f, "{} to be ready, including {pod}", pod_count(*pods)),

@@ -132,7 +132,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     requested.get_or_insert((passed, Command::TimedOut));
                 }
                 let overdue = requested.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
-                self.stop = self.stop.take().or_else(|| overdue.and_then(|(_, command)| stop_reason_for(command)));
+                self.stop = self.stop.take().or_else(|| overdue.and_then(|(_, command)| command.stop_reason()));
                 if self.stop.is_some() {
                     break None;
                 }
@@ -271,16 +271,5 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             }
             .boxed(),
         );
-    }
-}
-
-/// The stop reason for a command that cannot be recorded.
-fn stop_reason_for(command: &Command) -> Option<StopReason> {
-    match command {
-        Command::Interrupt { signal } => Some(StopReason::Interrupted { signal: *signal }),
-        Command::TimedOut => Some(StopReason::TimedOut),
-        Command::Refused { message } => Some(StopReason::Refused { message: message.clone() }),
-        Command::Supersede { by } => Some(StopReason::SupersedeRequested { by: by.clone() }),
-        Command::RollBack { .. } | Command::Abort { .. } => None,
     }
 }

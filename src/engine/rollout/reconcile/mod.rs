@@ -381,7 +381,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
 
     fn outage_wait(&self) -> Option<WaitingOn> {
         let (since, message) = self.outage().cloned()?;
-        Some(WaitingOn { reason: WaitReason::ApiServer { message }, since, until: None })
+        Some(WaitingOn::api_server(message, since))
     }
 
     fn report_wait(&mut self, waiting: Option<WaitingOn>, report: RunEventSink<'_>) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{FirstEntriesFn, RunError, Runner, api_server_wait};
+use super::{FirstEntriesFn, RunError, Runner};
 use crate::cluster::Cluster;
 use crate::core::journal::Entry;
 use crate::core::lease::format_holder;
@@ -40,7 +40,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             let waiting = |on: AcquireWait<'_>| {
                 let now = self.clock.now();
                 let on = match on {
-                    AcquireWait::Server(error) => api_server_wait(error, now),
+                    AcquireWait::Server(error) => WaitingOn::api_server(error.to_string(), now),
                     AcquireWait::Holder(lease, left) => {
                         let holder = format_holder(lease.holder.as_deref().unwrap_or_default());
                         let reason = WaitReason::Lease { workload: subject.workload.to_string(), holder };

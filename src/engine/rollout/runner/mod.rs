@@ -22,7 +22,7 @@ use crate::core::rollout::Rollout;
 use crate::core::rollout::types::event::{Event, IneligiblePod, Level, ResumedStep, Started};
 use crate::core::rollout::types::observation::Command;
 use crate::core::rollout::types::outcome::{Conclusion, RunResult};
-use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::rollout::types::wait_reason::WaitingOn;
 use crate::engine::adopt::DeployGate;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, LeaseError, ProcessIdentity, acquire};
@@ -389,11 +389,6 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
 /// The revision with pending persistence, according to the record.
 fn pending_revision(record: &Record) -> Option<String> {
     record.pending_persistence().map(|pending| pending.revision.short().to_owned())
-}
-
-/// The wait for an unreachable API server.
-fn api_server_wait(error: &StoreError, since: Timestamp) -> WaitingOn {
-    WaitingOn { reason: WaitReason::ApiServer { message: error.to_string() }, since, until: None }
 }
 
 fn resumed_step(run: &Run, step: &StepRecord) -> ResumedStep {
