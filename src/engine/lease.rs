@@ -7,7 +7,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::clock::DualInstant;
-use crate::core::lease::{LEASE_DURATION, LeaseLiveness, LeaseView, LeaseWatch, RENEW_DEADLINE, format_holder};
+use crate::core::lease::{
+    LEASE_DURATION, LeaseLiveness, LeaseView, LeaseWatch, RENEW_DEADLINE, RENEW_INTERVAL, format_holder,
+};
 use crate::core::model::workload::WorkloadRef;
 use crate::store::{LeaseClaim, RecordOwner, Store, StoreError};
 
@@ -76,6 +78,12 @@ pub(crate) async fn acquire(
 ) -> Result<HeldLease, LeaseError> {
     let started = DualInstant::now();
     let mut watch = LeaseWatch::default();
+    let held = |version: String, renewed: DualInstant| HeldLease {
+        owner: owner.clone(),
+        identity: holder.identity.clone(),
+        version,
+        renewed: Arc::new(Mutex::new(renewed)),
+    };
     loop {
         let expected_claim = expected_claim.take();
         let lease = if expected_claim.is_some() { None } else { store.read_lease(owner).await? };
@@ -84,15 +92,7 @@ pub(crate) async fn acquire(
             (LeaseLiveness::Free | LeaseLiveness::Stale, _) => {
                 let sent_at = DualInstant::now();
                 match store.acquire_lease(owner, expected_claim.unwrap_or(claim), &holder.identity).await {
-                    Ok(version) => {
-                        let identity = holder.identity.clone();
-                        return Ok(HeldLease {
-                            owner: owner.clone(),
-                            identity,
-                            version,
-                            renewed: Arc::new(Mutex::new(sent_at)),
-                        });
-                    }
+                    Ok(version) => return Ok(held(version, sent_at)),
                     // Another process won, or our own write succeeded and its response was lost. Read again.
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
                     // The write may have succeeded; the next read will show it.
@@ -105,13 +105,7 @@ pub(crate) async fn acquire(
                 }
             }
             (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
-                let (owner, identity) = (owner.clone(), holder.identity.clone());
-                return Ok(HeldLease {
-                    owner,
-                    identity,
-                    version: lease.version.clone(),
-                    renewed: Arc::new(Mutex::new(started)),
-                });
+                return Ok(held(lease.version.clone(), started));
             }
             (LeaseLiveness::Watching { left }, Some(lease)) => {
                 on_wait(AcquireWait::Holder(lease, left));
@@ -193,7 +187,7 @@ impl HeldLease {
     }
 
     pub(crate) fn next_renewal(&self) -> Instant {
-        self.renewed().instant + crate::core::lease::RENEW_INTERVAL
+        self.renewed().instant + RENEW_INTERVAL
     }
 
     /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.

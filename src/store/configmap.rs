@@ -88,11 +88,6 @@ impl KubeStore {
     fn api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
         Api::namespaced(self.write.clone(), &owner.workload.namespace)
     }
-
-    /// Uses the read client, which retries transient errors.
-    fn read_api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
-        Api::namespaced(self.read.clone(), &owner.workload.namespace)
-    }
 }
 
 /// The label selector of all records.
@@ -165,13 +160,9 @@ impl Store for KubeStore {
     ) -> Result<Version, StoreError> {
         let packed = encoding::pack(append);
         let (written, keys) = match version {
-            Version::Absent => {
+            Version::Absent | Version::Foreign { .. } => {
                 let key = encoding::key(1);
-                (self.create(owner, &key, packed, compacted, None).await, vec![key])
-            }
-            Version::Foreign { resource_version } => {
-                let key = encoding::key(1);
-                (self.create(owner, &key, packed, compacted, Some(resource_version)).await, vec![key])
+                (self.create(owner, version, &key, packed, compacted).await, vec![key])
             }
             Version::Present { resource_version, keys } => {
                 let key = encoding::key(keys.last().and_then(|key| encoding::sequence_number(key)).unwrap_or(0) + 1);
@@ -211,42 +202,39 @@ impl Store for KubeStore {
         };
         let params = ListParams::default().labels(&record_selector());
         let maps = api.list(&params).await.map_err(|e| read_error("cannot list records", &e))?.items;
-        Ok(maps
-            .into_iter()
-            .filter_map(|map| {
-                let owner = record_owner_of(&map)?;
-                let stored = decode_record(&owner, map);
-                Some((owner, stored))
-            })
-            .collect())
+        let decode = |map: ConfigMap| {
+            let owner = record_owner_of(&map)?;
+            let stored = decode_record(&owner, map);
+            Some((owner, stored))
+        };
+        Ok(maps.into_iter().filter_map(decode).collect())
     }
 }
 
 impl KubeStore {
     async fn find(&self, owner: &RecordOwner) -> Result<Option<ConfigMap>, StoreError> {
-        let map = self.read_api(owner).get_opt(&object_name(&owner.workload)).await;
+        // The read client retries transient errors.
+        let api = Api::<ConfigMap>::namespaced(self.read.clone(), &owner.workload.namespace);
+        let map = api.get_opt(&object_name(&owner.workload)).await;
         map.map_err(|e| read_error("cannot read the record", &e))
     }
 
+    /// Writes a new record, replacing a foreign one.
     async fn create(
         &self,
         owner: &RecordOwner,
+        version: &Version,
         key: &str,
         packed: Vec<u8>,
         compacted: Option<&CompactedHistory>,
-        replaces: Option<&str>,
     ) -> kube::Result<ConfigMap> {
         let mut data = BTreeMap::from([(key.to_owned(), ByteString(packed))]);
         data.extend(compacted.map(|history| (encoding::FOLDED.to_owned(), ByteString(encoding::pack(history)))));
         let mut map = ConfigMap { metadata: metadata(owner), binary_data: Some(data), ..ConfigMap::default() };
         let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
-        match replaces {
-            None => self.api(owner).create(&params, &map).await,
-            Some(resource_version) => {
-                map.metadata.resource_version = Some(resource_version.to_owned());
-                self.api(owner).replace(&object_name(&owner.workload), &params, &map).await
-            }
-        }
+        let Version::Foreign { resource_version } = version else { return self.api(owner).create(&params, &map).await };
+        map.metadata.resource_version = Some(resource_version.clone());
+        self.api(owner).replace(&object_name(&owner.workload), &params, &map).await
     }
 }
 
@@ -271,13 +259,13 @@ fn record_owner_of(map: &ConfigMap) -> Option<RecordOwner> {
     };
     // Annotations can be forged, so the ConfigMap's name must match the workload that they name.
     let is_genuine = is_valid_name(&workload.name, 253) && map.metadata.name == Some(object_name(&workload));
-    is_genuine.then(|| annotations.get(UID_ANNOTATION).cloned().map(|uid| RecordOwner { workload, uid }))?
+    let uid = annotations.get(UID_ANNOTATION)?.clone();
+    is_genuine.then_some(RecordOwner { workload, uid })
 }
 
 fn decode_or_empty(owner: &RecordOwner, map: Option<ConfigMap>) -> Result<StoredRecord, StoreError> {
-    map.map_or(Ok(StoredRecord { record: Record::default(), version: Version::Absent }), |map| {
-        decode_record(owner, map)
-    })
+    let Some(map) = map else { return Ok(StoredRecord { record: Record::default(), version: Version::Absent }) };
+    decode_record(owner, map)
 }
 
 fn decode_record(owner: &RecordOwner, map: ConfigMap) -> Result<StoredRecord, StoreError> {

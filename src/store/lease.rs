@@ -62,10 +62,10 @@ pub(super) async fn acquire(
             api(store, owner).create(&params, &lease).await
         }
         LeaseClaim::Free => acquire_if_free(store, owner, &acquired).await,
-        LeaseClaim::Acquire(version) => merge_patch(store, owner, version, &json!({"spec": acquired})).await,
+        LeaseClaim::Acquire(version) => merge_patch(store, owner, version, json!({"spec": acquired})).await,
         LeaseClaim::Renew(version) => {
             let spec = json!({"holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": now});
-            merge_patch(store, owner, version, &json!({"spec": spec})).await
+            merge_patch(store, owner, version, json!({"spec": spec})).await
         }
     };
     let lease = written.map_err(|error| match &error {
@@ -93,14 +93,13 @@ async fn acquire_if_free(store: &KubeStore, owner: &RecordOwner, acquired: &Leas
 /// Clears the holder. The object stays, so the next holder does not need the `create` permission.
 pub(super) async fn release(store: &KubeStore, owner: &RecordOwner, resource_version: &str) -> Result<(), StoreError> {
     let body = json!({"spec": {"holderIdentity": null, "acquireTime": null}});
-    merge_patch(store, owner, resource_version, &body)
+    merge_patch(store, owner, resource_version, body)
         .await
         .map(drop)
         .map_err(|e| write_error("cannot release the lease", &e))
 }
 
-async fn merge_patch(store: &KubeStore, owner: &RecordOwner, version: &str, body: &Value) -> kube::Result<Lease> {
-    let mut body = body.clone();
+async fn merge_patch(store: &KubeStore, owner: &RecordOwner, version: &str, mut body: Value) -> kube::Result<Lease> {
     let meta = metadata(owner);
     // Takes over a lease left by a deleted workload of the same name.
     body["metadata"] =

@@ -1,7 +1,5 @@
 //! Storage of a workload's record and lease. This layer does not interpret entries.
 
-use std::future::Future;
-
 use crate::core::journal::{Append, CompactedHistory, Record};
 use crate::core::lease::LeaseView;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::periodic_task::PeriodicTask;
 use crate::core::rollout::types::observation::DisruptionBudget;
 
 /// How long a cached value is valid.
@@ -19,9 +20,7 @@ pub(crate) struct PdbCache {
     requested_at: Instant,
     /// The times of recent and imminent disruptions.
     disruptions: Vec<Instant>,
-    in_flight: bool,
-    /// The earliest retry after a failed read.
-    retry_at: Instant,
+    read: PeriodicTask,
 }
 
 impl PdbCache {
@@ -31,8 +30,7 @@ impl PdbCache {
             cached: DisruptionBudget::Unknown,
             requested_at: now,
             disruptions: Vec::new(),
-            in_flight: false,
-            retry_at: now,
+            read: PeriodicTask::at(now),
         }
     }
 
@@ -44,17 +42,14 @@ impl PdbCache {
 
     /// Whether to start a read now. If so, it counts as in flight.
     pub(crate) fn try_start_read(&mut self) -> bool {
-        let is_due = !self.in_flight && Instant::now() >= self.retry_at && !self.is_fresh();
-        self.in_flight |= is_due;
-        is_due
+        !self.is_fresh() && self.read.try_start(Instant::now())
     }
 
     /// Stores the result of a read; `None` if it failed.
     pub(crate) fn store(&mut self, requested_at: Instant, budget: Option<DisruptionBudget>) {
-        self.in_flight = false;
-        match budget {
-            Some(budget) => (self.cached, self.requested_at) = (budget, requested_at),
-            None => self.retry_at = Instant::now() + CACHE_TTL,
+        self.read.finish(if budget.is_some() { Duration::ZERO } else { CACHE_TTL });
+        if let Some(budget) = budget {
+            (self.cached, self.requested_at) = (budget, requested_at);
         }
     }
 

@@ -250,26 +250,24 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             preemptions.resized.push(resize.uid.clone());
         }
         let (cluster, namespace, lease) = (self.runner.cluster, self.reference.namespace.clone(), self.lease.clone());
-        self.inputs.push(
-            async move {
-                // Check again, since the process may have been suspended after the reconcile.
-                if !lease.is_valid() {
-                    let message = LEASE_NOT_RENEWED.to_owned();
-                    return Input::Resized(resize.uid, ResizePatchResult::Retryable { message }, None);
-                }
-                let ResizeResponse { result, pod } = cluster.resize(&namespace, &resize, WriteMode::Real).await;
-                match result {
-                    ResizePatchResult::Lost { message } => loop {
-                        match cluster.pod(&namespace, &resize.name).await {
-                            // Never retry the patch before the pod has been read.
-                            Err(ClusterError::Unknown { .. }) => tokio::time::sleep(RECONCILE_INTERVAL).await,
-                            read => break Input::ReadAgain(resize.uid, message, read),
-                        }
-                    },
-                    result => Input::Resized(resize.uid, result, pod),
-                }
+        let send = async move {
+            // Check again, since the process may have been suspended after the reconcile.
+            if !lease.is_valid() {
+                let message = LEASE_NOT_RENEWED.to_owned();
+                return Input::Resized(resize.uid, ResizePatchResult::Retryable { message }, None);
             }
-            .boxed(),
-        );
+            let ResizeResponse { result, pod } = cluster.resize(&namespace, &resize, WriteMode::Real).await;
+            match result {
+                ResizePatchResult::Lost { message } => loop {
+                    match cluster.pod(&namespace, &resize.name).await {
+                        // Never retry the patch before the pod has been read.
+                        Err(ClusterError::Unknown { .. }) => tokio::time::sleep(RECONCILE_INTERVAL).await,
+                        read => break Input::ReadAgain(resize.uid, message, read),
+                    }
+                },
+                result => Input::Resized(resize.uid, result, pod),
+            }
+        };
+        self.inputs.push(send.boxed());
     }
 }

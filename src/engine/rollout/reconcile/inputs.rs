@@ -12,8 +12,7 @@ use crate::core::lease::format_holder;
 use crate::core::rollout::types::observation::{Command, ResizePatchResult};
 use crate::core::rollout::types::outcome::StopReason;
 use crate::engine::journal::{AppendResult, Journal};
-use crate::engine::lease::HeldLease;
-use crate::engine::lease::RenewResult;
+use crate::engine::lease::{HeldLease, RenewResult};
 use crate::engine::rollout::periodic_task::PeriodicTask;
 use crate::store::{Store, StoreError};
 
@@ -97,10 +96,11 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
     pub(super) fn detect_outage(&mut self) {
         let now = self.runner.clock.now();
         self.probe.check_overdue(now);
-        let may_have_expired = !self.lease.is_valid();
-        let ongoing_outage = self.lease_expired.take().filter(|_| may_have_expired);
-        let new_outage = || (now, "the lease was not renewed in time".to_owned());
-        self.lease_expired = ongoing_outage.or_else(|| may_have_expired.then(new_outage));
+        if self.lease.is_valid() {
+            self.lease_expired = None;
+        } else {
+            self.lease_expired.get_or_insert_with(|| (now, "the lease was not renewed in time".to_owned()));
+        }
         self.connected_clock.advance(self.outage().is_some(), self.probe.last_response, SUSPENSION_THRESHOLD);
     }
 

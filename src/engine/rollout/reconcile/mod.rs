@@ -290,8 +290,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         if let Some(message) = self.cache.forbidden.take() {
             self.handle_forbidden(message);
         }
-        if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            self.deadline = None;
+        if self.deadline.take_if(|deadline| Instant::now() >= *deadline).is_some() {
             self.command = Some(Command::TimedOut);
         }
     }
@@ -323,21 +322,19 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             let bypass_cache = self.cache.has_new_unowned || self.record_gone;
             let resized = self.preemptions.as_ref().filter(|tracker| !tracker.resized.is_empty());
             let resized = resized.map(|tracker| (tracker.resized.clone(), tracker.since));
-            self.inputs.push(
-                async move {
-                    let workload = if bypass_cache {
-                        cluster.workload(&reference).await
-                    } else {
-                        cluster.get_cached(&reference).await
-                    };
-                    let preempted = match resized {
-                        Some((resized, since)) => cluster.preempted(&reference.namespace, &resized, since).await.ok(),
-                        None => None,
-                    };
-                    Input::Workload(Box::new(workload), preempted)
-                }
-                .boxed(),
-            );
+            let read = async move {
+                let workload = if bypass_cache {
+                    cluster.workload(&reference).await
+                } else {
+                    cluster.get_cached(&reference).await
+                };
+                let preempted = match resized {
+                    Some((resized, since)) => cluster.preempted(&reference.namespace, &resized, since).await.ok(),
+                    None => None,
+                };
+                Input::Workload(Box::new(workload), preempted)
+            };
+            self.inputs.push(read.boxed());
         }
         if !self.record_gone && self.record_poll.try_start(now) {
             let (subject, version) = (journal.subject.clone(), journal.version.clone());
@@ -351,25 +348,16 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
 
     /// The core's input. A possibly expired lease counts as a disconnection, so no new work starts.
     fn observation(&self, command: Option<Command>, responses: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
+        let other_runs = self.runner.in_flight.map(|in_flight| in_flight.others(&self.reference));
         Observation {
-            now: self.runner.clock.now(),
             connected_now: self.connected_clock.now(),
-            pods: &self.cache.pods,
-            changed: None,
-            workload: &self.cache.workload,
             responses,
-            measured: None,
-            persist_outcome: None,
-            startup: None,
             outage: self.outage().cloned(),
             budget: self.pdb_cache.current(),
             preempted: self.preemptions.as_ref().map(PreemptionTracker::pods).unwrap_or_default(),
-            other_runs_in_flight: self
-                .runner
-                .in_flight
-                .map(|in_flight| in_flight.others(&self.reference))
-                .unwrap_or_default(),
+            other_runs_in_flight: other_runs.unwrap_or_default(),
             command,
+            ..Observation::new(self.runner.clock.now(), &self.cache.pods, &self.cache.workload)
         }
     }
 

@@ -3,7 +3,6 @@
 
 mod acquire;
 
-use jiff::Timestamp;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
