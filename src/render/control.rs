@@ -52,13 +52,8 @@ fn next_step(run: &Run, step: usize) -> Option<String> {
     let (shares, eligible) = (run.started.policy.steps.shares(), run.started.eligible);
     let resized = shares.get(step)?.of(eligible);
     let (index, share) = shares.iter().enumerate().skip(step + 1).find(|(_, share)| share.of(eligible) > resized)?;
-    Some(format!(
-        "step {} of {} ({share}): {} of {}",
-        index + 1,
-        shares.len(),
-        share.of(eligible),
-        plural(eligible, "pod")
-    ))
+    let pods = plural(eligible, "pod");
+    Some(format!("step {} of {} ({share}): {} of {pods}", index + 1, shares.len(), share.of(eligible)))
 }
 
 /// What the rollback of an adopted run does to the pod template.

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::state_style::{self, DisplayPriority, STATE_ORDER, StateCounts, StateStyle};
 use super::view_model::{Row, RunHeader, RunViewModel, StepPhase, StepRow};
 use super::wording;
-use crate::core::rollout::types::event::Level;
+use crate::core::rollout::types::event::{Level, PodState};
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
@@ -129,13 +129,8 @@ impl RunViewModel {
             return Vec::new();
         };
         let message = format!("rolling back {}: {}", text::plural(rollback.pods, "pod"), rollback.cause);
-        wrap_with_symbol(
-            state_style::BAD,
-            TextStyle::Bad,
-            &message,
-            width,
-            if detail == DetailLevel::Full { 2 } else { 1 },
-        )
+        let max_lines = if detail == DetailLevel::Full { 2 } else { 1 };
+        wrap_with_symbol(state_style::BAD, TextStyle::Bad, &message, width, max_lines)
     }
 
     /// The pods that fit, and a summary line for the rest.
@@ -162,20 +157,17 @@ impl RunViewModel {
 
     /// `… 37 more ok, 450 not started`.
     fn hidden_summary(&self, hidden: StateCounts) -> String {
-        let priority = |state| StateStyle::of(state, false).priority;
-        let (ok, total) = STATE_ORDER.into_iter().fold((0, 0), |(ok, total), state| {
-            let count = hidden.get(state);
-            (if priority(state) == DisplayPriority::Ok { ok + count } else { ok }, total + count)
-        });
+        let is_ok = |state: &PodState| StateStyle::of(*state, false).priority == DisplayPriority::Ok;
+        let ok: usize = STATE_ORDER.into_iter().filter(is_ok).map(|state| hidden.get(state)).sum();
+        let total: usize = STATE_ORDER.into_iter().map(|state| hidden.get(state)).sum();
         let mut parts = Vec::new();
         if total > 0 && ok == total {
             parts.push(format!("{} {total} more ok", text::ELLIPSIS));
         } else if total > 0 {
             parts.push(format!("{} {total} more: {}", text::ELLIPSIS, hidden.summary_for(self.rollback.is_some())));
         }
-        match self.not_started {
-            0 => {}
-            count => parts.push(format!("{count} not started")),
+        if self.not_started > 0 {
+            parts.push(format!("{} not started", self.not_started));
         }
         parts.join(", ")
     }
@@ -188,27 +180,17 @@ impl RunViewModel {
     }
 
     fn notice_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
+        let limit = if detail == DetailLevel::Full { 3 } else { 1 };
         let mut lines = Vec::new();
-        let max_notices = match detail {
-            DetailLevel::Full => 3,
-            DetailLevel::Compact | DetailLevel::Tiny => 1,
-        };
-        // The newest notice gets several lines if there is space.
-        let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
-        let visible = self.notices.iter().skip(self.notices.len().saturating_sub(max_notices)).collect::<Vec<_>>();
-        for (at, notice) in visible.iter().enumerate() {
+        for (i, notice) in self.notices.iter().enumerate().skip(self.notices.len().saturating_sub(limit)) {
             let (symbol, style) = match notice.level {
                 Level::Info => ("·", TextStyle::Faint),
                 Level::Warning => (state_style::WARNING, TextStyle::Attention),
             };
             let times = if notice.times > 1 { format!(" ({} times)", notice.times) } else { String::new() };
-            lines.extend(wrap_with_symbol(
-                symbol,
-                style,
-                &format!("{}{times}", notice.message),
-                width,
-                if at + 1 == visible.len() { max_lines } else { 1 },
-            ));
+            // The newest notice gets several lines if there is space.
+            let max_lines = if i + 1 == self.notices.len() { limit } else { 1 };
+            lines.extend(wrap_with_symbol(symbol, style, &format!("{}{times}", notice.message), width, max_lines));
         }
         lines
     }
@@ -363,7 +345,7 @@ mod tests {
     #[case("many", &event_fixtures::many(500), 90, 80, 24)]
     #[case("many", &event_fixtures::many(500), 90, 140, 40)]
     #[case("many", &event_fixtures::many(10_000), 300, 80, 24)]
-    fn looks(
+    fn the_layout_matches_its_snapshot(
         #[case] name: &str,
         #[case] script: &EventScript,
         #[case] seconds: i64,
@@ -412,11 +394,11 @@ mod tests {
     fn a_finished_pod_moves_no_other_row() {
         let mut script = EventScript::begin(500, "100%");
         for pod in script.step(0).take(32) {
-            script.pod(pod, crate::core::rollout::types::event::PodState::Pending, "");
+            script.pod(pod, PodState::Pending, "");
         }
         let before = at(&script, 0).0;
-        script.pod(3, crate::core::rollout::types::event::PodState::Ready, "");
-        script.pod(32, crate::core::rollout::types::event::PodState::Pending, "");
+        script.pod(3, PodState::Ready, "");
+        script.pod(32, PodState::Pending, "");
         let (after, now) = at(&script, 0);
         let lines = |view: &RunViewModel| view.lines(79, 23, now, false);
         let name = |pod: usize| EventScript::name(pod).to_string();

@@ -55,8 +55,7 @@ impl Plain {
 
     /// `message` must be sanitized.
     fn line(&mut self, at: Timestamp, label: &str, message: &str) {
-        let line = text::log_line(at, label, message);
-        self.sink.write(&line);
+        self.sink.write(&text::log_line(at, label, message));
     }
 
     fn started(&mut self, at: Timestamp, started: &Started) {
@@ -138,7 +137,7 @@ impl Plain {
 
     fn heartbeat(&mut self, now: Timestamp) {
         let last = *self.last_heartbeat.get_or_insert(now);
-        if now.duration_since(last) < HEARTBEAT_INTERVAL || self.view.result.is_some() {
+        if now.duration_since(last) < HEARTBEAT_INTERVAL || self.view.is_finished {
             return;
         }
         self.last_heartbeat = Some(now);
@@ -241,15 +240,7 @@ impl Reporter for Plain {
                     self.reported_wait = None;
                 }
             }
-            Event::Started(_)
-            | Event::StepStarted { .. }
-            | Event::StepAtTarget { .. }
-            | Event::AnalysisStarted { .. }
-            | Event::Measured { .. }
-            | Event::StepPassed { .. }
-            | Event::RollbackStarted { .. }
-            | Event::Notice { .. }
-            | Event::Result(_) => self.write_batch(at),
+            _ => self.write_batch(at),
         }
         self.view.apply(at, event);
         self.write_event(at, event);

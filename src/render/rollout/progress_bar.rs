@@ -40,7 +40,7 @@ impl RunViewModel {
     fn estimated_time_left(&self, now: Timestamp) -> Option<SignedDuration> {
         // The end of a deferral is unpredictable.
         let is_deferred = self.counts.get(PodState::Deferred) > 0;
-        if self.rollback.is_some() || self.result.is_some() || is_deferred {
+        if self.rollback.is_some() || self.is_finished || is_deferred {
             return None;
         }
         let durations = self.steps.iter().filter_map(|row| row.took).collect::<Vec<_>>();

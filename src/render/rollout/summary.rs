@@ -10,7 +10,6 @@ use jiff::Timestamp;
 use super::state_style::{DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
 use crate::core::model::resources::restrict_to_keys;
-use crate::core::model::steps::Share;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::event::{Event, PodState, Started};
 use crate::core::rollout::types::outcome::{Conclusion, PodResult, RunResult, StopReason};
@@ -23,16 +22,8 @@ use crate::render::term::text;
 pub(crate) struct Summary {
     sink: Sink,
     colored: bool,
-    start_info: Option<RunStartInfo>,
-}
-
-/// Data from the start event that the result lacks.
-struct RunStartInfo {
-    at: Timestamp,
-    context: Option<String>,
-    operator: String,
-    steps: Vec<Share>,
-    eligible: usize,
+    /// The start event and its time, for the data that the result lacks.
+    started: Option<(Timestamp, Box<Started>)>,
 }
 
 /// Maximum pods listed when some have problems. The rest are counted.
@@ -44,7 +35,7 @@ const LABEL_WIDTH: usize = 16;
 
 impl Summary {
     pub(crate) fn new(sink: Sink, colored: bool) -> Self {
-        Self { sink, colored, start_info: None }
+        Self { sink, colored, started: None }
     }
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
@@ -61,17 +52,14 @@ impl Summary {
             ["checks", "", "", ""].into_iter().zip(checks::lines(result.checks)).map(|(name, line)| field(name, line)),
         );
         lines.extend(preempted_line(result).map(|message| field("preempted", message)));
-        let context = self.start_info.as_ref().and_then(|start_info| start_info.context.as_deref());
+        let context = self.started.as_ref().and_then(|(_, started)| started.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
         let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
         lines.push(field("workload", text::sanitize(&location).into_owned()));
         lines.push(field("run", self.run(at, result)));
-        lines.extend(
-            result
-                .next
-                .iter()
-                .map(|command| field(wording::command_label(command), text::sanitize(command).into_owned())),
-        );
+        for command in &result.next {
+            lines.push(field(wording::command_label(command), text::sanitize(command).into_owned()));
+        }
         lines.iter().fold(String::new(), |mut out, line| {
             let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
             out
@@ -80,16 +68,16 @@ impl Summary {
 
     fn outcome_line(&self, result: &RunResult) -> Line {
         let (symbol, style, mut message) = wording::outcome(result);
-        if let Some(start_info) = &self.start_info {
-            message.push_str(&wording::uncovered_suffix(result, &start_info.steps, start_info.eligible));
+        if let Some((_, started)) = &self.started {
+            message.push_str(&wording::uncovered_suffix(result, &started.steps, started.eligible));
         }
         Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, message)
     }
 
     fn run(&self, at: Timestamp, result: &RunResult) -> String {
         let mut out = format!("{}, revision {}", result.run, result.revision);
-        if let Some(start_info) = &self.start_info {
-            let _ = write!(out, ", by {}, {}", text::sanitize(&start_info.operator), text::age_at(start_info.at, at));
+        if let Some((since, started)) = &self.started {
+            let _ = write!(out, ", by {}, {}", text::sanitize(&started.operator), text::age_at(*since, at));
         }
         out
     }
@@ -168,24 +156,12 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
 impl Reporter for Summary {
     fn event(&mut self, at: Timestamp, event: &Event) {
         match event {
-            Event::Started(started) => {
-                let Started { context, operator, steps, eligible, .. } = started.as_ref();
-                let (context, operator, steps) = (context.clone(), operator.clone(), steps.clone());
-                self.start_info = Some(RunStartInfo { at, context, operator, steps, eligible: *eligible });
-            }
+            Event::Started(started) => self.started = Some((at, started.clone())),
             Event::Result(result) => {
                 let summary = self.render(at, result);
                 self.sink.write(&summary);
             }
-            Event::StepStarted { .. }
-            | Event::Pod(_)
-            | Event::StepAtTarget { .. }
-            | Event::AnalysisStarted { .. }
-            | Event::Measured { .. }
-            | Event::StepPassed { .. }
-            | Event::RollbackStarted { .. }
-            | Event::Waiting { .. }
-            | Event::Notice { .. } => {}
+            _ => {}
         }
     }
 

@@ -12,7 +12,6 @@ use crate::core::analysis::measurement::Measurement;
 use crate::core::model::steps::Share;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, ResumedStep, Started};
-use crate::core::rollout::types::outcome::RunResult;
 use crate::core::rollout::types::wait_reason::WaitingOn;
 use crate::render::term::text;
 
@@ -41,7 +40,7 @@ pub(crate) struct RunViewModel {
     /// Each evaluator with its last measurement, in policy order.
     pub(crate) analysis: Vec<(String, Option<Box<Measurement>>)>,
     pub(crate) rollback: Option<RollbackBanner>,
-    pub(crate) result: Option<Box<RunResult>>,
+    pub(crate) is_finished: bool,
     /// The widest name and node so far. Columns never shrink.
     pub(crate) name_width: usize,
     pub(crate) node_width: usize,
@@ -139,10 +138,7 @@ impl RunViewModel {
             Event::RollbackStarted { cause, pods } => self.roll_back(cause, *pods),
             Event::Waiting { on } => self.waiting.clone_from(on),
             Event::Notice { level, message } => self.notice(*level, text::sanitize(message).into_owned()),
-            Event::Result(result) => {
-                self.waiting = None;
-                self.result = Some(result.clone());
-            }
+            Event::Result(_) => (self.waiting, self.is_finished) = (None, true),
         }
     }
 

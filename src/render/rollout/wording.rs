@@ -113,11 +113,8 @@ pub(crate) fn countdown(waiting: &WaitingOn, now: Timestamp) -> Option<String> {
         }
         WaitReason::Pause => "the pause after the step".to_owned(),
         WaitReason::Lease { workload, holder } => {
-            format!(
-                "{} is locked by {}; waiting for its lease to expire",
-                text::sanitize(workload),
-                text::sanitize(holder)
-            )
+            let (workload, holder) = (text::sanitize(workload), text::sanitize(holder));
+            format!("{workload} is locked by {holder}; waiting for its lease to expire")
         }
         _ => return None,
     };
@@ -245,21 +242,17 @@ pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
 
 /// The symbol, style and message for a run's conclusion.
 pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
+    let success = |message: String| (state_style::GOOD, TextStyle::Good, message);
     let failure = |message: String| (state_style::BAD, TextStyle::Bad, message);
     let warning = |message: String| (state_style::WARNING, TextStyle::Attention, message);
     match &result.conclusion {
-        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
-            (state_style::GOOD, TextStyle::Good, validated_summary(result, ""))
-        }
+        Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => success(validated_summary(result, "")),
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
-            let suffix = "; new pods get the same after the next template change";
-            (state_style::GOOD, TextStyle::Good, validated_summary(result, suffix))
+            success(validated_summary(result, "; new pods get the same after the next template change"))
         }
-        Conclusion::Ended(RunOutcome::Persisted) => {
-            (state_style::GOOD, TextStyle::Good, validated_summary(result, ", and so has the template"))
-        }
+        Conclusion::Ended(RunOutcome::Persisted) => success(validated_summary(result, ", and so has the template")),
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) => {
-            (state_style::GOOD, TextStyle::Good, format!("rolled back: {}", restored_summary(result)))
+            success(format!("rolled back: {}", restored_summary(result)))
         }
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if !cause.denies_revision() => {
             warning(format!("rolled back: {}", restored_summary(result)))
@@ -270,10 +263,8 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
         Conclusion::Ended(RunOutcome::RollbackIncomplete { cause }) => {
             let not_restored = result.pods.iter().filter(|pod| pod.state == PodState::NotRestored).count();
             let failed = if matches!(cause, Cause::Requested { .. }) { "" } else { "failed, and " };
-            failure(format!(
-                "{failed}the rollback is incomplete: {} not back at the old values",
-                text::plural(not_restored, "pod")
-            ))
+            let pods = text::plural(not_restored, "pod");
+            failure(format!("{failed}the rollback is incomplete: {pods} not back at the old values"))
         }
         Conclusion::Ended(RunOutcome::Aborted { by }) => {
             warning(format!("aborted by {}: the pods keep their values", text::sanitize(by)))
@@ -307,11 +298,8 @@ fn stopped(stop: &StopReason) -> String {
             format!("paused after step {}: the next step needs approval", step + 1)
         }
         StopReason::Inconclusive { evaluator, message } => {
-            format!(
-                "stopped: {} was inconclusive: {}; {unfinished}",
-                text::sanitize(evaluator),
-                text::sanitize(message)
-            )
+            let (evaluator, message) = (text::sanitize(evaluator), text::sanitize(message));
+            format!("stopped: {evaluator} was inconclusive: {message}; {unfinished}")
         }
         StopReason::SupersedeRequested { by } => format!("stopped: {} is taking over", text::sanitize(by)),
         StopReason::LostLease { takeover: Some(takeover), .. } => format!("stopped: {}", text::sanitize(takeover)),
