@@ -229,7 +229,7 @@ impl KubeStore {
         compacted: Option<&CompactedHistory>,
     ) -> kube::Result<ConfigMap> {
         let mut data = BTreeMap::from([(key.to_owned(), ByteString(packed))]);
-        data.extend(compacted.map(|history| (encoding::FOLDED.to_owned(), ByteString(encoding::pack(history)))));
+        data.extend(compacted.map(|history| (encoding::COMPACTED_KEY.to_owned(), ByteString(encoding::pack(history)))));
         let mut map = ConfigMap { metadata: metadata(owner), binary_data: Some(data), ..ConfigMap::default() };
         let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
         let Version::Foreign { resource_version } = version else { return self.api(owner).create(&params, &map).await };
@@ -243,7 +243,7 @@ fn patch(resource_version: &str, key: &str, packed: &[u8], compacted: Option<(&C
     let mut data = serde_json::Map::new();
     if let Some((history, keys)) = compacted {
         data.extend(keys.iter().map(|key| (key.clone(), Value::Null)));
-        data.insert(encoding::FOLDED.to_owned(), STANDARD.encode(encoding::pack(history)).into());
+        data.insert(encoding::COMPACTED_KEY.to_owned(), STANDARD.encode(encoding::pack(history)).into());
     }
     data.insert(key.to_owned(), STANDARD.encode(packed).into());
     json!({"metadata": {"resourceVersion": resource_version}, "binaryData": data})

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::core::journal::{Append, CompactedHistory, JournalError, Record, SCHEMA};
 
 /// The key for the compacted history and the deny-list.
-pub(crate) const FOLDED: &str = "folded";
+pub(crate) const COMPACTED_KEY: &str = "folded";
 
 /// Limit on the decompressed size of a whole record. 10,000 pods take about 2 MB, so a larger record is not kapr's.
 const MAX_DECOMPRESSED: u64 = 32 << 20;
@@ -55,18 +55,18 @@ fn newer_format_error(bytes: &[u8]) -> Option<String> {
 /// Decodes a ConfigMap's data into the record and its entry keys, in order. Unknown keys are ignored.
 pub(crate) fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<String>), String> {
     let mut budget = MAX_DECOMPRESSED;
-    let compacted = match data.get(FOLDED) {
+    let compacted = match data.get(COMPACTED_KEY) {
         Some(bytes) => unpack::<CompactedHistory>(bytes, &mut budget).map_err(|error| {
             data.values()
                 .next()
                 .and_then(|first| newer_format_error(first))
-                .unwrap_or_else(|| format!("key {FOLDED}: {error}"))
+                .unwrap_or_else(|| format!("key {COMPACTED_KEY}: {error}"))
         })?,
         None => CompactedHistory::default(),
     };
     let keys = data.keys().filter(|key| sequence_number(key).is_some()).cloned().collect::<Vec<_>>();
     // A valid record has at least one entry.
-    if keys.is_empty() && !data.contains_key(FOLDED) {
+    if keys.is_empty() && !data.contains_key(COMPACTED_KEY) {
         return Err("it has no entries".to_owned());
     }
     let appends = keys
@@ -139,7 +139,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), text in ".{0,200}") {
             let _ = decode(&BTreeMap::from([(key(1), bytes)]));
-            let _ = decode(&BTreeMap::from([(key(1), pack(&text)), (FOLDED.to_owned(), pack(&text))]));
+            let _ = decode(&BTreeMap::from([(key(1), pack(&text)), (COMPACTED_KEY.to_owned(), pack(&text))]));
         }
 
         #[test]

@@ -76,7 +76,7 @@ impl Record {
         mut compacted: CompactedHistory,
         appends: impl IntoIterator<Item = Append>,
     ) -> Result<Self, JournalError> {
-        let run = compacted.unfinished.take().map(|compacted_run| compacted_run.into_run()).transpose()?;
+        let run = compacted.unfinished.take().map(|snapshot| snapshot.into_run()).transpose()?;
         let record = Self { compacted, run, supersede_request: None, had_secrets: false };
         let mut record = appends.into_iter().try_fold(record, Self::append)?;
         record.redact_secrets();

@@ -102,7 +102,7 @@ impl Rollout {
         let (since, uids) = resizing.unwrap_or_else(|| {
             self.select_outdated_pods(observation, out);
             // This includes pods that an earlier process selected before it was killed.
-            let selected = self.pods.iter().filter(|(_, pod)| pod.goal == PodGoal::Target && is_resize_pending(pod));
+            let selected = self.pods.iter().filter(|(_, pod)| pod.goal == PodGoal::Target && awaits_resize(pod));
             (observation.connected_now, selected.map(|(uid, _)| uid.clone()).collect())
         });
         if uids.is_empty() {
@@ -111,7 +111,7 @@ impl Rollout {
         let in_flight = self.finish_resizes(since, observation, out);
         let mut pods = uids.iter().filter_map(|uid| Some((uid, self.pods.get(uid)?)));
         if in_flight
-            || pods.clone().any(|(_, pod)| is_resize_pending(pod))
+            || pods.clone().any(|(_, pod)| awaits_resize(pod))
                 && !out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout)
         {
             self.adopting.resizing = Some((since, uids));
@@ -206,7 +206,7 @@ impl Rollout {
         self.select_outdated_pods(observation, out);
         let timeout = self.run.started.policy.resize_timeout;
         if self.finish_resizes(since, observation, out)
-            || self.pods.values().any(is_resize_pending) && !out.deadlines.has_elapsed(since, timeout)
+            || self.pods.values().any(awaits_resize) && !out.deadlines.has_elapsed(since, timeout)
         {
             return false;
         }
@@ -377,7 +377,7 @@ pub(super) fn block_values(blocks: &BTreeMap<String, ResourceBlock>) -> Containe
 }
 
 /// Whether the pod's resize is in flight, or can start as soon as the pod runs.
-fn is_resize_pending(pod: &TrackedRunPod) -> bool {
+fn awaits_resize(pod: &TrackedRunPod) -> bool {
     matches!(pod.progress, PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. } | PodProgress::Resizing(_))
         || pod.progress == PodProgress::Ineligible { temporary: true } && pod.observed.spec != SpecMatches::Target
 }
@@ -388,7 +388,7 @@ fn lacks_values(pod: &TrackedRunPod) -> bool {
         matches!(pod.disposition, Some(PodDisposition::Foreign | PodDisposition::Skipped)) || pod.is_gone();
     // A pod that has restarted since the run still has the values.
     let has_failed = matches!(pod.progress, PodProgress::Failed(state, _) if state != PodState::Unhealthy);
-    !is_reported && (pod.observed.spec != SpecMatches::Target || is_resize_pending(pod) || has_failed)
+    !is_reported && (pod.observed.spec != SpecMatches::Target || awaits_resize(pod) || has_failed)
 }
 
 /// The values that the pod would have if its template had never been adopted. `undo` is the reversed adoption.

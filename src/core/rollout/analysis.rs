@@ -43,7 +43,7 @@ pub(super) enum AnalysisStep {
     Pass,
     Fail(Cause),
     /// Stop and let the user decide.
-    Hold(StopReason),
+    Stop(StopReason),
 }
 
 pub(super) fn started(run: &Run, step: usize) -> Event {
@@ -185,7 +185,7 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
                 AnalysisStep::Pass
             }
             OnInconclusive::Rollback => AnalysisStep::Fail(Cause::Inconclusive { evaluator, message: why }),
-            OnInconclusive::Hold => AnalysisStep::Hold(StopReason::Inconclusive { evaluator, message: why }),
+            OnInconclusive::Hold => AnalysisStep::Stop(StopReason::Inconclusive { evaluator, message: why }),
         },
     }
 }

@@ -1,4 +1,7 @@
 //! Stage transitions of a running rollout: between steps, into a rollback, and to the end.
+//!
+//! A function that returns `bool` reports whether the run changed, in which case the next transition is tried at once.
+//! One that returns `Option<bool>` is a precondition: `None` means that it is met, and the caller continues.
 
 use jiff::Timestamp;
 
@@ -50,11 +53,11 @@ impl Rollout {
             return changed;
         }
         match self.run.stage.clone() {
-            Stage::Stepping { step } if step > self.run.last_step() => self.finish(observation, out),
+            Stage::Stepping { step } if step > self.run.last_step() => self.finish_steps(observation, out),
             Stage::Stepping { step } => self.advance_step(step, observation, out),
             Stage::Pausing { step, since } => self.advance_pause(step, since, observation, out),
             Stage::Analyzing { step, .. } => {
-                if let Some(changed) = self.refill(step, observation, out) {
+                if let Some(changed) = self.substitute_lost_pods(step, observation, out) {
                     self.analysis = None;
                     return changed;
                 }
@@ -68,7 +71,7 @@ impl Rollout {
                         self.roll_back(cause, observation, out);
                         true
                     }
-                    analysis::AnalysisStep::Hold(stop) => {
+                    analysis::AnalysisStep::Stop(stop) => {
                         self.stop(stop, observation);
                         false
                     }
@@ -152,7 +155,7 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> bool {
-        if let Some(changed) = self.refill(step, observation, out) {
+        if let Some(changed) = self.substitute_lost_pods(step, observation, out) {
             return changed;
         }
         let pause_start = self.stage_since(since, observation);
@@ -201,7 +204,12 @@ impl Rollout {
 
     /// Selects substitutes for pods that a step lost after reaching its target. Selecting a pod restarts the step.
     /// Returns `None` if there is nothing to do.
-    fn refill(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+    fn substitute_lost_pods(
+        &mut self,
+        step: usize,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> Option<bool> {
         if let Some(changed) = self.await_replacements(observation, out) {
             return Some(changed);
         }
@@ -253,7 +261,7 @@ impl Rollout {
 
     /// After the last step, resizes any pods that were created in the meantime and waits for pods that are starting.
     /// Ineligible pods are listed in the result.
-    fn finish(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    fn finish_steps(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let last = self.run.last_step();
         let slots = StepSlots::of(&self.run, last, &self.counts);
         if slots.missing > 0 && self.counts.selectable > 0 {

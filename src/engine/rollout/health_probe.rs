@@ -1,5 +1,6 @@
 //! API server health probe: a small read every two seconds. A watch stays open and idle when etcd or the network fails,
-//! so only a request can distinguish an outage from a quiet cluster.
+//! so only a request can distinguish an outage from a quiet cluster. Record writes block the probe, so they report
+//! outages themselves.
 
 use std::cell::RefCell;
 use std::time::Duration;

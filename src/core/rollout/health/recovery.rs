@@ -14,13 +14,13 @@ use crate::core::rollout::types::cause::Cause;
 pub(crate) const STATUS_LAG: Duration = Duration::from_secs(5);
 
 /// Whether the run is recovering a container of this pod.
-pub(crate) fn applies(run: &Run, recorded: &RecordedPod, view: &PodView) -> bool {
-    recorded.restarts.keys().any(|name| applies_to(run, recorded, view, name))
+pub(crate) fn is_recovering(run: &Run, recorded: &RecordedPod, view: &PodView) -> bool {
+    recorded.restarts.keys().any(|name| is_recovering_container(run, recorded, view, name))
 }
 
 /// Whether the container had terminated before the resize, was last OOM-killed, and gets a memory limit above its
 /// baseline or above a superseded run's target.
-fn applies_to(run: &Run, recorded: &RecordedPod, view: &PodView, name: &str) -> bool {
+fn is_recovering_container(run: &Run, recorded: &RecordedPod, view: &PodView, name: &str) -> bool {
     let Some(baseline) = recorded.baseline.get(name) else { return false };
     let desired = baseline.overlaid(&run.started.target.get(name).copied().unwrap_or_default());
     let mut earlier = run.superseded_targets.iter().filter_map(|target| target.get(name)).chain([baseline]);
@@ -38,7 +38,8 @@ pub(crate) fn cause(
     server_minor: u32,
 ) -> Cause {
     let Unhealthy { container, message } = unhealthy;
-    if applies_to(run, recorded, view, &container) && resize::may_keep_pod_memory_limit(view, server_minor) {
+    if is_recovering_container(run, recorded, view, &container) && resize::may_keep_pod_memory_limit(view, server_minor)
+    {
         let message =
             format!("pod {}, container {container} was OOM-killed again; {}", view.name, resize::POD_LIMIT_ADVICE);
         return Cause::Inconclusive { evaluator: "health-check".to_owned(), message };

@@ -199,7 +199,7 @@ impl TrackedRunPod {
             && !self.is_gone()
     }
 
-    /// Why the run must exclude the pod, unless the record already shows that.
+    /// Why the run must now record the pod as excluded, if it must.
     pub(crate) const fn unrecorded_exclusion(&self) -> Option<ExclusionReason> {
         match (&self.progress, self.disposition) {
             (PodProgress::Foreign(_), disposition) if !matches!(disposition, Some(PodDisposition::Foreign)) => {

@@ -115,7 +115,7 @@ impl Rollout {
             self.add_to_rollback(&pods, observation, out);
         }
         let pod = pods.first().copied();
-        if pod.is_some_and(|pod| self.recreate(pod, observation, out)) {
+        if pod.is_some_and(|pod| self.delete_failed_replacement(pod, observation, out)) {
             return Some(false);
         }
         let Cause::StartupFailed(failure) = cause else { return None };
@@ -156,7 +156,12 @@ impl Rollout {
 
     /// Deletes a replacement that is down, if the template is restored. Unlike a resize, this skips the crash loop
     /// backoff and works on every Kubernetes version. Returns whether the deletion is in progress.
-    fn recreate(&mut self, pod: &PodView, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    fn delete_failed_replacement(
+        &mut self,
+        pod: &PodView,
+        observation: &Observation<'_>,
+        out: &mut PendingOutput,
+    ) -> bool {
         if let Some(Response::Rejected(error)) = self.startup.response.take() {
             out.warn(format!("cannot delete pod {}: {error}", pod.name));
             self.startup.last_request = None;

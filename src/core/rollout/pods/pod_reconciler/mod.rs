@@ -91,7 +91,7 @@ impl PodReconciler<'_> {
             pod.progress,
             PodProgress::Resizing(_) | PodProgress::AtTarget { awaiting_ready_since: Some(_), .. }
         ) && pod.accepted.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
-        is_resize_unstarted(&pod.progress) || may_lag && recovery::applies(self.run, recorded, view)
+        is_resize_unstarted(&pod.progress) || may_lag && recovery::is_recovering(self.run, recorded, view)
     }
 
     /// Whether pods of a superseded run must be restored now. They keep their values until a step selects them, to
@@ -275,7 +275,7 @@ impl PodReconciler<'_> {
         let generation_lags = state == ResizeState::Pending && matches!(pod.progress, PodProgress::AtTarget { .. });
         // A container that was crash-looping at its baseline counts as restored even if it is not running.
         let is_restored = pod.goal == PodGoal::Baseline
-            && recovery::applies(self.run, recorded, view)
+            && recovery::is_recovering(self.run, recorded, view)
             && resize::is_configured(view, &desired);
         if state == ResizeState::Applied || is_restored || generation_lags && resize::runs_with(view, &desired) {
             self.at_target(recorded, view, &pod.progress)

@@ -118,7 +118,7 @@ impl PodReconciler<'_> {
         if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = &mut pod.progress
             && let Some(since) = *awaiting_ready_since
         {
-            let is_recovering = recovery::applies(self.run, recorded, view);
+            let is_recovering = recovery::is_recovering(self.run, recorded, view);
             let min_ready =
                 if is_recovering { policy.min_ready.max(MIN_READY_AFTER_RESTART) } else { policy.min_ready };
             if ready_since.is_some_and(|ready_since| deadlines.has_elapsed(ready_since, min_ready)) {
