@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use super::RETAINED_RUNS;
 use super::entry::RunStarted;
-use super::run::{StepRecord, Takeover};
+use super::run::StepRecord;
 use super::snapshot::RunSnapshot;
+use super::takeover::Takeover;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::JournalError;
 use super::compacted::RunSummary;
 use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod};
+use super::takeover::Takeover;
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
@@ -91,14 +92,6 @@ pub struct Run {
     pub has_trial_pod: bool,
     /// Pods preempted for this run, as `namespace/name`.
     pub preempted: Vec<String>,
-}
-
-/// A different operator resumed the run, or reopened it after it ended.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct Takeover {
-    pub at: Timestamp,
-    pub by: String,
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -205,19 +198,6 @@ impl Run {
     /// The index of the policy's last step.
     pub(crate) fn last_step(&self) -> usize {
         self.started.policy.steps.shares().len() - 1
-    }
-
-    /// The operator that last worked on the run.
-    pub fn operator(&self) -> &str {
-        self.takeovers.last().map_or(&self.by, |last| &last.by)
-    }
-
-    /// Records a takeover if a different operator resumes or reopens the run.
-    pub(super) fn record_takeover(&mut self, entry: &Entry, at: Timestamp, by: &str) {
-        let takes_over = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
-        if takes_over && self.operator() != by {
-            self.takeovers.push(Takeover { at, by: by.to_owned() });
-        }
     }
 
     /// Distinct baselines of the pods, most frequent first.

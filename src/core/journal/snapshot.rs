@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::JournalError;
 use super::entry::RunStarted;
-use super::run::{PodDisposition, RecordedPod, Run, Stage, StepRecord, Takeover};
+use super::run::{PodDisposition, RecordedPod, Run, Stage, StepRecord};
+use super::takeover::Takeover;
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::state::AnalysisState;
 use crate::core::model::pod::PodUid;

@@ -1,9 +1,33 @@
-//! A description of what happened to a run after this process lost its lease.
+//! Changes of a run's operator, and a description of what happened to a run after this process lost its lease.
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 
-use super::{Record, Run, Stage};
+use super::{Entry, Record, Run, Stage};
 use crate::core::rollout::types::outcome::RunOutcome;
+
+/// A different operator resumed the run, or reopened it after it ended.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Takeover {
+    pub at: Timestamp,
+    pub by: String,
+}
+
+impl Run {
+    /// The operator that last worked on the run.
+    pub fn operator(&self) -> &str {
+        self.takeovers.last().map_or(&self.by, |last| &last.by)
+    }
+
+    /// Records a takeover if a different operator resumes or reopens the run.
+    pub(super) fn record_takeover(&mut self, entry: &Entry, at: Timestamp, by: &str) {
+        let takes_over = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
+        if takes_over && self.operator() != by {
+            self.takeovers.push(Takeover { at, by: by.to_owned() });
+        }
+    }
+}
 
 impl Record {
     /// Describes what other processes did with the run after `known`, this process's last view of it; `None` if the
