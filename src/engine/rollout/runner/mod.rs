@@ -24,11 +24,11 @@ use crate::core::rollout::types::outcome::{Conclusion, RunResult};
 use crate::core::rollout::types::wait_reason::WaitingOn;
 use crate::engine::adopt::DeployGate;
 use crate::engine::journal::{AppendResult, Journal};
-use crate::engine::lease::{HeldLease, LeaseError, ProcessIdentity, acquire};
+use crate::engine::lease::{HeldLease, LeaseError, ProcessIdentity, RenewResult, acquire};
 use crate::engine::persist::{read_policies, remove_pending_policy};
 use crate::engine::{EngineError, RunEventSink, until};
 use crate::metrics::Metrics;
-use crate::store::{LeaseClaim, RecordOwner, Store, StoreError, StoredRecord, Version};
+use crate::store::{LeaseClaim, RecordOwner, Store, StoredRecord, Version};
 
 /// The identity and clients that execute a run.
 pub struct Runner<'a, C, S> {
@@ -237,7 +237,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         if !entries.is_empty() {
             let written = tokio::select! {
                 biased;
-                written = self.write(&mut journal, entries, report) => written.map_err(RunError::from),
+                written = self.write_first_entries(&mut journal, entries, lease, report) => written,
                 // The write's outcome is unknown, but no pod was patched.
                 error = cancelled(commands, *deadline) => Err(error),
             };
@@ -263,13 +263,19 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         Ok(Some((journal, resumed)))
     }
 
-    /// Appends entries, reporting a wait while the API server is unreachable.
-    async fn write(
+    /// Appends the entries that start or resume the run, reporting a wait while the API server is unreachable.
+    async fn write_first_entries<E>(
         &self,
         journal: &mut Journal,
         entries: Vec<Entry>,
+        lease: &mut HeldLease,
         report: RunEventSink<'_>,
-    ) -> Result<AppendResult, StoreError> {
+    ) -> Result<AppendResult, RunError<E>> {
+        // Compare-and-swap does not fence a process that read the record after losing its lease, and its write would
+        // stop the new holder.
+        if !lease.is_valid() && lease.renew(self.store).await != RenewResult::Renewed {
+            return Err(RunError::LeaseExpired { workload: journal.subject.workload.clone() });
+        }
         let (now, mut reported) = (self.clock.now(), false);
         let report_wait = |on: WaitingOn| {
             reported = true;
@@ -280,7 +286,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         if reported {
             report(self.clock.now(), &Event::Waiting { on: None });
         }
-        written
+        Ok(written?)
     }
 
     /// A Deployment and its ReplicaSet share pods, so only one may have an unfinished run. A ReplicaSet's run is

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use kapr::clock::{Clock as _, TokioClock};
 use kapr::core::model::policy::Policy;
-use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, SeededRng};
+use kapr::engine::RunError;
+use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, SeededRng, StatusError};
 
 use crate::runs::harness::{RunHarness, TestCommand, WEB, policy};
 
@@ -123,4 +124,27 @@ fn the_old_holder_is_fenced_part_3() {
 #[test]
 fn the_old_holder_is_fenced_part_4() {
     run_seeds(300..400);
+}
+
+/// Ann's process is suspended before its first write succeeds, and wakes while Bob's run is in progress.
+#[tokio::test(start_paused = true)]
+async fn a_process_that_lost_its_lease_while_starting_does_not_stop_the_new_holder() {
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.sandbox.intercept(Some(Arc::new(|phase: Phase, request: &LoggedRequest| {
+        let is_first_write = phase == Phase::Before && request.is_write() && request.path.ends_with("/configmaps");
+        if is_first_write { Fault::Error(StatusError::new(500, "InternalError", "timed out")) } else { Fault::None }
+    })));
+    let (ann, bob) = (harness.process("ann"), harness.process("bob"));
+    let rollout = || TestCommand::Rollout("app=requests.cpu=150m", policy());
+    let mut suspended = Box::pin(ann.execute(rollout()));
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut suspended).await.is_err());
+    harness.sandbox.intercept(None);
+    let wake = async {
+        tokio::time::sleep(Duration::from_secs(65)).await;
+        suspended.await
+    };
+    let (stale, current) = tokio::join!(wake, bob.execute(rollout()));
+    assert!(matches!(stale, Err(RunError::LeaseExpired { .. })), "{stale:?}");
+    assert_eq!(current.unwrap().exit_code, 0);
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 }
