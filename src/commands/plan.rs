@@ -19,6 +19,7 @@ use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::usage::UsageHistory;
 use crate::engine::preflight::{PreflightDepth, PreflightFailure};
 use crate::error::CommandResult;
+use crate::metrics::validate_address;
 use crate::render::plan;
 
 /// Show what a rollout would do, without changing anything
@@ -115,6 +116,11 @@ pub(crate) async fn inspect(
     let (preflight, mode) = (session.preflight(), session.mode());
     let depth = if args.dry_run == DryRun::Server { PreflightDepth::Plan } else { PreflightDepth::Client };
     let mut report = progress::during(mode, "planning", None, preflight.check(spec, depth)).await?;
+    if spec.policy.queries_prometheus()
+        && let Err(error) = validate_address(&spec.policy.analysis.prometheus)
+    {
+        report.metrics = Err(PreflightError::MetricsUnavailable(error.to_string()));
+    }
     match history {
         Ok(history) => report.usage_history = history,
         Err(error) if args.history.is_some() => return Err(PreflightFailure::Refused(error)),

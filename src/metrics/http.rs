@@ -30,16 +30,9 @@ pub struct HttpTransport {
 impl HttpTransport {
     /// Validates the settings without sending a request.
     pub fn new(url: &str, source: &PrometheusSource) -> Result<Self, MetricsError> {
-        let name = source.to_string();
-        Self::build(url, source).map_err(|kind| MetricsError::new(&name, kind))
-    }
-
-    fn build(url: &str, source: &PrometheusSource) -> Result<Self, MetricsErrorKind> {
-        let base = Url::parse(url).map_err(|error| MetricsErrorKind::Settings(format!("invalid URL: {error}")))?;
-        if !matches!(base.scheme(), "http" | "https") || base.host().is_none() {
-            return Err(MetricsErrorKind::Settings("the URL must start with http:// or https://".to_owned()));
-        }
-        Ok(Self { base, source: source.clone(), client: client(source)? })
+        let error = |kind| MetricsError::new(&source.to_string(), kind);
+        let base = parse_url(url).map_err(error)?;
+        Ok(Self { base, source: source.clone(), client: client(source).map_err(error)? })
     }
 
     fn url(&self, query: &QueryRequest) -> Url {
@@ -82,6 +75,14 @@ impl Transport for HttpTransport {
     fn secrets(&self) -> Vec<String> {
         secrets(&self.source)
     }
+}
+
+pub(super) fn parse_url(url: &str) -> Result<Url, MetricsErrorKind> {
+    let url = Url::parse(url).map_err(|error| MetricsErrorKind::Settings(format!("invalid URL: {error}")))?;
+    if !matches!(url.scheme(), "http" | "https") || url.host().is_none() {
+        return Err(MetricsErrorKind::Settings("the URL must start with http:// or https://".to_owned()));
+    }
+    Ok(url)
 }
 
 /// The request headers, including those read from files.

@@ -43,6 +43,18 @@ pub trait Metrics: Send + Sync {
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>>;
 }
 
+/// Rejects an address that no machine could query. Reads no files and sends no request, so a dry run can use it.
+pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsError> {
+    let result = match (&source.url, &source.service) {
+        (Some(url), _) => http::parse_url(url).map(drop),
+        (None, Some(service)) if service.https && source.via == ServiceTransport::PortForward => {
+            Err(MetricsErrorKind::Settings("port-forward supports only plain HTTP: use the proxy or a URL".to_owned()))
+        }
+        (None, _) => Ok(()),
+    };
+    result.map_err(|kind| MetricsError::new(&source.to_string(), kind))
+}
+
 /// Creates a client for the configured server and transport, scoped to a namespace. Credential files are read on use.
 pub fn connect(
     source: &PrometheusSource,
@@ -55,11 +67,12 @@ pub fn connect(
         let message = format!("its password or token was not stored with the run: pass {}", missing.join(" and "));
         return Err(MetricsError::new(&name, MetricsErrorKind::Settings(message)));
     }
+    validate_address(source)?;
     let transport: Box<dyn Transport> = match (&source.url, &source.service) {
         (Some(url), _) => Box::new(HttpTransport::new(url, source)?),
         (None, Some(service)) => match source.via {
             ServiceTransport::Proxy => Box::new(Proxy::new(connection, service, source)),
-            ServiceTransport::PortForward => Box::new(PortForward::new(connection, service, source)?),
+            ServiceTransport::PortForward => Box::new(PortForward::new(connection, service, source)),
         },
         (None, None) => return Err(MetricsError::new(&name, MetricsErrorKind::NotConfigured)),
     };

@@ -3,7 +3,7 @@
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
-use super::error::{MetricsError, MetricsErrorKind};
+use super::error::MetricsErrorKind;
 use super::http::{authorization, headers, secrets};
 use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
 use crate::cluster::client::connection::Connection;
@@ -31,13 +31,8 @@ impl Proxy {
 }
 
 impl PortForward {
-    pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Result<Self, MetricsError> {
-        if service.https {
-            let kind =
-                MetricsErrorKind::Settings("port-forward supports only plain HTTP: use the proxy or a URL".to_owned());
-            return Err(MetricsError::new(&source.to_string(), kind));
-        }
-        Ok(Self { client: ServiceClient::new(connection), service: service.clone(), source: source.clone() })
+    pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Self {
+        Self { client: ServiceClient::new(connection), service: service.clone(), source: source.clone() }
     }
 }
 
