@@ -36,4 +36,5 @@ pub mod status;
 #[cfg(test)]
 pub(crate) mod testing;
 pub(crate) mod time;
+pub(crate) mod url;
 pub mod usage;

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use super::diagnostic::clean;
-use super::url::masked;
+use super::url::display_name;
 use super::{SourceError, text};
 
 /// Maximum input size. It fits a KRR report of 50,000 annotated workloads, and keeps an endless pipe or a wrong file
@@ -76,7 +76,7 @@ const NOTICE_DELAY: Duration = Duration::from_secs(2);
 /// Runs `read`, and prints a notice if it blocks for long.
 pub(crate) fn with_wait_notice<T>(name: &str, notice: Notice, read: impl FnOnce() -> T) -> T {
     let (done_sender, done_receiver) = mpsc::channel::<()>();
-    let name = clean(&masked(name));
+    let name = display_name(name);
     // The thread exits when the channel closes.
     std::thread::spawn(move || {
         if done_receiver.recv_timeout(NOTICE_DELAY) == Err(mpsc::RecvTimeoutError::Timeout) {
@@ -110,7 +110,7 @@ fn format_mebibytes(bytes: u64) -> String {
 }
 
 fn unreadable(name: &str, source: io::Error) -> SourceError {
-    let name = clean(&masked(name));
+    let name = display_name(name);
     if source.kind() == io::ErrorKind::NotFound {
         SourceError::Missing { name }
     } else {

@@ -1,6 +1,5 @@
 //! Download of a recommendation with `-f https://…`. Plain `http` is allowed only for loopback addresses.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
 use reqwest::{Client, Response, Url, header, redirect};
@@ -8,6 +7,7 @@ use reqwest::{Client, Response, Url, header, redirect};
 use super::SourceError;
 use super::diagnostic::clean;
 use super::files::{MAX_BYTES, decode};
+use crate::core::url::{split_scheme, without_credentials};
 
 /// Timeout for the whole download.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,9 +36,7 @@ pub enum UrlError {
 
 /// Whether a `-f` argument is a URL rather than a path.
 pub(crate) fn is_url(argument: &str) -> bool {
-    argument.split_once("://").is_some_and(|(scheme, _)| {
-        !scheme.is_empty() && scheme.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'-' | b'.'))
-    })
+    split_scheme(argument).is_some()
 }
 
 /// Formats a URL without its user, password, query or fragment.
@@ -53,23 +51,17 @@ pub(crate) fn redacted(url: &Url) -> String {
     clean(url.as_str())
 }
 
-/// Redacts the credentials, query and fragment of a URL that may not parse.
-pub(crate) fn masked(text: &str) -> Cow<'_, str> {
-    let Some((scheme, rest)) = text.split_once("//").filter(|(_, rest)| rest.contains(['@', '?', '#'])) else {
-        return Cow::Borrowed(text);
-    };
-    let (before_query, query) = rest.split_once(['?', '#']).unwrap_or((rest, ""));
-    Cow::Owned(match before_query.rsplit_once('@') {
-        // The `?` may be part of a password, or the `@` part of a query.
-        _ if query.contains('@') => format!("{scheme}//..."),
-        Some((_, address)) => format!("{scheme}//...@{address}"),
-        None => format!("{scheme}//{before_query}"),
-    })
+/// A `-f` argument for display. Anything after `//` is redacted as a URL, because the scheme may be mistyped.
+pub(crate) fn display_name(argument: &str) -> String {
+    match argument.split_once("//") {
+        Some((scheme, rest)) => clean(&format!("{scheme}//{}", without_credentials(rest))),
+        None => clean(argument),
+    }
 }
 
 /// Downloads a URL. Returns its redacted form and the body.
 pub(crate) async fn read(argument: &str) -> Result<(String, String), SourceError> {
-    let malformed = |why: String| UrlError::Malformed { url: clean(&masked(argument)), why };
+    let malformed = |why: String| UrlError::Malformed { url: display_name(argument), why };
     let url = Url::parse(argument).map_err(|error| malformed(error.to_string()))?;
     let name = redacted(&url);
     if !is_allowed(&url) {
@@ -162,12 +154,13 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case::password("https://ann:SECRET@host:bad/x", "https://...@host:bad/x")]
+    #[case::password("https://ann:SECRET@host:bad/x", "https://host:bad/x")]
     #[case::query("https://host:bad/x?token=SECRET", "https://host:bad/x")]
     #[case::fragment("https://host:bad/x#token=SECRET", "https://host:bad/x")]
     #[case::at_sign_in_the_query("https://host:bad/x?user=a@b&token=SECRET", "https://...")]
     #[case::question_mark_in_the_password("https://ann:SEC?RET@host:bad/x", "https://...")]
+    #[case::file_name("web@2.yaml", "web@2.yaml")]
     fn a_malformed_url_is_shown_without_secrets(#[case] url: &str, #[case] expected: &str) {
-        assert_eq!(super::masked(url), expected);
+        assert_eq!(super::display_name(url), expected);
     }
 }

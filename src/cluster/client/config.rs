@@ -14,6 +14,7 @@ use super::error::ConnectError;
 use super::options::ConnectOptions;
 use super::{credentials, kubeconfig, proxy, tls};
 use crate::cluster::errors;
+use crate::core::url;
 
 /// The resolved server and user.
 #[derive(Debug)]
@@ -162,7 +163,7 @@ fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError
         return Err(ConnectError::NoServer { cluster: name.unwrap_or_default().to_owned() });
     };
     let with_scheme = if server.contains("://") { server.to_owned() } else { format!("http://{server}") };
-    let bad_server = || ConnectError::BadServer { server: proxy::without_credentials(server) };
+    let bad_server = || ConnectError::BadServer { server: url::without_credentials(server) };
     let uri: Uri = with_scheme.parse().map_err(|_| bad_server())?;
     let is_known_scheme = matches!(uri.scheme_str(), Some("https" | "http"));
     // `ann:secret/rest@host` parses as the host `ann` with an invalid port.
@@ -205,7 +206,7 @@ fn redacted_url(uri: &Uri) -> String {
         uri.authority().map_or("", |authority| authority.as_str()),
         uri.path()
     );
-    proxy::without_credentials(&address).trim_end_matches('/').to_owned()
+    url::without_credentials(&address).trim_end_matches('/').to_owned()
 }
 
 fn login(options: &ConnectOptions, user_name: Option<&str>) -> String {

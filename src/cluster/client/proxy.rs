@@ -9,6 +9,7 @@ use percent_encoding::percent_decode_str;
 
 use super::environment::Environment;
 use super::error::ConnectError;
+use crate::core::url::without_credentials;
 
 /// The proxy for `server`, or `None` for a direct connection.
 ///
@@ -47,19 +48,6 @@ fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
     let uri: Uri = with_scheme.parse().map_err(|_| invalid_proxy())?;
     let is_known_scheme = matches!(uri.scheme_str(), Some("http" | "https" | "socks5"));
     if is_known_scheme && uri.host().is_some_and(|host| !host.is_empty()) { Ok(uri) } else { Err(invalid_proxy()) }
-}
-
-/// Removes the user, password, query and fragment from a URL, for display.
-pub(crate) fn without_credentials(address: &str) -> String {
-    let (scheme, rest) = address.split_once("://").map_or((None, address), |(scheme, rest)| (Some(scheme), rest));
-    let (before_query, query) = rest.split_once(['?', '#']).unwrap_or((rest, ""));
-    // A password may contain a slash, so anything before the last @ may be secret. After a `?`, the text on both sides
-    // of an @ may be.
-    let host_and_path = if query.contains('@') { "..." } else { before_query.rsplit('@').next().unwrap_or_default() };
-    match scheme {
-        Some(scheme) => format!("{scheme}://{host_and_path}"),
-        None => host_and_path.to_owned(),
-    }
 }
 
 /// `user:password` of a proxy address, decoded.
@@ -219,13 +207,5 @@ mod tests {
         let environment = Environment { https_proxy: Some("ftp://me:pw@p:21".to_owned()), ..Environment::default() };
         let error = choose(&"https://a".parse().unwrap(), None, &environment).unwrap_err().to_string();
         assert_eq!(error, "HTTPS_PROXY is \"ftp://p:21\", which is not an http, https or socks5 URL");
-    }
-
-    #[rstest]
-    #[case::at_sign_and_slash("http://ann:p@ss/word@proxy:3128", "http://proxy:3128")]
-    #[case::query("https://host:bad/x?token=SECRET", "https://host:bad/x")]
-    #[case::at_sign_in_the_query("https://host/x?user=a@b&token=SECRET", "https://...")]
-    fn secrets_are_removed_for_display(#[case] address: &str, #[case] expected: &str) {
-        assert_eq!(without_credentials(address), expected);
     }
 }

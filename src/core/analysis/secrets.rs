@@ -62,7 +62,8 @@ impl<'a> UrlParts<'a> {
     }
 }
 
-/// A URL for display: scheme, host and path only.
+/// A URL for display: scheme, host and path only. Unlike `url::without_credentials`, it keeps the host if the query has
+/// an `@`, because the result also identifies the server on resume.
 pub(crate) fn display_url(url: &str) -> String {
     UrlParts::of(url).host_and_path()
 }
