@@ -10,12 +10,12 @@ use jiff::Timestamp;
 use super::auto;
 use super::decimal::Decimal;
 use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, promql, requests, restarts};
-use super::expected::{AnalysisGroup, ExpectedContainer, ExpectedPod, ExpectedPods};
+use super::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use super::policy::{AnalysisPolicy, EvaluatorSpec};
 use super::sample::{PodSample, SampleState};
 use super::selector::SeriesSelector;
 use super::series::{Labels, QueryResult};
-use super::window::{ContainerSeries, SeriesIndex, Window};
+use super::window::{SeriesIndex, Window};
 
 /// The registry of evaluators: name and constructor.
 const REGISTRY: &[(&str, EvaluatorConstructor)] = &[
@@ -43,7 +43,7 @@ pub(crate) const NAMES: [&str; REGISTRY.len()] = {
 };
 
 /// How samples become a verdict.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct EvaluatorRules {
     /// A pod can fail only strictly above this value.
     pub threshold: Decimal,
@@ -107,17 +107,8 @@ pub trait Evaluator: Send + Sync {
 
     fn rules(&self) -> EvaluatorRules;
 
-    /// One container's sample.
-    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState;
-
-    /// One pod's sample. By default, containers are sampled separately and combined.
-    fn pod_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
-        let containers = pod
-            .containers
-            .iter()
-            .map(|(name, container)| (name.clone(), self.sample(container, &index.of(pod, name), window)));
-        PodSample::of_containers(pod.uid.clone(), pod.name.clone(), pod.group, containers)
-    }
+    /// The sample of a pod that is not gone.
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample;
 
     /// Whether the evaluator reads each pod's baseline.
     fn needs_baseline(&self) -> bool {
@@ -168,16 +159,9 @@ pub fn read_samples(
     window: &Window,
 ) -> Vec<PodSample> {
     let index = SeriesIndex::new(result, evaluator);
-    expected
-        .pods
-        .iter()
-        .filter(|pod| pod.group == AnalysisGroup::Canary || !pod.gone)
-        .map(|pod| {
-            if pod.gone {
-                let (uid, name, container) = (pod.uid.clone(), pod.name.clone(), "".into());
-                return PodSample { uid, name, group: pod.group, container, state: SampleState::Gone, at_least: None };
-            }
-            evaluator.pod_sample(pod, &index, window)
-        })
-        .collect()
+    let pods = expected.pods.iter().filter(|pod| pod.group == AnalysisGroup::Canary || !pod.gone);
+    let sample = |pod: &ExpectedPod| {
+        if pod.gone { PodSample::of_pod(pod, SampleState::Gone) } else { evaluator.sample(pod, &index, window) }
+    };
+    pods.map(sample).collect()
 }

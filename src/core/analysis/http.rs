@@ -165,7 +165,7 @@ impl HttpSource {
         let counters = counters.collect::<Vec<_>>();
         let clusters = counters.iter().map(|series| &series.labels.cluster).collect::<BTreeSet<_>>().len();
         if clusters > 1 {
-            return Err(SampleState::Ambiguous { series: u32::try_from(clusters).unwrap_or(u32::MAX) });
+            return Err(SampleState::ambiguous(clusters));
         }
         let longest = counters.iter().max_by_key(|series| series.summary.span_ms()).ok_or(SampleState::NoSeries)?;
         window.check_freshness(&longest.summary)?;

@@ -162,9 +162,9 @@ impl Measurement {
             negate_if_below(read_samples(evaluator, expected, result, &Window { end: at, ..window }), &rules)
         });
         let comparison_rules = if rules.below {
-            EvaluatorRules { threshold: Decimal::ZERO.minus(rules.threshold), ..rules.clone() }
+            EvaluatorRules { threshold: Decimal::ZERO.minus(rules.threshold), ..rules }
         } else {
-            rules.clone()
+            rules
         };
         let samples = ComparisonSamples { current: &current, baseline: &baseline };
         let comparison = Comparison::new(&comparison_rules, samples);

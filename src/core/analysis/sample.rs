@@ -1,11 +1,12 @@
 //! A pod's sample in one window: a value, or the reason why there is none.
 
+use std::cmp::Reverse;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::decimal::Decimal;
-use super::expected::AnalysisGroup;
+use super::expected::{AnalysisGroup, ExpectedPod};
 use super::oom::OomCounters;
 use crate::core::model::pod::PodUid;
 
@@ -82,6 +83,11 @@ impl SampleValue {
     pub fn plain(value: Decimal, samples: u32) -> Self {
         Self { value, samples, ..Self::default() }
     }
+
+    /// `part / whole`, capped at 1 because the two are not read atomically. `None` if `whole` is 0.
+    pub(crate) fn ratio(part: u64, whole: u64, samples: u32) -> Option<Self> {
+        Some(Self { part, whole, ..Self::plain(Decimal::ratio(part, whole)?.min(Decimal::ONE), samples) })
+    }
 }
 
 /// How a state counts towards the verdict.
@@ -96,6 +102,10 @@ pub enum SampleClass {
 }
 
 impl SampleState {
+    pub(crate) fn ambiguous(series: usize) -> Self {
+        Self::Ambiguous { series: u32::try_from(series).unwrap_or(u32::MAX) }
+    }
+
     pub const fn class(&self) -> SampleClass {
         match self {
             Self::Measured(_) => SampleClass::Measured,
@@ -132,21 +142,11 @@ impl SampleState {
     }
 
     pub const fn measured(&self) -> Option<&SampleValue> {
-        match self {
-            Self::Measured(measured) => Some(measured),
-            Self::Idle
-            | Self::NoSeries
-            | Self::NoNumerator
-            | Self::Stale { .. }
-            | Self::TooFewSamples { .. }
-            | Self::TooFewPeriods { .. }
-            | Self::TooFewRequests { .. }
-            | Self::NoStatusLabel
-            | Self::Restarted
-            | Self::NotApplicable
-            | Self::Gone
-            | Self::Ambiguous { .. } => None,
-        }
+        if let Self::Measured(measured) = self { Some(measured) } else { None }
+    }
+
+    pub(crate) fn value(&self) -> Option<Decimal> {
+        self.measured().map(|measured| measured.value)
     }
 }
 
@@ -160,7 +160,6 @@ impl fmt::Display for SampleState {
                 f.write_str("a required metric is missing (throttled periods, or the latency histogram)")
             }
             Self::Stale { seconds } => write!(f, "stale: no update for {seconds}s"),
-            Self::TooFewSamples { samples: 1 } => f.write_str("too few samples: 1"),
             Self::TooFewSamples { samples } => write!(f, "too few samples: {samples}"),
             Self::TooFewPeriods { periods } => write!(f, "too few active periods: {periods}"),
             Self::TooFewRequests { requests } => write!(f, "too few requests: {requests}"),
@@ -191,34 +190,23 @@ pub struct PodSample {
 }
 
 impl PodSample {
-    /// Combines container samples: the highest value, or unknown if any container is unknown.
-    pub(crate) fn of_containers(
-        uid: PodUid,
-        name: Box<str>,
-        group: AnalysisGroup,
-        containers: impl IntoIterator<Item = (Box<str>, SampleState)>,
-    ) -> Self {
-        let mut highest: Option<(Box<str>, SampleState, Decimal)> = None;
-        let mut unknown: Option<(Box<str>, SampleState)> = None;
-        let mut idle: Option<Box<str>> = None;
-        for (container, state) in containers {
-            match (state.class(), state.measured().map(|measured| measured.value)) {
-                (SampleClass::Measured, Some(value)) => {
-                    if highest.as_ref().is_none_or(|(_, _, max)| value > *max) {
-                        highest = Some((container, state, value));
-                    }
-                }
-                (SampleClass::Idle, _) => idle = idle.or(Some(container)),
-                (SampleClass::Unknown, _) => unknown = unknown.or(Some((container, state))),
-                (SampleClass::Excluded | SampleClass::Measured, _) => {}
-            }
-        }
-        let at_least = highest.as_ref().filter(|_| unknown.is_some()).map(|(_, _, value)| *value);
-        let (container, state) = unknown
-            .or(highest.map(|(container, state, _)| (container, state)))
-            .or(idle.map(|container| (container, SampleState::Idle)))
-            .unwrap_or(("".into(), SampleState::NotApplicable));
-        Self { uid, name, group, container, state, at_least }
+    /// A sample that belongs to no particular container.
+    pub(crate) fn of_pod(pod: &ExpectedPod, state: SampleState) -> Self {
+        let (uid, name) = (pod.uid.clone(), pod.name.clone());
+        Self { uid, name, group: pod.group, container: "".into(), state, at_least: None }
+    }
+
+    /// Combines container samples: the highest value, or unknown if any container is unknown. Among equals, the first
+    /// container is named.
+    pub(crate) fn of_containers(pod: &ExpectedPod, containers: &[(&str, SampleState)]) -> Self {
+        let of_class = |class| containers.iter().filter(move |(_, state)| state.class() == class);
+        let highest = of_class(SampleClass::Measured).min_by_key(|(_, state)| Reverse(state.value()));
+        let unknown = of_class(SampleClass::Unknown).next();
+        let Some((container, state)) = unknown.or(highest).or_else(|| of_class(SampleClass::Idle).next()) else {
+            return Self::of_pod(pod, SampleState::NotApplicable);
+        };
+        let at_least = unknown.and(highest).and_then(|(_, state)| state.value());
+        Self { container: (*container).into(), at_least, ..Self::of_pod(pod, state.clone()) }
     }
 }
 
@@ -227,8 +215,8 @@ mod tests {
     use super::*;
 
     fn of(list: &[(&str, SampleState)]) -> PodSample {
-        let states = list.iter().map(|(name, state)| ((*name).into(), state.clone()));
-        PodSample::of_containers(PodUid::new("u"), "web-0".into(), AnalysisGroup::Canary, states)
+        let (uid, name, group) = (PodUid::new("u"), "web-0".into(), AnalysisGroup::Canary);
+        PodSample::of_containers(&ExpectedPod { uid, name, group, gone: false, containers: [].into() }, list)
     }
 
     fn measured(hundredths: u32) -> SampleState {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::evaluator::Evaluator;
 use super::expected::{ExpectedContainer, ExpectedPod};
-use super::sample::SampleState;
+use super::sample::{PodSample, SampleState, SampleValue};
 use super::series::{QueryResult, Series, SeriesSummary};
 
 /// Minimum number of points in a window.
@@ -63,25 +63,13 @@ impl Window {
 
     /// A container that started after this time may have points of two instances in the window.
     pub(crate) fn latest_valid_start(&self) -> Timestamp {
-        let offset = self.lookback.saturating_add(self.lag);
-        jiff::SignedDuration::try_from(offset)
-            .ok()
-            .and_then(|offset| self.end.checked_sub(offset).ok())
-            .unwrap_or(Timestamp::MIN)
+        self.end.checked_sub(self.lookback.saturating_add(self.lag)).unwrap_or(Timestamp::MIN)
     }
 }
 
 /// The series of a query result, indexed by pod and container.
 pub struct SeriesIndex<'a> {
     by_container: BTreeMap<(&'a str, &'a str), Vec<&'a Series>>,
-    by_pod: BTreeMap<&'a str, Vec<f64>>,
-}
-
-/// The deduplicated series of one metric for one container.
-#[derive(Clone, Copy, Debug)]
-pub struct MetricSeries<'a> {
-    pub summary: &'a SeriesSummary,
-    fingerprint: u64,
 }
 
 /// The series of one container that belong to the expected pod.
@@ -92,18 +80,11 @@ pub struct ContainerSeries<'a> {
 impl<'a> SeriesIndex<'a> {
     pub fn new(result: &'a QueryResult, evaluator: &dyn Evaluator) -> Self {
         let mut by_container = BTreeMap::<_, Vec<_>>::new();
-        let mut by_pod = BTreeMap::<_, Vec<_>>::new();
         for series in &result.series {
             let pod = evaluator.pod_name(&series.labels);
             by_container.entry((pod, &*series.labels.container)).or_default().push(series);
-            by_pod.entry(pod).or_default().push(series.summary.last.value);
         }
-        Self { by_container, by_pod }
-    }
-
-    /// The last values for this pod, or the workload-wide values if it has none.
-    pub fn values(&self, pod: &str) -> &[f64] {
-        self.by_pod.get(pod).or_else(|| self.by_pod.get("")).map(Vec::as_slice).unwrap_or_default()
+        Self { by_container }
     }
 
     /// The series for this pod, whatever their container.
@@ -116,13 +97,20 @@ impl<'a> SeriesIndex<'a> {
     /// The series for this pod and container, excluding those whose cgroup path has another pod's UID.
     pub fn of(&self, pod: &ExpectedPod, container: &str) -> ContainerSeries<'a> {
         let candidates = self.by_container.get(&(&*pod.name, container)).map(Vec::as_slice).unwrap_or_default();
-        ContainerSeries {
-            series: candidates
-                .iter()
-                .copied()
-                .filter(|series| cgroup_matches_pod(&series.labels.id, &pod.uid.0))
-                .collect(),
-        }
+        let own = candidates.iter().filter(|series| cgroup_matches_pod(&series.labels.id, &pod.uid.0));
+        ContainerSeries { series: own.copied().collect() }
+    }
+
+    /// Samples each of the pod's containers and combines them. `sample` returns a value, or why there is none.
+    pub(crate) fn sample_containers(
+        &self,
+        pod: &ExpectedPod,
+        sample: impl Fn(&ExpectedContainer, &ContainerSeries<'_>) -> Result<SampleValue, SampleState>,
+    ) -> PodSample {
+        let states = pod.containers.iter().map(|(name, container)| {
+            (&**name, sample(container, &self.of(pod, name)).map_or_else(|state| state, SampleState::Measured))
+        });
+        PodSample::of_containers(pod, &states.collect::<Vec<_>>())
     }
 }
 
@@ -144,55 +132,70 @@ fn uid_in(id: &str) -> Option<String> {
 }
 
 impl<'a> ContainerSeries<'a> {
-    /// The series of this metric. Among duplicates, prefers the one from the same scraper as `paired_with`, then the
-    /// one with the largest increase, which has the fewest gaps.
-    pub fn metric(&self, name: &str, paired_with: Option<&MetricSeries<'a>>) -> Option<MetricSeries<'a>> {
-        let mut best: Option<MetricSeries<'a>> = None;
-        for series in self.series.iter().filter(|series| &*series.labels.metric == name) {
-            let candidate = MetricSeries { summary: &series.summary, fingerprint: series.labels.fingerprint };
-            if paired_with.is_some_and(|paired_with| paired_with.fingerprint == candidate.fingerprint) {
-                return Some(candidate);
-            }
-            if best.as_ref().is_none_or(|best| candidate.summary.increase.total_cmp(&best.summary.increase).is_gt()) {
-                best = Some(candidate);
-            }
-        }
-        best
+    /// The series of this metric, with duplicates from replicated servers or scrape jobs.
+    fn of_metric(&self, name: &str) -> impl Iterator<Item = &'a Series> {
+        self.series.iter().copied().filter(move |series| &*series.labels.metric == name)
     }
 
-    /// The state that invalidates all of this container's series: several clusters, or several container instances.
-    fn invalid_state(&self, metric: &str) -> Option<SampleState> {
-        let of_metric = || self.series.iter().filter(|series| &*series.labels.metric == metric);
-        let clusters = of_metric().map(|series| &*series.labels.cluster).collect::<BTreeSet<_>>();
-        if clusters.len() > 1 {
-            return Some(SampleState::Ambiguous { series: u32::try_from(clusters.len()).unwrap_or(u32::MAX) });
-        }
-        let instances =
-            of_metric().map(|series| &*series.labels.id).filter(|id| !id.is_empty()).collect::<BTreeSet<_>>();
-        (instances.len() > 1).then_some(SampleState::Restarted)
+    /// The series of this metric. Among duplicates, the first with the largest increase, which has the fewest gaps.
+    pub(crate) fn metric(&self, name: &str) -> Option<&'a Series> {
+        self.of_metric(name).min_by(|left, right| right.summary.increase.total_cmp(&left.summary.increase))
     }
 
-    /// The series of the evaluator's primary metric, or the reason why it is unusable.
-    pub(crate) fn primary(
+    /// Like [`Self::metric`], but prefers the series from the same scraper as `other`.
+    pub(crate) fn paired_metric(&self, name: &str, other: &Series) -> Option<&'a Series> {
+        let paired = self.of_metric(name).find(|series| series.labels.fingerprint == other.labels.fingerprint);
+        paired.or_else(|| self.metric(name))
+    }
+
+    /// The series of a gauge, or the reason why it is unusable.
+    pub(crate) fn gauge(
         &self,
         metric: &str,
         container: &ExpectedContainer,
         window: &Window,
-        is_counter: bool,
-    ) -> Result<MetricSeries<'a>, SampleState> {
+    ) -> Result<&'a Series, SampleState> {
+        let series = self.fresh_series(metric, container, window)?;
+        window.check_coverage(&series.summary)?;
+        Ok(series)
+    }
+
+    /// The series of a counter, or the reason why it is unusable.
+    pub(crate) fn counter(
+        &self,
+        metric: &str,
+        container: &ExpectedContainer,
+        window: &Window,
+    ) -> Result<&'a Series, SampleState> {
+        let series = self.fresh_series(metric, container, window)?;
+        if series.summary.resets > 0 {
+            return Err(SampleState::Restarted);
+        }
+        window.check_coverage(&series.summary)?;
+        Ok(series)
+    }
+
+    /// The series of this metric, if it is recent and comes from one container instance in one cluster.
+    fn fresh_series(
+        &self,
+        metric: &str,
+        container: &ExpectedContainer,
+        window: &Window,
+    ) -> Result<&'a Series, SampleState> {
         // Pod status also reveals restarts that no scrape caught.
         if !container.running || container.started.is_some_and(|started| started > window.latest_valid_start()) {
             return Err(SampleState::Restarted);
         }
-        if let Some(state) = self.invalid_state(metric) {
-            return Err(state);
+        let clusters = self.of_metric(metric).map(|series| &series.labels.cluster).collect::<BTreeSet<_>>();
+        if clusters.len() > 1 {
+            return Err(SampleState::ambiguous(clusters.len()));
         }
-        let series = self.metric(metric, None).ok_or(SampleState::NoSeries)?;
-        window.check_freshness(series.summary)?;
-        if is_counter && series.summary.resets > 0 {
+        let instances = self.of_metric(metric).map(|series| &series.labels.id).filter(|id| !id.is_empty());
+        if instances.collect::<BTreeSet<_>>().len() > 1 {
             return Err(SampleState::Restarted);
         }
-        window.check_coverage(series.summary)?;
+        let series = self.metric(metric).ok_or(SampleState::NoSeries)?;
+        window.check_freshness(&series.summary)?;
         Ok(series)
     }
 }

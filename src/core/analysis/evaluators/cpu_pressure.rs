@@ -5,11 +5,11 @@
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::ExpectedContainer;
+use crate::core::analysis::expected::ExpectedPod;
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
-use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
-use crate::core::analysis::window::{ContainerSeries, Window};
+use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "cpu-pressure";
 
@@ -39,23 +39,18 @@ impl Evaluator for CpuPressure {
     }
 
     fn rules(&self) -> EvaluatorRules {
-        self.rules.clone()
+        self.rules
     }
 
     fn metrics(&self) -> &'static [&'static str] {
         &[WAITING]
     }
 
-    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState {
-        let waiting = match series.primary(WAITING, container, window, true) {
-            Ok(waiting) => waiting,
-            Err(state) => return state,
-        };
-        let (part, whole) = (waiting.summary.thousandths(), waiting.summary.span_ms());
-        let Some(value) = Decimal::ratio(part, whole) else {
-            return SampleState::TooFewSamples { samples: waiting.summary.samples };
-        };
-        let value = value.min(Decimal::ONE);
-        SampleState::Measured(SampleValue { part, whole, ..SampleValue::plain(value, waiting.summary.samples) })
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
+        index.sample_containers(pod, |container, series| {
+            let waiting = &series.counter(WAITING, container, window)?.summary;
+            let (part, whole, samples) = (waiting.thousandths(), waiting.span_ms(), waiting.samples);
+            SampleValue::ratio(part, whole, samples).ok_or(SampleState::TooFewSamples { samples })
+        })
     }
 }

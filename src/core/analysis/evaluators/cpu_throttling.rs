@@ -5,11 +5,11 @@
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::{CpuLimit, ExpectedContainer};
+use crate::core::analysis::expected::{CpuLimit, ExpectedContainer, ExpectedPod};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
-use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
-use crate::core::analysis::window::{ContainerSeries, MIN_REFRESHES, Window};
+use crate::core::analysis::window::{ContainerSeries, MIN_REFRESHES, SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "cpu-throttling";
 
@@ -53,50 +53,45 @@ impl Evaluator for CpuThrottling {
     }
 
     fn rules(&self) -> EvaluatorRules {
-        self.rules.clone()
+        self.rules
     }
 
     fn metrics(&self) -> &'static [&'static str] {
         &[PERIODS, THROTTLED]
     }
 
-    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState {
-        let limit = match container.cpu_limit {
-            CpuLimit::None => return SampleState::NotApplicable,
-            CpuLimit::Millicores(limit) => Some(limit),
-            CpuLimit::PodLevel => None,
-        };
-        let periods = match series.primary(PERIODS, container, window, true) {
-            Ok(periods) => periods,
-            Err(state) => return state,
-        };
-        let Some(throttled) = series.metric(THROTTLED, Some(&periods)) else { return SampleState::NoNumerator };
-        let usage = series.metric(USAGE, Some(&periods));
-        let usage = usage.and_then(|usage| (usage.summary.thousandths() * 1000).checked_div(usage.summary.span_ms()));
-        let (whole, part) = (periods.summary.count(), throttled.summary.count());
-        if whole < MIN_PERIODS {
-            return match (part, whole, usage) {
-                (0, 0, Some(usage)) if usage > IDLE_USAGE => frozen(window),
-                (0, ..) => SampleState::Idle,
-                _ => SampleState::TooFewPeriods { periods: whole },
-            };
-        }
-        if periods.summary.refreshes < MIN_REFRESHES {
-            return frozen(window);
-        }
-        // The counters are not read atomically and can differ by one period.
-        let value = Decimal::ratio(part, whole).unwrap_or_default().min(Decimal::ONE);
-        SampleState::Measured(SampleValue {
-            part,
-            whole,
-            usage,
-            limit,
-            ..SampleValue::plain(value, periods.summary.samples)
-        })
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
+        index.sample_containers(pod, |container, series| throttled_share(container, series, window))
     }
 }
 
-/// The state for counters that did not advance for most of the window.
-fn frozen(window: &Window) -> SampleState {
-    SampleState::Stale { seconds: window.lookback.as_secs() }
+fn throttled_share(
+    container: &ExpectedContainer,
+    series: &ContainerSeries<'_>,
+    window: &Window,
+) -> Result<SampleValue, SampleState> {
+    let limit = match container.cpu_limit {
+        CpuLimit::None => return Err(SampleState::NotApplicable),
+        CpuLimit::Millicores(limit) => Some(limit),
+        CpuLimit::PodLevel => None,
+    };
+    let periods = series.counter(PERIODS, container, window)?;
+    let throttled = series.paired_metric(THROTTLED, periods).ok_or(SampleState::NoNumerator)?;
+    let usage = series.paired_metric(USAGE, periods);
+    let usage = usage.and_then(|usage| (usage.summary.thousandths() * 1000).checked_div(usage.summary.span_ms()));
+    let (whole, part) = (periods.summary.count(), throttled.summary.count());
+    // The state for counters that did not advance for most of the window.
+    let stale = SampleState::Stale { seconds: window.lookback.as_secs() };
+    if whole < MIN_PERIODS {
+        return Err(match (part, whole, usage) {
+            (0, 0, Some(usage)) if usage > IDLE_USAGE => stale,
+            (0, ..) => SampleState::Idle,
+            _ => SampleState::TooFewPeriods { periods: whole },
+        });
+    }
+    if periods.summary.refreshes < MIN_REFRESHES {
+        return Err(stale);
+    }
+    let value = SampleValue::ratio(part, whole, periods.summary.samples).ok_or(SampleState::Idle)?;
+    Ok(SampleValue { usage, limit, ..value })
 }

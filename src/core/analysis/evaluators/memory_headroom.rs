@@ -5,13 +5,13 @@
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::{AnalysisGroup, ExpectedContainer, ExpectedPod, ExpectedPods};
+use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use crate::core::analysis::oom::OomCounter;
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::round_to_u64;
-use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
+use crate::core::analysis::window::{SeriesIndex, Window};
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "memory-headroom";
@@ -52,47 +52,30 @@ impl Evaluator for MemoryHeadroom {
     }
 
     fn rules(&self) -> EvaluatorRules {
-        self.rules.clone()
+        self.rules
     }
 
     fn metrics(&self) -> &'static [&'static str] {
         if self.checks_only_kills() { &[WORKING_SET, OOM_EVENTS] } else { &[WORKING_SET] }
     }
 
-    fn sample(&self, container: &ExpectedContainer, series: &ContainerSeries<'_>, window: &Window) -> SampleState {
-        let Some(limit) = container.memory_limit else { return SampleState::NotApplicable };
-        let working_set = match series.primary(WORKING_SET, container, window, false) {
-            Ok(working_set) => working_set,
-            Err(state) => return state,
-        };
-        if (self.checks_only_kills() || series.metric(OOM_EVENTS, None).is_some())
-            && let Err(state) = series.primary(OOM_EVENTS, container, window, true)
-        {
-            return state;
-        }
-        let part = round_to_u64(working_set.summary.max);
-        // A running container always uses memory, so the exporter is broken.
-        if part == 0 {
-            return SampleState::NoSeries;
-        }
-        let Some(value) = Decimal::ratio(part, limit) else { return SampleState::NotApplicable };
-        let value = value.min(Decimal::ONE);
-        SampleState::Measured(SampleValue {
-            part,
-            whole: limit,
-            ..SampleValue::plain(value, working_set.summary.samples)
-        })
-    }
-
-    fn pod_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
-        let states = pod
-            .containers
-            .iter()
-            .map(|(name, container)| (name.clone(), self.sample(container, &index.of(pod, name), window)));
-        let mut sample = PodSample::of_containers(pod.uid.clone(), pod.name.clone(), pod.group, states);
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
+        let mut sample = index.sample_containers(pod, |container, series| {
+            let limit = container.memory_limit.ok_or(SampleState::NotApplicable)?;
+            let working_set = &series.gauge(WORKING_SET, container, window)?.summary;
+            if self.checks_only_kills() || series.metric(OOM_EVENTS).is_some() {
+                series.counter(OOM_EVENTS, container, window)?;
+            }
+            let peak = round_to_u64(working_set.max);
+            // A running container always uses memory, so the exporter is broken.
+            if peak == 0 {
+                return Err(SampleState::NoSeries);
+            }
+            SampleValue::ratio(peak, limit, working_set.samples).ok_or(SampleState::NotApplicable)
+        });
         if let SampleState::Measured(value) = &mut sample.state {
             let counters = pod.containers.keys().filter_map(|name| {
-                let summary = index.of(pod, name).metric(OOM_EVENTS, None)?.summary;
+                let summary = &index.of(pod, name).metric(OOM_EVENTS)?.summary;
                 let counter = OomCounter { total: round_to_u64(summary.last.value), in_window: summary.count() };
                 (counter.total > 0).then(|| (name.clone(), counter))
             });
@@ -109,13 +92,12 @@ impl Evaluator for MemoryHeadroom {
         // Before the run there are no canary pods, and every pod is about to get the request.
         let has_canaries = expected.in_group(AnalysisGroup::Canary).next().is_some();
         let pods = || expected.in_group(if has_canaries { AnalysisGroup::Canary } else { AnalysisGroup::Control });
-        let has_metric = |metric| {
-            pods().any(|pod| pod.containers.keys().any(|name| index.of(pod, name).metric(metric, None).is_some()))
-        };
+        let has_metric =
+            |metric| pods().any(|pod| pod.containers.keys().any(|name| index.of(pod, name).metric(metric).is_some()));
         let unchecked = (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS))
             .then(|| format!("cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series"));
         let above_request = expected.memory_requests.iter().filter_map(|(container, request)| {
-            let peaks = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET, None));
+            let peaks = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET));
             let peaks = peaks.map(|series| round_to_u64(series.summary.max)).filter(|peak| *peak > request.get());
             let peaks = peaks.collect::<Vec<_>>();
             let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks.iter().max()?, request.get());

@@ -5,11 +5,11 @@
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::{ExpectedContainer, ExpectedPod};
+use crate::core::analysis::expected::ExpectedPod;
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec, PromqlCheck};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
-use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
+use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "promql";
 
@@ -45,21 +45,21 @@ impl Evaluator for Promql {
     }
 
     fn rules(&self) -> EvaluatorRules {
-        self.rules.clone()
+        self.rules
     }
 
-    fn sample(&self, _container: &ExpectedContainer, _series: &ContainerSeries<'_>, _window: &Window) -> SampleState {
-        SampleState::NoSeries
-    }
-
-    fn pod_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, _window: &Window) -> PodSample {
-        let state = match *index.values(&pod.name) {
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, _window: &Window) -> PodSample {
+        let mut series = index.of_pod(&pod.name).collect::<Vec<_>>();
+        if series.is_empty() {
+            // A result without a pod label applies to every pod.
+            series.extend(index.of_pod(""));
+        }
+        let state = match series[..] {
             [] => SampleState::NoSeries,
-            [value] => Decimal::from_f64(value)
+            [only] => Decimal::from_f64(only.summary.last.value)
                 .map_or(SampleState::NoSeries, |value| SampleState::Measured(SampleValue::plain(value, 1))),
-            ref several => SampleState::Ambiguous { series: u32::try_from(several.len()).unwrap_or(u32::MAX) },
+            _ => SampleState::ambiguous(series.len()),
         };
-        let (uid, name) = (pod.uid.clone(), pod.name.clone());
-        PodSample { uid, name, group: pod.group, container: "".into(), state, at_least: None }
+        PodSample::of_pod(pod, state)
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::{ExpectedContainer, ExpectedPod, ExpectedPods};
+use crate::core::analysis::expected::{ExpectedPod, ExpectedPods};
 use crate::core::analysis::histogram::Histogram;
 use crate::core::analysis::http::{HttpSource, MIN_REQUESTS, Requests, Z_SCORE, to_float};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::Labels;
-use crate::core::analysis::window::{ContainerSeries, SeriesIndex, Window};
+use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const LATENCY: &str = "latency";
 pub(crate) const ERRORS: &str = "errors";
@@ -138,7 +138,7 @@ impl Evaluator for RequestEvaluator {
     }
 
     fn rules(&self) -> EvaluatorRules {
-        self.rules.clone()
+        self.rules
     }
 
     fn metrics(&self) -> &'static [&'static str] {
@@ -183,13 +183,8 @@ impl Evaluator for RequestEvaluator {
         }))
     }
 
-    fn sample(&self, _container: &ExpectedContainer, _series: &ContainerSeries<'_>, _window: &Window) -> SampleState {
-        SampleState::NoSeries
-    }
-
-    fn pod_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         let (state, at_least) = self.measure(pod, index, window).unwrap_or_else(|state| (state, None));
-        let (uid, name) = (pod.uid.clone(), pod.name.clone());
-        PodSample { uid, name, group: pod.group, container: "".into(), state, at_least }
+        PodSample { at_least, ..PodSample::of_pod(pod, state) }
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::ExpectedContainer;
+use crate::core::analysis::expected::ExpectedPod;
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
-use crate::core::analysis::sample::{SampleState, SampleValue};
+use crate::core::analysis::sample::{PodSample, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
-use crate::core::analysis::window::{ContainerSeries, Window};
+use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "restarts";
 
@@ -35,10 +35,12 @@ impl Evaluator for Restarts {
     }
 
     fn rules(&self) -> EvaluatorRules {
-        self.rules.clone()
+        self.rules
     }
 
-    fn sample(&self, container: &ExpectedContainer, _series: &ContainerSeries<'_>, _window: &Window) -> SampleState {
-        SampleState::Measured(SampleValue::plain(Decimal::from_integer(u64::from(container.restarts)), 1))
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, _window: &Window) -> PodSample {
+        index.sample_containers(pod, |container, _| {
+            Ok(SampleValue::plain(Decimal::from_integer(container.restarts.into()), 1))
+        })
     }
 }
