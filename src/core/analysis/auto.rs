@@ -52,31 +52,25 @@ pub(crate) struct Selection {
 
 /// The candidates for a run that lowers these values, except evaluators that the policy names itself.
 pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey>) -> Vec<Candidate> {
-    let candidate = |name: &str, checks, covers| Candidate {
-        spec: EvaluatorSpec { name: name.to_owned(), threshold: None },
+    let candidate = |name: &str, threshold, checks, covers| Candidate {
+        spec: EvaluatorSpec { name: name.to_owned(), threshold },
         checks,
         covers,
     };
-    let if_lowered = |key, name, checks| lowered.contains(&key).then(|| candidate(name, checks, Some(key)));
-    let memory = if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, "memory headroom").unwrap_or_else(|| {
-        // The run does not lower the memory limit, so it does not cause high usage. Only OOM kills can fail the run.
-        let mut kills_only = candidate(memory_headroom::NAME, "OOM-killed child processes", None);
-        kills_only.spec.threshold = Some(Decimal::ONE);
-        kills_only
-    });
-    let mut throttling = if_lowered(ResourceKey::LimitsCpu, cpu_throttling::NAME, "CPU throttling");
-    if let Some(Candidate { spec, .. }) = &mut throttling {
-        spec.threshold = (policy.threshold == AnalysisPolicy::default().threshold
-            && policy.control == ControlMode::Auto)
-            .then_some(THROTTLING_THRESHOLD);
-    }
+    let if_lowered =
+        |key, name, threshold, checks| lowered.contains(&key).then(|| candidate(name, threshold, checks, Some(key)));
+    let has_control = policy.control == ControlMode::Auto;
+    let throttling_threshold =
+        (has_control && policy.threshold == AnalysisPolicy::default().threshold).then_some(THROTTLING_THRESHOLD);
+    // If the run does not lower the memory limit, it does not cause high usage. Only OOM kills can then fail the run.
+    let kills_only = candidate(memory_headroom::NAME, Some(Decimal::ONE), "OOM-killed child processes", None);
     let candidates = [
-        throttling,
-        if_lowered(ResourceKey::RequestsCpu, cpu_pressure::NAME, "CPU contention"),
-        Some(memory),
+        if_lowered(ResourceKey::LimitsCpu, cpu_throttling::NAME, throttling_threshold, "CPU throttling"),
+        if_lowered(ResourceKey::RequestsCpu, cpu_pressure::NAME, None, "CPU contention"),
+        if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, None, "memory headroom").or(Some(kills_only)),
         // Latency has no meaningful default threshold.
-        (policy.control == ControlMode::Auto).then(|| candidate(requests::LATENCY, "latency", None)),
-        Some(candidate(requests::ERRORS, "errors", None)),
+        has_control.then(|| candidate(requests::LATENCY, None, "latency", None)),
+        Some(candidate(requests::ERRORS, None, "errors", None)),
     ];
     candidates.into_iter().flatten().filter(|candidate| !policy.selects(&candidate.spec.name)).collect()
 }

@@ -22,7 +22,7 @@ const SATURATION_RATIO: Decimal = Decimal::percent(60);
 
 /// The samples of one measurement, and baseline samples of the same pods from before the run's first write.
 #[derive(Clone, Copy, Debug)]
-pub struct ComparisonSamples<'a> {
+pub(crate) struct ComparisonSamples<'a> {
     /// Canary and control.
     pub current: &'a [PodSample],
     pub baseline: &'a [PodSample],
@@ -103,12 +103,13 @@ impl<'a> Comparison<'a> {
 
     fn judge(&self, sample: &'a PodSample) -> JudgedPod<'a> {
         let baseline = self.baselines.get(&sample.uid).copied();
-        let cutoff = self.cutoff(baseline.map(|baseline| baseline.value));
+        let baseline_value = baseline.map(|baseline| baseline.value);
+        let cutoff = self.cutoff(baseline_value);
         let oom_kills =
             sample.state.measured().and_then(|now| OomKills::caused_by_resize(baseline, now, self.control_oom_kills));
         let fails = match (sample.state.measured(), sample.state.class()) {
             _ if oom_kills.is_some() => Fails::Yes,
-            (Some(now), _) if self.is_saturated(baseline.map(|baseline| baseline.value)) => {
+            (Some(now), _) if self.is_saturated(baseline_value) => {
                 return self.judge_by_usage(sample, now, baseline, cutoff);
             }
             (Some(now), _) if now.value > cutoff && sample.at_least.is_some_and(|bound| bound <= cutoff) => {
@@ -125,10 +126,15 @@ impl<'a> Comparison<'a> {
         JudgedPod { sample, baseline, cutoff, fails, capped: false, oom_kills }
     }
 
+    /// The number of judged pods of this class.
+    pub(crate) fn count(&self, class: SampleClass) -> usize {
+        self.judged.iter().filter(|pod| pod.sample.state.class() == class).count()
+    }
+
     /// The cutoff for a pod with this baseline.
     pub(crate) fn cutoff(&self, baseline: Option<Decimal>) -> Decimal {
-        let EvaluatorRules { threshold, margin: Some(margin), .. } = *self.rules else { return self.rules.threshold };
-        let EvaluatorRules { relative_margin, min_margin, .. } = *self.rules;
+        let EvaluatorRules { threshold, margin, relative_margin, min_margin, .. } = *self.rules;
+        let Some(margin) = margin else { return threshold };
         let margin_over = |value: Decimal| match (relative_margin, min_margin) {
             (Some(share), _) => value.times(share).max(margin),
             (None, Some(min)) => value.max(min).min(margin),
@@ -219,17 +225,16 @@ pub(crate) fn is_capped(usage: u64, limit: u64, before: u64) -> bool {
 fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a SampleValue, &'a SampleValue)>) -> Option<(u64, u64)> {
     pairs
         .filter_map(|(now, baseline)| Some((now.usage?, baseline.usage?)))
-        .fold(None, |sum, (now, baseline)| sum.map_or(Some((now, baseline)), |(a, b)| Some((a + now, b + baseline))))
+        .reduce(|sum, (now, baseline)| (sum.0 + now, sum.1 + baseline))
 }
 
 impl ControlStats {
     /// Requires values for at least half of the expected control pods; fewer are not representative.
     fn of(samples: ComparisonSamples<'_>, baselines: &BTreeMap<&PodUid, &SampleValue>) -> Self {
         let control = || samples.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
-        let unknown = control().filter(|sample| sample.state.class() == SampleClass::Unknown).count();
-        let known = control()
-            .filter(|sample| matches!(sample.state.class(), SampleClass::Measured | SampleClass::Idle))
-            .count();
+        let count = |class| control().filter(|sample| sample.state.class() == class).count();
+        let busy = count(SampleClass::Measured);
+        let (known, unknown) = (busy + count(SampleClass::Idle), count(SampleClass::Unknown));
         if known < unknown {
             return Self::default();
         }
@@ -240,10 +245,10 @@ impl ControlStats {
         let was_idle = samples.baseline.iter().all(|sample| sample.state.class() == SampleClass::Idle);
         let idle_mean = (known > 0 && was_idle && !samples.baseline.is_empty()).then_some(Decimal::ZERO);
         Self {
-            mean: Decimal::mean(control().filter_map(|sample| Some(sample.state.measured()?.value))).or(idle_mean),
+            mean: Decimal::mean(control().filter_map(|sample| sample.state.value())).or(idle_mean),
             drift: Decimal::mean(paired.iter().map(|(now, baseline)| now.value.minus(baseline.value))),
             usage: paired_usage(paired.into_iter()),
-            busy: control().filter(|sample| sample.state.measured().is_some()).count(),
+            busy,
         }
     }
 }

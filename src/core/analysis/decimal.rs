@@ -32,7 +32,7 @@ impl Decimal {
     }
 
     pub(crate) fn from_integer(n: u64) -> Self {
-        Self(i64::try_from(u128::from(n) * u128::from(ONE.unsigned_abs())).unwrap_or(i64::MAX))
+        Self(i64::try_from(n).unwrap_or(i64::MAX).saturating_mul(ONE))
     }
 
     /// `n / d`, rounded to the nearest millionth; `None` for `d = 0`.

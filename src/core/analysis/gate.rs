@@ -89,7 +89,7 @@ impl SettleGate {
         }
         let (name, since) = latest.unzip();
         Self {
-            opens: since.map(|since| after(since, settle_duration)).or(Some(Timestamp::MIN)),
+            opens: Some(since.map_or(Timestamp::MIN, |since| after(since, settle_duration))),
             last: name.map(|name| (name, None)),
         }
     }

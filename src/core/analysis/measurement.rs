@@ -13,7 +13,7 @@ use super::expected::{AnalysisGroup, ExpectedPods};
 use super::gate::ServerTiming;
 use super::oom::OomKills;
 use super::policy::AnalysisPolicy;
-use super::sample::{PodSample, SampleState};
+use super::sample::{PodSample, SampleClass, SampleState};
 use super::series::QueryResult;
 use super::unit::Unit;
 use super::verdict::{AggregationRule, Verdict, judge};
@@ -121,16 +121,14 @@ impl GroupStats {
 
     fn of<'a>(samples: impl Iterator<Item = &'a PodSample> + Clone, baseline: &[PodSample]) -> Self {
         let mut states = BTreeMap::<String, usize>::new();
-        let mut pods = 0;
         for sample in samples.clone() {
             *states.entry(sample.state.name().to_owned()).or_default() += 1;
-            pods += 1;
         }
-        let value = |sample: &PodSample| Some(sample.state.measured()?.value);
-        let measured = samples.clone().filter_map(value);
+        let value = |sample: &PodSample| sample.state.value();
+        let (pods, mean) = (samples.clone().count(), Decimal::mean(samples.clone().filter_map(value)));
         let uids = samples.map(|sample| &sample.uid).collect::<BTreeSet<_>>();
         let baseline = baseline.iter().filter(|sample| uids.contains(&sample.uid)).filter_map(value);
-        Self { pods, states, mean: Decimal::mean(measured), baseline: Decimal::mean(baseline), failing: 0 }
+        Self { pods, states, mean, baseline: Decimal::mean(baseline), failing: 0 }
     }
 
     /// Counts of pods that lack an expected value, by state.
@@ -157,16 +155,14 @@ impl Measurement {
             interval: server.interval,
             lag: policy.collection_lag,
         };
-        let current = negate_if_below(read_samples(evaluator, expected, results.current, &window), &rules);
+        let current = read_samples(evaluator, expected, results.current, &window);
         let baseline = results.baseline.map_or_else(Vec::new, |(at, result)| {
-            negate_if_below(read_samples(evaluator, expected, result, &Window { end: at, ..window }), &rules)
+            read_samples(evaluator, expected, result, &Window { end: at, ..window })
         });
-        let comparison_rules = if rules.below {
-            EvaluatorRules { threshold: Decimal::ZERO.minus(rules.threshold), ..rules }
-        } else {
-            rules
-        };
-        let samples = ComparisonSamples { current: &current, baseline: &baseline };
+        let [signed_current, signed_baseline] = [&current, &baseline]
+            .map(|samples| samples.iter().map(|sample| signed_sample(sample, &rules)).collect::<Vec<_>>());
+        let comparison_rules = EvaluatorRules { threshold: signed(rules.threshold, &rules), ..rules };
+        let samples = ComparisonSamples { current: &signed_current, baseline: &signed_baseline };
         let comparison = Comparison::new(&comparison_rules, samples);
         let baseline_warnings = results.baseline.iter().flat_map(|(_, baseline)| &baseline.warnings);
         let mut remarks = results.current.warnings.clone();
@@ -177,9 +173,7 @@ impl Measurement {
         let verdict = judge(rule, &comparison, samples, partial);
         let pods = pod_measurements(&comparison, &current, &rules);
         let failing = pods.iter().filter(|pod| pod.fails == Fails::Yes).count();
-        let (displayed, displayed_baseline) = (negate_if_below(current, &rules), negate_if_below(baseline, &rules));
-        let group_stats =
-            |group| GroupStats::of(displayed.iter().filter(move |sample| sample.group == group), &displayed_baseline);
+        let group_stats = |group| GroupStats::of(current.iter().filter(move |sample| sample.group == group), &baseline);
         remarks.extend(evaluator.remarks(expected, &SeriesIndex::new(results.current, evaluator)));
         Self {
             evaluator: evaluator.name(),
@@ -236,37 +230,32 @@ impl Measurement {
     }
 }
 
-/// Negates the samples of a `below` rule so that it can be judged as an `above` rule. Applying it twice restores them.
-fn negate_if_below(mut samples: Vec<PodSample>, rules: &EvaluatorRules) -> Vec<PodSample> {
-    if rules.below {
-        for sample in &mut samples {
-            negate(sample);
-        }
-    }
-    samples
+/// Negates the values of a `below` rule so that it can be judged as an `above` rule. Applying it twice restores them.
+fn signed(value: Decimal, rules: &EvaluatorRules) -> Decimal {
+    if rules.below { Decimal::ZERO.minus(value) } else { value }
 }
 
-fn negate(sample: &mut PodSample) {
+fn signed_sample(sample: &PodSample, rules: &EvaluatorRules) -> PodSample {
+    let mut sample = sample.clone();
     if let SampleState::Measured(measured) = &mut sample.state {
-        measured.value = Decimal::ZERO.minus(measured.value);
+        measured.value = signed(measured.value, rules);
     }
+    sample
 }
 
+/// The results of the canary pods, with their original sign.
 fn pod_measurements(comparison: &Comparison<'_>, current: &[PodSample], rules: &EvaluatorRules) -> Vec<PodMeasurement> {
-    let restore_sign = |value: Decimal| if rules.below { Decimal::ZERO.minus(value) } else { value };
     let judged = comparison.judged.iter().map(|pod| PodMeasurement {
-        sample: pod.sample.clone(),
-        baseline: pod.baseline.map(|baseline| restore_sign(baseline.value)),
-        cutoff: Some(restore_sign(pod.cutoff)),
+        sample: signed_sample(pod.sample, rules),
+        baseline: pod.baseline.map(|baseline| signed(baseline.value, rules)),
+        cutoff: Some(signed(pod.cutoff, rules)),
         fails: pod.fails,
         capped: pod.capped,
         oom_kills: pod.oom_kills.clone(),
     });
     let excluded = current
         .iter()
-        .filter(|sample| {
-            sample.group == AnalysisGroup::Canary && sample.state.class() == super::sample::SampleClass::Excluded
-        })
+        .filter(|sample| sample.group == AnalysisGroup::Canary && sample.state.class() == SampleClass::Excluded)
         .map(|sample| PodMeasurement {
             sample: sample.clone(),
             baseline: None,
@@ -277,13 +266,8 @@ fn pod_measurements(comparison: &Comparison<'_>, current: &[PodSample], rules: &
         });
     let mut pods = judged.chain(excluded).collect::<Vec<_>>();
     // Worst first: failing, then unknown, then by value and name.
-    let value = |pod: &PodMeasurement| pod.sample.state.measured().map(|measured| measured.value);
-    pods.sort_by(|a, b| (b.fails, value(b)).cmp(&(a.fails, value(a))).then_with(|| a.sample.name.cmp(&b.sample.name)));
-    if rules.below {
-        for pod in &mut pods {
-            negate(&mut pod.sample);
-        }
-    }
+    let severity = |pod: &PodMeasurement| (pod.fails, pod.sample.state.value().map(|value| signed(value, rules)));
+    pods.sort_by(|a, b| severity(b).cmp(&severity(a)).then_with(|| a.sample.name.cmp(&b.sample.name)));
     pods
 }
 

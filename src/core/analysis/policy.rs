@@ -8,8 +8,9 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::auto;
-use super::decimal::Decimal;
-use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, requests, restarts};
+use super::decimal::{Decimal, DecimalError};
+use super::evaluator::NAMES;
+use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, promql, requests, restarts};
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::model::policy::duration_text;
@@ -62,7 +63,7 @@ pub enum EvaluatorSpecError {
     #[error("unknown evaluator {name:?}; valid evaluators: {known}")]
     Unknown { name: String, known: String },
     #[error("invalid threshold for {name}: {source}")]
-    Threshold { name: String, source: super::decimal::DecimalError },
+    Threshold { name: String, source: DecimalError },
     #[error("invalid threshold for latency: expected a duration, such as latency:250ms")]
     Latency,
     #[error("auto takes no threshold; add an evaluator with one, such as auto,latency:250ms")]
@@ -75,11 +76,8 @@ impl FromStr for EvaluatorSpec {
     fn from_str(text: &str) -> Result<Self, EvaluatorSpecError> {
         let (name, threshold) = text.split_once(':').map_or((text, None), |(name, rest)| (name, Some(rest)));
         let name = name.trim();
-        if !super::evaluator::NAMES.contains(&name) {
-            return Err(EvaluatorSpecError::Unknown {
-                name: name.to_owned(),
-                known: super::evaluator::NAMES.join(", "),
-            });
+        if !NAMES.contains(&name) {
+            return Err(EvaluatorSpecError::Unknown { name: name.to_owned(), known: NAMES.join(", ") });
         }
         let parse = |text: &str| match name {
             auto::NAME => Err(EvaluatorSpecError::Auto),
@@ -234,7 +232,7 @@ impl AnalysisPolicy {
                 "the threshold of errors must be a share below 1, such as errors:0.05 or errors:5%".to_owned(),
             );
         }
-        let promql = spec(super::evaluators::promql::NAME)?;
+        let promql = spec(promql::NAME)?;
         if self.promql.is_empty() {
             return Some("the promql evaluator requires a query in analysis.promql".to_owned());
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::auto::{self, Availability};
-use super::evaluator::{Evaluator, read_samples};
-use super::expected::ExpectedPods;
+use super::evaluator::Evaluator;
+use super::expected::{ExpectedPod, ExpectedPods};
 use super::gate::ServerTiming;
 use super::policy::AnalysisPolicy;
 use super::sample::SampleState;
@@ -118,12 +118,10 @@ pub(crate) fn preflight(
 fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: &'a ExpectedPods) -> BTreeSet<&'a str> {
     let (lookback, lag) = (policy.lookback, policy.collection_lag);
     let window = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag };
-    let states = read_samples(evaluator, expected, &QueryResult::default(), &window);
-    let inapplicable =
-        states.iter().filter(|sample| sample.state == SampleState::NotApplicable).map(|sample| &sample.uid);
-    let inapplicable = inapplicable.collect::<BTreeSet<_>>();
-    let applicable_pods = expected.pods.iter().filter(|pod| !pod.gone && !inapplicable.contains(&pod.uid));
-    applicable_pods.map(|pod| &*pod.name).collect()
+    let no_series = QueryResult::default();
+    let index = SeriesIndex::new(&no_series, evaluator);
+    let applies = |pod: &&ExpectedPod| evaluator.sample(pod, &index, &window).state != SampleState::NotApplicable;
+    expected.pods.iter().filter(|pod| !pod.gone).filter(applies).map(|pod| &*pod.name).collect()
 }
 
 /// The median sample interval of the series.

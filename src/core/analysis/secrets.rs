@@ -110,7 +110,7 @@ impl PrometheusSource {
         let mut secrets = Vec::new();
         for (name, value) in &self.headers {
             if redacted.headers.get(name) != Some(value) {
-                secrets.extend([value.clone()]);
+                secrets.push(value.clone());
                 // A server may echo the token of `Bearer TOKEN` on its own.
                 secrets.extend(value.split_once(' ').map(|(_, token)| token.to_owned()));
             }
@@ -167,17 +167,14 @@ impl PrometheusSource {
         }
         let mut url = given.url.clone().or_else(|| self.url.clone());
         let is_authorization = |name: &String| name.eq_ignore_ascii_case("authorization");
-        let has_new_credentials = given.basic_user.is_some()
-            || given.bearer_token_file.is_some()
-            || given.headers.keys().chain(given.header_files.keys()).any(is_authorization);
+        let given_headers = || given.headers.keys().chain(given.header_files.keys());
+        let has_new_credentials =
+            given.basic_user.is_some() || given.bearer_token_file.is_some() || given_headers().any(is_authorization);
         if given.url.is_none() && has_new_credentials {
             // Redacted query values remain missing.
             url = url.map(|url| url.replacen(&format!("{REDACTED}@"), "", 1));
         }
-        let is_given = |name: &str| {
-            let names = given.headers.keys().chain(given.header_files.keys());
-            names.into_iter().any(|other| other.eq_ignore_ascii_case(name))
-        };
+        let is_given = |name: &str| given_headers().any(|other| other.eq_ignore_ascii_case(name));
         let mut headers = self.headers.clone();
         headers.retain(|name, _| !(is_given(name) || has_new_credentials && is_authorization(name)));
         headers.extend(given.headers.clone());
@@ -187,11 +184,12 @@ impl PrometheusSource {
         let or = |given: &Option<String>, stored: &Option<String>| given.clone().or_else(|| stored.clone());
         // New credentials replace the stored ones.
         let credentials = if has_new_credentials { given } else { self };
+        let route = if given.service.is_some() { given } else { self };
         Self {
             url,
-            service: given.service.clone().or_else(|| self.service.clone()),
-            via: if given.service.is_some() { given.via } else { self.via },
-            path_prefix: if given.service.is_some() { &given.path_prefix } else { &self.path_prefix }.clone(),
+            service: route.service.clone(),
+            via: route.via,
+            path_prefix: route.path_prefix.clone(),
             bearer_token_file: credentials.bearer_token_file.clone(),
             basic_user: credentials.basic_user.clone(),
             basic_password_file: credentials.basic_password_file.clone(),

@@ -51,6 +51,11 @@ pub struct PrometheusSource {
 }
 
 impl PrometheusSource {
+    /// Whether a URL or Service is set.
+    pub(crate) const fn is_configured(&self) -> bool {
+        self.url.is_some() || self.service.is_some()
+    }
+
     /// Whether the settings depend on local files or inline secrets, and so cannot be used from another machine.
     pub(crate) fn needs_local_credentials(&self) -> bool {
         let files = [
@@ -136,6 +141,7 @@ pub struct ServiceRef {
     pub port: Option<String>,
 }
 
+/// Omits the input, which may be a URL with a password.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS")]
 pub struct ServiceRefError;
@@ -144,14 +150,12 @@ impl FromStr for ServiceRef {
     type Err = ServiceRefError;
 
     fn from_str(text: &str) -> Result<Self, ServiceRefError> {
-        // Do not echo the input: it may be a URL with a password.
-        let invalid = || ServiceRefError;
         let (https, rest) = text.strip_prefix("https:").map_or((false, text), |rest| (true, rest));
-        let (namespace, rest) = rest.split_once('/').ok_or_else(invalid)?;
+        let (namespace, rest) = rest.split_once('/').ok_or(ServiceRefError)?;
         let (name, port) = rest.split_once(':').map_or((rest, None), |(name, port)| (name, Some(port)));
         let is_name = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_alphanumeric() || b"-.".contains(&b));
         if !is_name(namespace) || !is_name(name) || !port.is_none_or(is_name) {
-            return Err(invalid());
+            return Err(ServiceRefError);
         }
         Ok(Self { https, namespace: namespace.to_owned(), name: name.to_owned(), port: port.map(str::to_owned) })
     }
@@ -174,13 +178,6 @@ impl Serialize for ServiceRef {
 impl<'de> Deserialize<'de> for ServiceRef {
     fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
-    }
-}
-
-impl PrometheusSource {
-    /// Whether a URL or Service is set.
-    pub(crate) const fn is_configured(&self) -> bool {
-        self.url.is_some() || self.service.is_some()
     }
 }
 

@@ -203,26 +203,24 @@ impl AnalysisState {
                 names.iter().filter(|name| settled(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
             return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped });
         }
-        if let Some((name, reason @ UndecidedReason::PermanentError(_))) = self.worst_undecided(&unsettled) {
-            return AnalysisAction::Conclude(self.inconclusive(policy, name, reason.to_string()));
+        let worst = self.worst_undecided(&unsettled);
+        if let Some((name, reason @ UndecidedReason::PermanentError(_))) = worst {
+            return inconclusive(policy, name, reason.to_string());
         }
-        if let Some((name, UndecidedReason::Error(message))) = self.worst_undecided(&unsettled)
+        if let Some((name, UndecidedReason::Error(message))) = worst
             && self.errors >= MAX_ERRORS
         {
             let why = format!("query failed {MAX_ERRORS} times in a row: {message}");
-            return AnalysisAction::Conclude(self.inconclusive(policy, name, why));
+            return inconclusive(policy, name, why);
         }
         if let Some(last) = self.last_at
             && self.errors > 0
         {
             let retry = after(last, QUERY_BACKOFF.delay(self.errors - 1));
             if now < retry {
-                let message =
-                    self.worst_undecided(&unsettled).map(|(_, reason)| reason.to_string()).unwrap_or_default();
-                return AnalysisAction::Wait {
-                    until: Some(retry),
-                    why: AnalysisWait::Retry { errors: self.errors, message },
-                };
+                let message = worst.map(|(_, reason)| reason.to_string()).unwrap_or_default();
+                let why = AnalysisWait::Retry { errors: self.errors, message };
+                return AnalysisAction::Wait { until: Some(retry), why };
             }
         }
         if !gate.is_open(now) {
@@ -243,10 +241,10 @@ impl AnalysisState {
         let deadline = self.deadline(policy, server, unsettled);
         let pod = gate.last.as_ref().map(|(pod, _)| pod.clone());
         if now >= deadline {
-            let name = unsettled.first().map(|(_, name)| (*name).clone()).unwrap_or_default();
+            let name = unsettled.first().map_or("", |(_, name)| name);
             let pod = pod.unwrap_or_default();
             let why = format!("timed out waiting for pod {pod} to settle: it must stay at target, running and ready");
-            return AnalysisAction::Conclude(self.inconclusive(policy, &name, why));
+            return inconclusive(policy, name, why);
         }
         let until = Some(gate.opens.map_or(deadline, |opens| opens.min(deadline)));
         AnalysisAction::Wait { until, why: AnalysisWait::Gate { pod } }
@@ -275,7 +273,7 @@ impl AnalysisState {
             && now >= deadline
             && let Some((name, reason)) = self.worst_undecided(unsettled)
         {
-            return AnalysisAction::Conclude(self.inconclusive(policy, name, reason.to_string()));
+            return inconclusive(policy, name, reason.to_string());
         }
         match earliest {
             Some((until, why)) if due.is_empty() => AnalysisAction::Wait { until: Some(until), why },
@@ -332,11 +330,11 @@ impl AnalysisState {
             UndecidedReason::Inconclusive(_) => 2,
         })
     }
+}
 
-    #[expect(clippy::unused_self, reason = "a method like the other decision steps")]
-    fn inconclusive(&self, policy: &AnalysisPolicy, evaluator: &str, why: String) -> AnalysisDecision {
-        AnalysisDecision::Inconclusive { evaluator: evaluator.to_owned(), why, action: policy.on_inconclusive }
-    }
+fn inconclusive(policy: &AnalysisPolicy, evaluator: &str, why: String) -> AnalysisAction {
+    let (evaluator, action) = (evaluator.to_owned(), policy.on_inconclusive);
+    AnalysisAction::Conclude(AnalysisDecision::Inconclusive { evaluator, why, action })
 }
 
 impl EvaluatorState {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::compare::{Comparison, ComparisonSamples, Fails, JudgedPod, is_capped};
 use super::decimal::Decimal;
-use super::evaluator::EvaluatorRules;
+use super::expected::AnalysisGroup;
 use super::http::MIN_REQUESTS;
 use super::policy::Aggregation;
 use super::sample::{SampleClass, SampleState};
@@ -79,14 +79,10 @@ impl fmt::Display for InconclusiveReason {
                 )
             }
             Self::NotSignificant { pods } => {
-                let subject = if *pods == 1 { "pod is" } else { "pods are" };
-                write!(f, "{pods} canary {subject} above the cutoff, but with too few requests to rule out chance")
-            }
-            Self::NoControl { pods: 1 } => {
-                f.write_str("1 canary pod is above the threshold, but there is no control group")
+                write!(f, "{} above the cutoff, but with too few requests to rule out chance", canary_pods_are(*pods))
             }
             Self::NoControl { pods } => {
-                write!(f, "{pods} canary pods are above the threshold, but there is no control group")
+                write!(f, "{} above the threshold, but there is no control group", canary_pods_are(*pods))
             }
             Self::NodeContended => {
                 f.write_str("CPU usage fell sharply in both canary and control pods: node contention or lower load")
@@ -97,6 +93,10 @@ impl fmt::Display for InconclusiveReason {
             Self::PartialResult => f.write_str("the result from Prometheus may be partial"),
         }
     }
+}
+
+fn canary_pods_are(count: usize) -> String {
+    format!("{count} canary {}", if count == 1 { "pod is" } else { "pods are" })
 }
 
 /// How to continue if only the control group has load, as with a leader or long-lived connections.
@@ -119,17 +119,7 @@ pub struct AggregationRule {
     pub percent: u8,
 }
 
-/// The verdict of one measurement. `partial` is set if the server returned warnings.
-pub fn verdict(
-    rule: AggregationRule,
-    rules: &EvaluatorRules,
-    samples: ComparisonSamples<'_>,
-    partial: bool,
-) -> Verdict {
-    judge(rule, &Comparison::new(rules, samples), samples, partial)
-}
-
-/// The verdict for an existing comparison.
+/// The verdict of one measurement. `partial` is set if the server's result may be incomplete.
 pub(crate) fn judge(
     rule: AggregationRule,
     comparison: &Comparison<'_>,
@@ -139,8 +129,8 @@ pub(crate) fn judge(
     let judged = &comparison.judged;
     let expected = judged.len();
     if expected == 0 {
-        let canary = samples.current.iter().filter(|sample| sample.group == super::expected::AnalysisGroup::Canary);
-        let skipped = canary.into_iter().any(|sample| sample.state == SampleState::NotApplicable);
+        let mut canary = samples.current.iter().filter(|sample| sample.group == AnalysisGroup::Canary);
+        let skipped = canary.any(|sample| sample.state == SampleState::NotApplicable);
         return if skipped { Verdict::Skipped } else { Verdict::Inconclusive { why: InconclusiveReason::NothingLeft } };
     }
     let fails = match rule.aggregation {
@@ -177,7 +167,7 @@ fn judge_counts(judged: &[JudgedPod<'_>], percent: usize) -> Fails {
 /// throttled one. If an unknown pod is idle, the mean still lies within those bounds.
 fn judge_average(comparison: &Comparison<'_>) -> Fails {
     let judged = &comparison.judged;
-    let measured = judged.iter().filter_map(|pod| Some(pod.sample.state.measured()?.value)).collect::<Vec<_>>();
+    let measured = judged.iter().filter_map(|pod| pod.sample.state.value()).collect::<Vec<_>>();
     let unknown = judged.iter().filter(|pod| pod.sample.state.class() == SampleClass::Unknown).collect::<Vec<_>>();
     if measured.is_empty() {
         return if unknown.is_empty() { Fails::No } else { Fails::Perhaps };
@@ -198,8 +188,7 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
             Some(sum + i128::from(value.get_millionths()))
         })
     };
-    let sampling_error =
-        judged.iter().filter_map(|pod| Some(pod.sample.state.measured()?.value.minus(pod.sample.at_least?)));
+    let sampling_error = judged.iter().filter_map(|pod| Some(pod.sample.state.value()?.minus(pod.sample.at_least?)));
     let sampling_error = sampling_error.map(|error| i128::from(error.get_millionths())).sum::<i128>();
     if total(comparison.rules.lower_bound, true).is_some_and(|min_sum| min_sum - sampling_error > cutoff_sum) {
         comparison.result_above_cutoff()
@@ -225,8 +214,7 @@ fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
 /// Why neither Pass nor Fail is certain.
 fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> InconclusiveReason {
     let expected = comparison.judged.len();
-    let count_of = |class| comparison.judged.iter().filter(|pod| pod.sample.state.class() == class).count();
-    let unknown = count_of(SampleClass::Unknown);
+    let unknown = comparison.count(SampleClass::Unknown);
     // Pods that have data but no definite result: there is no control group, or the difference is not significant.
     let uncompared = |pod: &&JudgedPod<'_>| {
         pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.cutoff))
@@ -248,11 +236,11 @@ fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> In
 
 /// `TooFewRequests`, if that is why each unknown pod has no value.
 fn too_few_requests(comparison: &Comparison<'_>) -> Option<InconclusiveReason> {
-    let unknown =
-        comparison.judged.iter().map(|pod| &pod.sample.state).filter(|state| state.class() == SampleClass::Unknown);
-    let (pods, expected, busy_control) = (unknown.clone().count(), comparison.judged.len(), comparison.control.busy);
-    let lack_requests = unknown.into_iter().all(|state| matches!(state, SampleState::TooFewRequests { .. }));
-    lack_requests.then_some(InconclusiveReason::TooFewRequests { pods, expected, busy_control })
+    let lacks_requests = |pod: &&JudgedPod<'_>| matches!(pod.sample.state, SampleState::TooFewRequests { .. });
+    let pods = comparison.judged.iter().filter(lacks_requests).count();
+    let (expected, busy_control) = (comparison.judged.len(), comparison.control.busy);
+    let reason = InconclusiveReason::TooFewRequests { pods, expected, busy_control };
+    (pods == comparison.count(SampleClass::Unknown)).then_some(reason)
 }
 
 /// The reason to withhold a pass that the values alone would give, if any.
@@ -262,8 +250,7 @@ fn reason_to_withhold_pass(
     partial: bool,
 ) -> Option<InconclusiveReason> {
     let expected = comparison.judged.len();
-    let count_of = |class| comparison.judged.iter().filter(|pod| pod.sample.state.class() == class).count();
-    let (measured, idle) = (count_of(SampleClass::Measured), count_of(SampleClass::Idle));
+    let (measured, idle) = (comparison.count(SampleClass::Measured), comparison.count(SampleClass::Idle));
     let known = measured + idle;
     if known * 100 < expected * 80 {
         return too_few_requests(comparison).or(Some(InconclusiveReason::TooFewKnown { known, expected }));
@@ -282,6 +269,6 @@ fn reason_to_withhold_pass(
         return Some(InconclusiveReason::NodeContended);
     }
     let threshold = comparison.rules.threshold;
-    let above = comparison.judged.iter().filter_map(|pod| pod.sample.state.measured()).any(|now| now.value > threshold);
+    let above = comparison.judged.iter().any(|pod| pod.sample.state.value() > Some(threshold));
     (above && comparison.control_crossed_threshold()).then_some(InconclusiveReason::ControlAlsoRose)
 }

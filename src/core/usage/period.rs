@@ -50,8 +50,7 @@ impl Period {
 
     /// The end of a range of intervals, which are numbered oldest first.
     pub(super) fn end_of(&self, intervals: &Range<usize>) -> Timestamp {
-        let back = SignedDuration::try_from(self.length(self.intervals - intervals.end)).unwrap_or(SignedDuration::MAX);
-        self.end.checked_sub(back).unwrap_or(Timestamp::MIN)
+        self.end.checked_sub(self.length(self.intervals - intervals.end)).unwrap_or(Timestamp::MIN)
     }
 
     /// The interval that contains `at`. An interval includes its end, as a `PromQL` range does.

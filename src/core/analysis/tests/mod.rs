@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::compare::{Comparison, ComparisonSamples};
 use super::decimal::Decimal;
 use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, evaluators, read_samples};
 use super::expected::{AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
@@ -22,6 +23,7 @@ use super::measurement::{EvaluatorResults, Measurement};
 use super::policy::{AnalysisPolicy, EvaluatorSpec};
 use super::sample::{PodSample, SampleState, SampleValue};
 use super::series::{Labels, Point, QueryResult, Series, SeriesSummary};
+use super::verdict::{AggregationRule, Verdict, judge};
 use super::window::Window;
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
@@ -126,6 +128,10 @@ fn measure(
     let results = EvaluatorResults { current, baseline: baseline.map(|baseline| (at(END), baseline)) };
     let server = ServerTiming { interval: window().interval, skew: Duration::ZERO };
     Measurement::new(policy, &*evaluator, &query_set, expected, results, &server)
+}
+
+fn verdict(rule: AggregationRule, rules: &EvaluatorRules, samples: ComparisonSamples<'_>, partial: bool) -> Verdict {
+    judge(rule, &Comparison::new(rules, samples), samples, partial)
 }
 
 /// The pods `canary` and `control`.

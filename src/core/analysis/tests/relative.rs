@@ -1,9 +1,8 @@
 //! Comparison with the control group and the baseline.
 
 use super::*;
-use crate::core::analysis::compare::{Comparison, ComparisonSamples};
 use crate::core::analysis::policy::{Aggregation, ControlMode};
-use crate::core::analysis::verdict::{AggregationRule, InconclusiveReason, Verdict, verdict};
+use crate::core::analysis::verdict::InconclusiveReason;
 
 const ANY: AggregationRule = AggregationRule { aggregation: Aggregation::AnyPod, percent: 0 };
 const AVERAGE: AggregationRule = AggregationRule { aggregation: Aggregation::Average, percent: 0 };

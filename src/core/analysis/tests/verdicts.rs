@@ -3,9 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::core::analysis::compare::ComparisonSamples;
 use crate::core::analysis::policy::Aggregation;
-use crate::core::analysis::verdict::{AggregationRule, InconclusiveReason, Verdict, verdict};
+use crate::core::analysis::verdict::InconclusiveReason;
 
 fn verdict_of(rule: AggregationRule, rules: &EvaluatorRules, current: &[PodSample]) -> Verdict {
     verdict(rule, rules, ComparisonSamples { current, baseline: &[] }, false)
