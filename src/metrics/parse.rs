@@ -1,10 +1,13 @@
-//! A streaming parser for Prometheus responses. Each series is summarized as it arrives, so a response for 5,000 pods
-//! needs only a few megabytes.
+//! A streaming parser for Prometheus responses. It holds the points of one series at a time, so a response for 5,000
+//! pods needs only a few megabytes.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io::Read;
 
 use jiff::Timestamp;
+use serde::Deserialize;
+use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use crate::core::analysis::series::{Labels, Point, QueryResult, Series, SeriesSummary};
@@ -66,7 +69,6 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
                 "kind" => body.kind = text(map.next_value()?),
                 "message" => body.message = text(map.next_value()?),
                 "warnings" => body.result.warnings = map.next_value::<Option<_>>()?.unwrap_or_default(),
-                "infos" => body.result.infos = map.next_value::<Option<_>>()?.unwrap_or_default(),
                 "isPartial" => body.is_partial = map.next_value::<serde_json::Value>()? == true,
                 "data" => map.next_value_seed(Data(&mut body.result, self.0))?,
                 _ => {
@@ -142,27 +144,21 @@ impl<'de> Visitor<'de> for Results<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
+        let Self(result, options) = self;
         let mut scalar_at = None;
-        let QueryResult { series: all_series, points: all_points, .. } = self.0;
-        let ParseOptions { label_names, keeps_points } = self.1;
-        loop {
-            let mut points = keeps_points.then(Vec::new);
-            let Some(item) = seq.next_element_seed(ItemSeed(label_names, points.as_mut()))? else { break };
+        while let Some(item) = seq.next_element()? {
             match item {
-                Item::Series(series) => {
-                    all_points.extend(points.filter(|_| series.is_some()));
-                    all_series.extend(series.map(|series| *series));
-                }
-                Item::Number(at) => scalar_at = Some(at),
-                Item::Text(value) => {
+                ResultItem::Series(series) => series.add_to(result, options),
+                ResultItem::ScalarTime(at) => scalar_at = Some(at),
+                ResultItem::ScalarValue(value) => {
                     let at = scalar_at.ok_or_else(|| A::Error::custom("a scalar without a time"))?;
                     // A string result is treated as NaN.
                     let value = value.parse().unwrap_or(f64::NAN);
                     let summary = SeriesSummary::of([point(at, value).map_err(A::Error::custom)?]);
-                    all_series.extend(summary.map(|summary| Series { labels: Labels::default(), summary }));
+                    result.series.extend(summary.map(|summary| Series { labels: Labels::default(), summary }));
                 }
             }
-            if all_series.len() > MAX_SERIES {
+            if result.series.len() > MAX_SERIES {
                 return Err(A::Error::custom(TOO_LARGE));
             }
         }
@@ -170,161 +166,87 @@ impl<'de> Visitor<'de> for Results<'_> {
     }
 }
 
-enum Item {
-    Series(Option<Box<Series>>),
-    Number(f64),
-    Text(String),
+/// An element of `result`. `#[serde(untagged)]` would copy every series and hide the cause of an error.
+enum ResultItem {
+    Series(RawSeries),
+    ScalarTime(f64),
+    ScalarValue(String),
 }
 
-/// The second field receives the raw points, if they are to be kept.
-struct ItemSeed<'a>(&'a LabelNames, Option<&'a mut Vec<Point>>);
-
-impl<'de> DeserializeSeed<'de> for ItemSeed<'_> {
-    type Value = Item;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Item, D::Error> {
-        struct ItemVisitor<'a>(&'a LabelNames, Option<&'a mut Vec<Point>>);
-        impl<'de> Visitor<'de> for ItemVisitor<'_> {
-            type Value = Item;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a series, or a part of a scalar")
-            }
-
-            fn visit_f64<E>(self, value: f64) -> Result<Item, E> {
-                Ok(Item::Number(value))
-            }
-
-            #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 have few digits")]
-            fn visit_u64<E>(self, value: u64) -> Result<Item, E> {
-                Ok(Item::Number(value as f64))
-            }
-
-            #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 have few digits")]
-            fn visit_i64<E>(self, value: i64) -> Result<Item, E> {
-                Ok(Item::Number(value as f64))
-            }
-
-            fn visit_str<E>(self, value: &str) -> Result<Item, E> {
-                Ok(Item::Text(value.to_owned()))
-            }
-
-            fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Item, A::Error> {
-                let mut labels = Labels::default();
-                let mut summary = None;
-                while let Some(key) = map.next_key::<String>()? {
-                    match key.as_str() {
-                        "metric" => map.next_value_seed(LabelSet(&mut labels, self.0))?,
-                        "values" => map.next_value_seed(Points(&mut summary, self.1.as_deref_mut()))?,
-                        "value" => map.next_value_seed(OnePoint(&mut summary, None))?,
-                        _ => {
-                            map.next_value::<IgnoredAny>()?;
-                        }
-                    }
-                }
-                Ok(Item::Series(summary.map(|summary| Box::new(Series { labels, summary }))))
-            }
-        }
-        deserializer.deserialize_any(ItemVisitor(self.0, self.1))
-    }
-}
-
-struct LabelSet<'a>(&'a mut Labels, &'a LabelNames);
-
-impl<'de> DeserializeSeed<'de> for LabelSet<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_map(self)
-    }
-}
-
-impl<'de> Visitor<'de> for LabelSet<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the labels of a series")
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
-        while let Some((name, value)) = map.next_entry::<String, String>()? {
-            self.0.set(self.1, &name, &value);
-        }
-        Ok(())
-    }
-}
-
-struct Points<'a>(&'a mut Option<SeriesSummary>, Option<&'a mut Vec<Point>>);
-
-impl<'de> DeserializeSeed<'de> for Points<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_seq(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Points<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the points of a series")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(mut self, mut seq: A) -> Result<(), A::Error> {
-        while seq.next_element_seed(OnePoint(self.0, self.1.as_deref_mut()))?.is_some() {}
-        Ok(())
-    }
-}
-
-/// `[1796006790.123, "0.25"]`.
-struct OnePoint<'a>(&'a mut Option<SeriesSummary>, Option<&'a mut Vec<Point>>);
-
-impl<'de> DeserializeSeed<'de> for OnePoint<'_> {
-    type Value = ();
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
-        deserializer.deserialize_tuple(2, self)
-    }
-}
-
-impl<'de> Visitor<'de> for OnePoint<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a time and a value")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
-        let at = seq.next_element::<f64>()?.ok_or_else(|| A::Error::custom("a point without a time"))?;
-        let value = seq.next_element::<Value>()?.ok_or_else(|| A::Error::custom("a point without a value"))?;
-        let point = point(at, value.0).map_err(A::Error::custom)?;
-        if let Some(points) = self.1 {
-            points.push(point);
-        }
-        SeriesSummary::push(self.0, point);
-        Ok(())
-    }
-}
-
-/// A quoted number, since JSON cannot represent `NaN` or `+Inf`.
-struct Value(f64);
-
-impl<'de> serde::Deserialize<'de> for Value {
+impl<'de> Deserialize<'de> for ResultItem {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct ValueVisitor;
-        impl Visitor<'_> for ValueVisitor {
-            type Value = Value;
+        deserializer.deserialize_any(ResultItemVisitor)
+    }
+}
 
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a number in quotes")
-            }
+struct ResultItemVisitor;
 
-            fn visit_str<E: serde::de::Error>(self, text: &str) -> Result<Value, E> {
-                text.parse().map(Value).map_err(|_| E::custom(format!("{text:?} is not a number")))
-            }
+impl<'de> Visitor<'de> for ResultItemVisitor {
+    type Value = ResultItem;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a series, or a part of a scalar")
+    }
+
+    fn visit_f64<E>(self, value: f64) -> Result<ResultItem, E> {
+        Ok(ResultItem::ScalarTime(value))
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 have few digits")]
+    fn visit_u64<E>(self, value: u64) -> Result<ResultItem, E> {
+        Ok(ResultItem::ScalarTime(value as f64))
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 have few digits")]
+    fn visit_i64<E>(self, value: i64) -> Result<ResultItem, E> {
+        Ok(ResultItem::ScalarTime(value as f64))
+    }
+
+    fn visit_str<E>(self, value: &str) -> Result<ResultItem, E> {
+        Ok(ResultItem::ScalarValue(value.to_owned()))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ResultItem, A::Error> {
+        RawSeries::deserialize(MapAccessDeserializer::new(map)).map(ResultItem::Series)
+    }
+}
+
+/// A series of a matrix, which has `values`, or of a vector, which has one `value`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RawSeries {
+    metric: BTreeMap<String, String>,
+    values: Vec<RawPoint>,
+    value: Option<RawPoint>,
+}
+
+impl RawSeries {
+    /// Summarizes the series, and drops it if it has no finite point.
+    fn add_to(self, result: &mut QueryResult, options: &ParseOptions) {
+        let points = self.values.iter().chain(&self.value).map(|point| point.0);
+        let Some(summary) = SeriesSummary::of(points) else { return };
+        let mut labels = Labels::default();
+        for (name, value) in &self.metric {
+            labels.set(&options.label_names, name, value);
         }
-        deserializer.deserialize_str(ValueVisitor)
+        result.series.push(Series { labels, summary });
+        if options.keeps_points {
+            result.points.push(self.values.iter().map(|point| point.0).collect());
+        }
+    }
+}
+
+/// `[1796006790.123, "0.25"]`. The value is quoted, since JSON cannot represent `NaN` or `+Inf`.
+#[derive(Deserialize)]
+#[serde(try_from = "(f64, String)")]
+struct RawPoint(Point);
+
+impl TryFrom<(f64, String)> for RawPoint {
+    type Error = String;
+
+    fn try_from((at, value): (f64, String)) -> Result<Self, String> {
+        let value = value.parse().map_err(|_| format!("{value:?} is not a number"))?;
+        point(at, value).map(Self).map_err(|error| error.to_string())
     }
 }
 
@@ -364,7 +286,7 @@ mod tests {
             "warnings":["PromQL warning: x"],"infos":["PromQL info: y"]}"#,
         );
         assert_eq!(body.result.series.len(), 1);
-        assert_eq!((body.result.warnings.len(), body.result.infos.len()), (1, 1));
+        assert_eq!(body.result.warnings, ["PromQL warning: x"]);
         let body =
             parsed(r#"{"status":"success","data":{"resultType":"scalar","result":[1796006790.781,"1796006790.781"]}}"#);
         let [series] = body.result.series.as_slice() else { panic!("expected exactly one series") };
@@ -390,6 +312,14 @@ mod tests {
         let options = ParseOptions { label_names: "pod=exported_pod".parse().unwrap(), keeps_points: false };
         let body = parse(text.as_bytes(), &options).unwrap();
         assert_eq!((&*body.result.series[0].labels.pod, body.is_partial), ("web-0", true));
+    }
+
+    #[test]
+    fn a_malformed_point_is_an_error() {
+        for point in [r#"[1.5,"x"]"#, "[1.5,1]", "[1.5]", "[]", r#"[1e300,"1"]"#] {
+            let text = r#"{"status":"success","data":{"result":[{"values":[POINT]}]}}"#.replace("POINT", point);
+            assert!(parse(text.as_bytes(), &ParseOptions::default()).is_err(), "{point}");
+        }
     }
 
     #[test]

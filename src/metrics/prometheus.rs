@@ -112,10 +112,10 @@ impl Prometheus {
         let response = request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
         let mut response = response
             .map_err(|error_kind| MetricsError::new(&self.name, error_kind.redacted(&self.transport.secrets())))?;
-        // Read the secret files only if there are messages to redact.
-        if !(response.warnings.is_empty() && response.infos.is_empty()) {
+        // Read the secret files only if there are warnings to redact.
+        if !response.warnings.is_empty() {
             let secrets = self.transport.secrets();
-            response.warnings.iter_mut().chain(&mut response.infos).for_each(|text| redact(text, &secrets));
+            response.warnings.iter_mut().for_each(|text| redact(text, &secrets));
         }
         Ok(response)
     }

@@ -1,5 +1,7 @@
-//! Query results. Each series is reduced to a few numbers as its points arrive, so memory use does not depend on the
-//! scrape interval.
+//! Query results. Each series is reduced to a few numbers as it arrives, so their size does not depend on the scrape
+//! interval.
+
+use std::cmp::Ordering;
 
 use jiff::Timestamp;
 
@@ -45,44 +47,35 @@ impl SeriesSummary {
         }
     }
 
-    /// Summarizes the finite points; `None` if there are none.
+    /// Ignores non-finite and out-of-order points; `None` if no point remains.
     pub fn of(points: impl IntoIterator<Item = Point>) -> Option<Self> {
-        let mut summary = None;
-        for point in points {
-            Self::push(&mut summary, point);
-        }
-        summary
+        let mut points = points.into_iter().filter(|point| point.value.is_finite());
+        let mut summary = Self::new(points.next()?);
+        points.for_each(|point| summary.push(point));
+        Some(summary)
     }
 
-    /// Adds the next point. Non-finite and out-of-order points are ignored.
-    pub fn push(summary: &mut Option<Self>, point: Point) {
-        if !point.value.is_finite() {
+    fn push(&mut self, point: Point) {
+        if point.at <= self.last.at {
             return;
         }
-        let Some(summary) = summary else {
-            *summary = Some(Self::new(point));
-            return;
-        };
-        if point.at <= summary.last.at {
-            return;
-        }
-        summary.samples += 1;
-        match point.value.total_cmp(&summary.last.value) {
-            std::cmp::Ordering::Less => {
-                summary.resets += 1;
-                summary.refreshes += 1;
-                summary.increase += point.value;
+        self.samples += 1;
+        match point.value.total_cmp(&self.last.value) {
+            Ordering::Less => {
+                self.resets += 1;
+                self.refreshes += 1;
+                self.increase += point.value;
             }
-            std::cmp::Ordering::Greater => {
-                summary.refreshes += 1;
-                summary.increase += point.value - summary.last.value;
+            Ordering::Greater => {
+                self.refreshes += 1;
+                self.increase += point.value - self.last.value;
             }
-            std::cmp::Ordering::Equal => {}
+            Ordering::Equal => {}
         }
-        if point.value > summary.max {
-            (summary.max, summary.max_at) = (point.value, point.at);
+        if point.value > self.max {
+            (self.max, self.max_at) = (point.value, point.at);
         }
-        summary.last = point;
+        self.last = point;
     }
 
     /// Milliseconds between the first and the last point.
@@ -180,21 +173,17 @@ pub struct QueryResult {
     pub points: Vec<Vec<Point>>,
     /// Warnings mean that the result may be partial, which prevents a pass.
     pub warnings: Vec<String>,
-    /// Informational messages that do not affect the verdict.
-    pub infos: Vec<String>,
 }
 
 impl QueryResult {
-    /// Merges the result of another query, deduplicating warnings and infos.
+    /// Merges the result of another query, deduplicating warnings.
     #[must_use]
     pub fn merge(mut self, other: Self) -> Self {
         self.series.extend(other.series);
         self.points.extend(other.points);
-        for (merged, incoming) in [(&mut self.warnings, other.warnings), (&mut self.infos, other.infos)] {
-            for text in incoming {
-                if !merged.contains(&text) {
-                    merged.push(text);
-                }
+        for warning in other.warnings {
+            if !self.warnings.contains(&warning) {
+                self.warnings.push(warning);
             }
         }
         self

@@ -105,11 +105,11 @@ async fn a_rejected_post_is_retried_once_as_get() {
 }
 
 #[tokio::test]
-async fn warnings_and_infos_are_returned_with_the_result() {
+async fn warnings_are_returned_and_infos_are_ignored() {
     let server = MockServer::start().await;
     let body = r#"{"status":"success","data":{"resultType":"vector","result":[]},"warnings":["store down"],"infos":["not a counter"]}"#;
     let response = ResponseTemplate::new(200).set_body_raw(body, "application/json");
     Mock::given(method("POST")).respond_with(response).mount(&server).await;
     let result = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap();
-    assert_eq!((result.warnings, result.infos), (vec!["store down".to_owned()], vec!["not a counter".to_owned()]));
+    assert_eq!(result.warnings, ["store down"]);
 }
