@@ -52,16 +52,12 @@ impl HttpTransport {
             }
         };
         request = request.headers(headers(&self.source)?).headers(authorization(&self.source)?);
-        let response = request.send().await.map_err(|error| unreachable(&error))?;
+        let response = request.send().await.map_err(|error| MetricsErrorKind::Unreachable(root_cause(&error)))?;
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let (status, content_type) = (response.status().as_u16(), content_type.unwrap_or_default().to_owned());
-        let body = stream::unfold(Some(response), |response| async {
-            let mut response = response?;
-            match response.chunk().await {
-                Ok(Some(chunk)) => Some((Ok(chunk), Some(response))),
-                Ok(None) => None,
-                Err(error) => Some((Err(MetricsErrorKind::Truncated(root_cause(&error))), None)),
-            }
+        let body = stream::try_unfold(response, |mut response| async move {
+            let chunk = response.chunk().await.map_err(|error| MetricsErrorKind::Truncated(root_cause(&error)))?;
+            Ok(chunk.map(|chunk| (chunk, response)))
         });
         Ok(QueryResponse { status, content_type, body: Box::pin(body) })
     }
@@ -198,10 +194,6 @@ fn read_secret(file: &str) -> Result<String, MetricsErrorKind> {
     };
     let bytes = std::fs::read(file).map_err(|error| read_error(error.to_string()))?;
     String::from_utf8(bytes).map(|text| text.trim().to_owned()).map_err(|_| read_error("invalid UTF-8".to_owned()))
-}
-
-fn unreachable(error: &reqwest::Error) -> MetricsErrorKind {
-    MetricsErrorKind::Unreachable(root_cause(error))
 }
 
 /// The root cause. Outer errors include the URL, which may contain a secret.

@@ -5,10 +5,8 @@ mod error;
 mod http;
 mod parse;
 mod prometheus;
-mod proxy;
+mod service;
 pub(crate) mod trust;
-
-use std::fmt;
 
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
@@ -18,7 +16,7 @@ pub(crate) use self::discover::{DiscoveryFailure, discover};
 pub use self::error::{MetricsError, MetricsErrorKind};
 pub use self::http::HttpTransport;
 pub use self::prometheus::{Method, Prometheus, QueryRequest, QueryResponse, Transport};
-pub use self::proxy::{PortForward, Proxy};
+use self::service::InClusterTransport;
 
 use crate::cluster::client::connection::Connection;
 use crate::core::analysis::series::QueryResult;
@@ -70,17 +68,8 @@ pub fn connect(
     validate_address(source)?;
     let transport: Box<dyn Transport> = match (&source.url, &source.service) {
         (Some(url), _) => Box::new(HttpTransport::new(url, source)?),
-        (None, Some(service)) => match source.via {
-            ServiceTransport::Proxy => Box::new(Proxy::new(connection, service, source)),
-            ServiceTransport::PortForward => Box::new(PortForward::new(connection, service, source)),
-        },
+        (None, Some(service)) => Box::new(InClusterTransport::new(connection, service, source)),
         (None, None) => return Err(MetricsError::new(&name, MetricsErrorKind::NotConfigured)),
     };
     Ok(Prometheus::new(name, transport).for_namespace(namespace, &source.label_names))
-}
-
-impl fmt::Debug for Prometheus {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Prometheus").field("name", &self.name()).finish_non_exhaustive()
-    }
 }

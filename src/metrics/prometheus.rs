@@ -1,6 +1,7 @@
 //! The Prometheus query API over any transport. Queries are sent as POST forms to avoid URL length limits, and
 //! responses are streamed.
 
+use std::fmt;
 use std::io::{self, Read};
 use std::time::Duration;
 
@@ -103,10 +104,6 @@ impl Prometheus {
         self
     }
 
-    pub fn name(&self) -> &str {
-        &self.name
-    }
-
     async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<QueryResult, MetricsError> {
         let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form(query, at)));
         let response = request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
@@ -149,6 +146,12 @@ impl Prometheus {
     }
 }
 
+impl fmt::Debug for Prometheus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Prometheus").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
 impl Metrics for Prometheus {
     fn instant_query<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<QueryResult, MetricsError>> {
         self.query(query, Some(at)).boxed()
@@ -170,13 +173,10 @@ impl Metrics for Prometheus {
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 fn form(query: &str, at: Option<Timestamp>) -> String {
-    let mut form = format!("query={}", utf8_percent_encode(query, RESERVED));
-    if let Some(at) = at {
-        let ms = at.as_millisecond();
-        form.push_str(&format_args!("&time={}.{:03}", ms.div_euclid(1000), ms.rem_euclid(1000)).to_string());
-    }
+    let time =
+        at.map(Timestamp::as_millisecond).map(|ms| format!("&time={}.{:03}", ms.div_euclid(1000), ms.rem_euclid(1000)));
     // Send nothing else: Google rejects unknown parameters.
-    form + "&timeout=" + SERVER_TIMEOUT
+    format!("query={}{}&timeout={SERVER_TIMEOUT}", utf8_percent_encode(query, RESERVED), time.unwrap_or_default())
 }
 
 /// Parses a 200 response on a blocking thread as it arrives. The bounded channel provides backpressure.
@@ -191,34 +191,24 @@ async fn read_success(response: QueryResponse, options: &ParseOptions) -> Result
         parse::parse(io::BufReader::with_capacity(64 * 1024, &mut reader), &options)
     });
     let mut body = response.body;
-    let mut transport_error = None;
+    // Returning early closes the channel, which stops the parser.
     while let Some(chunk) = body.next().await {
-        match chunk {
-            Ok(chunk) => {
-                // The parser has exited and will report its error.
-                if sender.send(chunk).await.is_err() {
-                    break;
-                }
-            }
-            Err(error_kind) => {
-                transport_error = Some(error_kind);
-                break;
-            }
+        // The parser has exited and will report its error.
+        if sender.send(chunk?).await.is_err() {
+            break;
         }
     }
     drop(sender);
-    let parsed = parsing.await.map_err(|error| MetricsErrorKind::Malformed(error.to_string()))?;
-    match (parsed, transport_error) {
-        (Ok(body), None) => success(body),
-        (_, Some(error_kind)) => Err(error_kind),
-        (Err(error), None) if error.is_eof() => Err(MetricsErrorKind::Truncated("unexpected end of input".to_owned())),
-        (Err(error), None) if error.to_string().starts_with(parse::TOO_LARGE) => {
+    match parsing.await.map_err(|error| MetricsErrorKind::Malformed(error.to_string()))? {
+        Ok(body) => success(body),
+        Err(error) if error.is_eof() => Err(MetricsErrorKind::Truncated("unexpected end of input".to_owned())),
+        Err(error) if error.to_string().starts_with(parse::TOO_LARGE) => {
             Err(MetricsErrorKind::TooLarge(parse::MAX_SERIES))
         }
-        (Err(error), None) if error.line() == 1 && error.column() <= 1 => {
+        Err(error) if error.line() == 1 && error.column() <= 1 => {
             Err(MetricsErrorKind::NotPrometheus("non-JSON content".to_owned()))
         }
-        (Err(error), None) => Err(MetricsErrorKind::Malformed(error.to_string())),
+        Err(error) => Err(MetricsErrorKind::Malformed(error.to_string())),
     }
 }
 
@@ -283,9 +273,8 @@ impl Read for Chunks {
                 None => return Ok(0),
             }
         }
-        let n = buffer.len().min(self.chunk.len());
-        buffer[..n].copy_from_slice(&self.chunk[..n]);
-        self.chunk.advance(n);
-        Ok(n)
+        let length = buffer.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buffer[..length]);
+        Ok(length)
     }
 }

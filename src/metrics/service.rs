@@ -8,49 +8,43 @@ use super::http::{authorization, headers, secrets};
 use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
-use crate::core::analysis::source::{PrometheusSource, ServiceRef};
+use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
 
-/// The API server's service proxy.
-pub struct Proxy {
+/// Reaches a Service as `source.via` says. A port-forward is opened for each query.
+pub(super) struct InClusterTransport {
     client: ServiceClient,
     service: ServiceRef,
     source: PrometheusSource,
 }
 
-/// A port-forward to a pod, opened for each query.
-pub struct PortForward {
-    client: ServiceClient,
-    service: ServiceRef,
-    source: PrometheusSource,
-}
-
-impl Proxy {
-    pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Self {
+impl InClusterTransport {
+    pub(super) fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Self {
         Self { client: ServiceClient::new(connection), service: service.clone(), source: source.clone() }
+    }
+
+    async fn exchange(&self, query: QueryRequest) -> Result<QueryResponse, MetricsErrorKind> {
+        let ServiceRef { https, namespace, name, port } = &self.service;
+        let response = match self.source.via {
+            ServiceTransport::Proxy => {
+                let scheme = if *https { "https:" } else { "" };
+                let port = port.as_ref().map(|port| format!(":{port}")).unwrap_or_default();
+                let proxy = format!("/api/v1/namespaces/{namespace}/services/{scheme}{name}{port}/proxy");
+                self.client.through_proxy(http_request(&query, &proxy, &self.source)?).await
+            }
+            ServiceTransport::PortForward => {
+                let request = port_forward_request(&query, &self.source)?;
+                self.client.through_port_forward(namespace, name, port.as_deref(), request).await
+            }
+        };
+        let ServiceResponse { status, content_type, body } = response.map_err(into_error_kind)?;
+        let body = body.map(|chunk| chunk.map_err(MetricsErrorKind::Truncated)).boxed();
+        Ok(QueryResponse { status, content_type, body })
     }
 }
 
-impl PortForward {
-    pub fn new(connection: &Connection, service: &ServiceRef, source: &PrometheusSource) -> Self {
-        Self { client: ServiceClient::new(connection), service: service.clone(), source: source.clone() }
-    }
-}
-
-impl Transport for Proxy {
+impl Transport for InClusterTransport {
     fn send(&self, query: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
-        Box::pin(async move {
-            let path = format!(
-                "/api/v1/namespaces/{}/services/{}{}{}/proxy{}{}",
-                self.service.namespace,
-                if self.service.https { "https:" } else { "" },
-                self.service.name,
-                self.service.port.as_ref().map(|port| format!(":{port}")).unwrap_or_default(),
-                self.source.path_prefix.trim_end_matches('/'),
-                query.path
-            );
-            let request = http_request(&query, &path, &self.source)?;
-            self.client.through_proxy(request).await.map(into_query_response).map_err(into_error_kind)
-        })
+        Box::pin(self.exchange(query))
     }
 
     fn secrets(&self) -> Vec<String> {
@@ -63,35 +57,18 @@ fn port_forward_request(
     query: &QueryRequest,
     source: &PrometheusSource,
 ) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
-    let path = format!("{}{}", source.path_prefix.trim_end_matches('/'), query.path);
-    let mut request = http_request(query, &path, source)?;
+    let mut request = http_request(query, "", source)?;
     request.headers_mut().extend(authorization(source)?);
     Ok(request)
 }
 
-impl Transport for PortForward {
-    fn send(&self, query: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
-        Box::pin(async move {
-            let request = port_forward_request(&query, &self.source)?;
-            let ServiceRef { namespace, name, port, .. } = &self.service;
-            self.client
-                .through_port_forward(namespace, name, port.as_deref(), request)
-                .await
-                .map(into_query_response)
-                .map_err(into_error_kind)
-        })
-    }
-
-    fn secrets(&self) -> Vec<String> {
-        secrets(&self.source)
-    }
-}
-
+/// `base` is the path at which the server's root is reached.
 fn http_request(
     query: &QueryRequest,
-    path: &str,
+    base: &str,
     source: &PrometheusSource,
 ) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
+    let path = format!("{base}{}{}", source.path_prefix.trim_end_matches('/'), query.path);
     let mut builder = match query.method {
         Method::Post => http::Request::post(path).header("content-type", "application/x-www-form-urlencoded"),
         Method::Get => http::Request::get(format!("{path}?{}", query.form)),
@@ -101,11 +78,6 @@ fn http_request(
     }
     let body = if query.method == Method::Post { query.form.clone().into_bytes() } else { Vec::new() };
     builder.body(body).map_err(|error| MetricsErrorKind::Settings(error.to_string()))
-}
-
-fn into_query_response(response: ServiceResponse) -> QueryResponse {
-    let ServiceResponse { status, content_type, body } = response;
-    QueryResponse { status, content_type, body: body.map(|chunk| chunk.map_err(MetricsErrorKind::Truncated)).boxed() }
 }
 
 fn into_error_kind(error: ServiceError) -> MetricsErrorKind {
@@ -131,6 +103,6 @@ mod tests {
         let query = QueryRequest { method: Method::Get, path: "/api/v1/query", form: String::new() };
         assert_eq!(port_forward_request(&query, &source).unwrap().headers()["authorization"], "Bearer dummy");
         // The API server would treat the header as the client's Kubernetes credentials.
-        assert!(http_request(&query, "/", &source).unwrap().headers().is_empty());
+        assert!(http_request(&query, "/proxy", &source).unwrap().headers().is_empty());
     }
 }
