@@ -25,6 +25,11 @@ impl InputError {
         Self { place: Some(place), text: text.into() }
     }
 
+    /// An error at the start of a line.
+    pub(crate) fn at_line(line: usize, text: impl Into<String>) -> Self {
+        Self::at(SourceSpan { line, column: 1, width: 1 }, text)
+    }
+
     /// Attaches the file's name and a snippet of its `content`.
     pub(crate) fn in_source(self, source: &str, content: &str) -> Diagnostic {
         let snippet = self.place.and_then(|place| snippet(content, place));
@@ -42,10 +47,6 @@ pub struct Diagnostic {
 }
 
 impl Diagnostic {
-    pub fn place(&self) -> Option<SourceSpan> {
-        self.place
-    }
-
     /// The message, without the position.
     pub fn message(&self) -> &str {
         &self.text

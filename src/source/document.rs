@@ -257,16 +257,12 @@ impl RecommendationFile {
         let reference = WorkloadRef { kind, namespace: namespace_name, name: workload.name.value };
         let at_containers = document.place(containers.referenced);
         let (containers, name_spans) = resources(document, containers.value.unwrap_or_default(), at_containers)?;
-        let policy = policy.map_or_else(
-            || Ok(PolicyPatch::default()),
-            |policy| {
-                let place = document.place(policy.referenced);
-                policy
-                    .value
-                    .validation_error()
-                    .map_or(Ok(policy.value), |text| Err(InputError::at(place, format!("spec.policy: {text}"))))
-            },
-        )?;
+        if let Some(policy) = &policy
+            && let Some(text) = policy.value.validation_error()
+        {
+            return Err(InputError::at(document.place(policy.referenced), format!("spec.policy: {text}")));
+        }
+        let policy = policy.map(|policy| policy.value).unwrap_or_default();
         // Maps a validation error to its position.
         let place = |error: &RecommendationError| match error {
             RecommendationError::NoContainers(_) | RecommendationError::TooManyContainers { .. } => Some(at_containers),

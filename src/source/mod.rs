@@ -19,7 +19,7 @@ use std::io::{self, Read};
 
 use serde::Serialize;
 
-use self::diagnostic::{Diagnostic, InputError, SourceSpan, clean};
+use self::diagnostic::{Diagnostic, InputError, clean};
 pub use self::files::Notice;
 pub(crate) use self::url::{UrlError, is_url};
 use crate::core::model::policy::PolicyPatch;
@@ -52,12 +52,6 @@ pub struct Origin {
     /// The first line, starting at 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub line: Option<usize>,
-}
-
-impl Origin {
-    fn place(&self) -> SourceSpan {
-        SourceSpan { line: self.line.unwrap_or(1), column: 1, width: 1 }
-    }
 }
 
 impl fmt::Display for Origin {
@@ -148,16 +142,8 @@ pub enum SourceError {
     Empty { name: String },
     #[error("-f - is given twice: standard input can be read only once")]
     StdinTwice,
-    #[error("{} in namespace {} has two recommendations: {} and {}", .0.workload, .0.workload.namespace, .0.first, .0.second)]
-    Duplicate(Box<DuplicateRecommendation>),
-}
-
-/// One workload with two recommendations.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct DuplicateRecommendation {
-    pub workload: WorkloadRef,
-    pub first: Origin,
-    pub second: Origin,
+    #[error("{workload} in namespace {} has two recommendations: {first} and {second}", .workload.namespace)]
+    Duplicate { workload: Box<WorkloadRef>, first: String, second: String },
 }
 
 /// Loads the recommendations of all `-f` arguments, in order. Fails if there are none, or two for one workload.
@@ -238,11 +224,8 @@ fn select_in_scope(
         others.iter().map(|loaded| loaded.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
     let other_namespaces = other_namespaces.into_iter().collect::<Vec<_>>().join(", ");
     if in_scope.is_empty() && !others.is_empty() {
-        return Err(SourceError::OtherNamespaces {
-            name: name.to_owned(),
-            namespace: namespace.clone(),
-            others: other_namespaces,
-        });
+        let (name, namespace) = (name.to_owned(), namespace.clone());
+        return Err(SourceError::OtherNamespaces { name, namespace, others: other_namespaces });
     }
     if !others.is_empty() && sources.named.is_none() {
         let count = others.len();
@@ -279,11 +262,8 @@ fn reject_duplicates(loaded: &[LoadedRecommendation]) -> Result<(), SourceError>
     for entry in loaded {
         let workload = &entry.recommendation.workload;
         if let Some(first) = seen.insert(workload, &entry.origin) {
-            return Err(SourceError::Duplicate(Box::new(DuplicateRecommendation {
-                workload: workload.clone(),
-                first: first.clone(),
-                second: entry.origin.clone(),
-            })));
+            let (first, second) = (first.to_string(), entry.origin.to_string());
+            return Err(SourceError::Duplicate { workload: Box::new(workload.clone()), first, second });
         }
     }
     Ok(())

@@ -83,10 +83,8 @@ fn parse_assignment(text: &str, piece: &str, column: usize) -> Result<(ResourceK
     if value.is_empty() {
         return Err(SetError::NoValue { text: text(), piece: quote(piece), column });
     }
-    match quantity::parse(key, value) {
-        Ok(value) => Ok((key, value)),
-        Err(why) => Err(SetError::BadQuantity { text: text(), key, column, why }),
-    }
+    let value = quantity::parse(key, value).map_err(|why| SetError::BadQuantity { text: text(), key, column, why })?;
+    Ok((key, value))
 }
 
 /// Looks up a key by its path. The error is a hint with the closest match.

@@ -67,11 +67,7 @@ pub(crate) async fn read(argument: &str) -> Result<(String, String), SourceError
     if !is_allowed(&url) {
         return Err(UrlError::Scheme { url: name }.into());
     }
-    let failed = |source: reqwest::Error| UrlError::Unreachable {
-        url: name.clone(),
-        why: reason(&source),
-        source: source.without_url(),
-    };
+    let failed = |source| request_error(&name, source);
     let response = client().map_err(failed)?.get(url).send().await.map_err(failed)?;
     if !response.status().is_success() {
         return Err(UrlError::Status { url: name, status: response.status().to_string() }.into());
@@ -125,20 +121,15 @@ fn is_html(response: &Response) -> bool {
 async fn body(mut response: Response, name: &str) -> Result<String, SourceError> {
     let mut bytes = Vec::new();
     loop {
-        let failed = |source: reqwest::Error| UrlError::Unreachable {
-            url: name.to_owned(),
-            why: reason(&source),
-            source: source.without_url(),
-        };
-        match response.chunk().await.map_err(failed)? {
+        match response.chunk().await.map_err(|source| request_error(name, source))? {
             Some(chunk) if bytes.len() as u64 <= MAX_BYTES => bytes.extend_from_slice(&chunk),
             Some(_) | None => return decode(name, bytes),
         }
     }
 }
 
-fn reason(error: &reqwest::Error) -> &'static str {
-    if error.is_timeout() {
+fn request_error(name: &str, error: reqwest::Error) -> UrlError {
+    let why = if error.is_timeout() {
         "timed out after 30s"
     } else if error.is_redirect() {
         "too many redirects, or a redirect to a non-https URL"
@@ -146,7 +137,8 @@ fn reason(error: &reqwest::Error) -> &'static str {
         "connection failed"
     } else {
         "the response was interrupted"
-    }
+    };
+    UrlError::Unreachable { url: name.to_owned(), why, source: error.without_url() }
 }
 
 #[cfg(test)]

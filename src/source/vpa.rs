@@ -94,39 +94,34 @@ impl VpaObject {
     ) -> Result<LoadedRecommendation, UnusableEntry> {
         let Target { api_version, kind, name } = self.spec.target_ref;
         let workload_label = format!("{}/{name}", kind.to_lowercase());
-        let unusable = |why: InputError| UnusableEntry { workload: workload_label.clone(), error: why };
-        let place = origin.place();
+        let unusable = |error| UnusableEntry { workload: workload_label.clone(), error };
+        let invalid = |text: String| unusable(InputError::at_line(origin.line.unwrap_or(1), text));
         let version = api_version.as_deref().unwrap_or(WorkloadKind::API_VERSION);
         let known = WorkloadKind::RECOMMENDED.into_iter().find(|known| known.name() == kind);
         let Some(kind) = known.filter(|kind| version == kind.api_version()) else {
-            let text = format!("a {} of {} cannot be resized", quote(&kind), quote(version));
-            return Err(unusable(InputError::at(place, text)));
+            return Err(invalid(format!("a {} of {} cannot be resized", quote(&kind), quote(version))));
         };
         let namespace = self.metadata.and_then(|metadata| metadata.namespace);
         let namespaced = namespace.is_some();
         let workload = WorkloadRef { kind, namespace: namespace.unwrap_or_else(|| default_namespace.to_owned()), name };
         let recommended = self.status.and_then(|status| status.recommendation?.container_recommendations);
-        let recommended = recommended.ok_or_else(|| {
-            unusable(InputError::at(place, format!("its {KIND} has no recommendation in its status yet")))
-        })?;
+        let recommended =
+            recommended.ok_or_else(|| invalid(format!("its {KIND} has no recommendation in its status yet")))?;
         let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
         let (mut containers, mut proportional_limits) = (ContainerResources::new(), BTreeSet::new());
         for VpaContainerRecommendation { container_name: name, target } in recommended {
             let policy_for =
                 |name: &str| policies.iter().find(|policy| policy.container_name.as_deref().unwrap_or("*") == name);
             let policy = policy_for(&name).or_else(|| policy_for("*"));
-            let policy_equals =
-                |value: fn(&ContainerPolicy) -> Option<&str>, expected| policy.and_then(value) == Some(expected);
-            if policy_equals(|policy| policy.mode.as_deref(), "Off") {
+            if policy.and_then(|policy| policy.mode.as_deref()) == Some("Off") {
                 continue;
             }
-            if !policy_equals(|policy| policy.controlled_values.as_deref(), "RequestsOnly") {
+            if policy.and_then(|policy| policy.controlled_values.as_deref()) != Some("RequestsOnly") {
                 proportional_limits.insert(name.clone());
             }
             containers.insert(name, target.requests(document).map_err(unusable)?);
         }
-        let recommendation = Recommendation::new(workload, containers);
-        let recommendation = recommendation.map_err(|error| unusable(InputError::at(place, error.to_string())))?;
+        let recommendation = Recommendation::new(workload, containers).map_err(|error| invalid(error.to_string()))?;
         let advice = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });
         Ok(LoadedRecommendation { recommendation, policy: PolicyPatch::default(), origin, namespaced, advice })
     }

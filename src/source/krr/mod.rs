@@ -8,7 +8,7 @@ pub(crate) mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::diagnostic::{Diagnostic, InputError, SourceSpan, clean, quote};
+use super::diagnostic::{Diagnostic, InputError, clean, quote};
 use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
 use crate::core::model::policy::PolicyPatch;
 use crate::core::model::recommendation::Recommendation;
@@ -45,10 +45,6 @@ pub(crate) fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result
     scans.map(convert).transpose()
 }
 
-fn span(line: usize) -> SourceSpan {
-    SourceSpan { line, column: 1, width: 1 }
-}
-
 fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<SourceContents, InputError> {
     retain_current_cluster(&mut scans, source, sources)?;
     let mut result = SourceContents::default();
@@ -56,8 +52,7 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
     let mut seen = BTreeSet::new();
     for scan in scans {
         let (line, label) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
-        let unusable =
-            |text: String| UnusableEntry { workload: label.clone(), error: InputError::at(span(line), text) };
+        let unusable = |text: String| UnusableEntry { workload: label.clone(), error: InputError::at_line(line, text) };
         let Some(kind) =
             WorkloadKind::RECOMMENDED.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(&scan.kind))
         else {
@@ -75,37 +70,26 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
                 quote(&scan.container),
                 quote(&scan.name)
             );
-            return Err(InputError::at(span(line), text));
+            return Err(InputError::at_line(line, text));
         }
         let workload = WorkloadRef { kind, namespace: scan.namespace, name: scan.name };
         // A duplicate is an error even if this row has no values: the two rows may belong to different workloads.
         if !seen.insert((workload.clone(), scan.container.clone())) {
             let container = quote(&scan.container);
             let text = format!("container {container} of {label} is duplicated: use krr's csv-raw, for one cluster");
-            return Err(InputError::at(span(line), text));
+            return Err(InputError::at_line(line, text));
         }
-        let values = match parse_values(&scan.values) {
-            Ok(values) if values.is_empty() => {
-                result.unusable.push(unusable("KRR has no values for a container".to_owned()));
-                continue;
+        match container_values(&workload, &scan.container, &scan.values) {
+            Ok(values) => {
+                let (_, containers) = workloads.entry(workload).or_insert((line, ContainerResources::new()));
+                containers.insert(scan.container, values);
             }
-            Ok(values) => values,
-            Err(text) => {
-                result.unusable.push(unusable(format!("container {}: {text}", quote(&scan.container))));
-                continue;
-            }
-        };
-        let single_container = ContainerResources::from([(scan.container.clone(), values)]);
-        if let Err(error) = Recommendation::new(workload.clone(), single_container) {
-            result.unusable.push(unusable(error.to_string()));
-            continue;
+            Err(text) => result.unusable.push(unusable(text)),
         }
-        let (_, containers) = workloads.entry(workload).or_insert((line, ContainerResources::new()));
-        containers.insert(scan.container, values);
     }
     for (workload, (line, containers)) in workloads {
         let recommendation =
-            Recommendation::new(workload, containers).map_err(|error| InputError::at(span(line), error.to_string()))?;
+            Recommendation::new(workload, containers).map_err(|error| InputError::at_line(line, error.to_string()))?;
         let origin = Origin { source: source.to_owned(), document: None, line: Some(line) };
         let (policy, advice) = (PolicyPatch::default(), Some(RecommenderOptions::default()));
         result.recommendations.push(LoadedRecommendation { recommendation, policy, origin, namespaced: true, advice });
@@ -118,23 +102,21 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
     let clusters = scans.iter().filter_map(|scan| scan.cluster.as_deref()).collect::<BTreeSet<_>>();
     let names = clusters.iter().map(|cluster| quote(cluster)).collect::<Vec<_>>().join(", ");
     let (name, context) = (clean(source), sources.scope.context.as_deref());
-    match context {
-        Some(context) if clusters.contains(context) => {
-            if clusters.len() > 1 {
-                (sources.notice)(&format!("{name} covers {names}; using only {context:?}"));
-            }
-            scans.retain(|scan| scan.cluster.as_deref() == Some(context));
-            return Ok(());
+    if let Some(context) = context.filter(|context| clusters.contains(context)) {
+        if clusters.len() > 1 {
+            (sources.notice)(&format!("{name} covers {names}; using only {context:?}"));
         }
-        // Only warn: the context may have another name here, or the report may have been generated in-cluster.
-        Some(context) if clusters.len() == 1 => {
-            (sources.notice)(&format!(
-                "{name} covers the cluster {names}, not the current context {context:?}; using it anyway"
-            ));
-            return Ok(());
-        }
-        _ if clusters.len() < 2 => return Ok(()),
-        _ => {}
+        scans.retain(|scan| scan.cluster.as_deref() == Some(context));
+        return Ok(());
+    }
+    // Only warn: the context may have another name here, or the report may have been generated in-cluster.
+    if let (Some(context), 1) = (context, clusters.len()) {
+        (sources.notice)(&format!(
+            "{name} covers the cluster {names}, not the current context {context:?}; using it anyway"
+        ));
+    }
+    if clusters.len() < 2 {
+        return Ok(());
     }
     let first = clusters.first().copied().unwrap_or_default();
     let contexts = clusters.iter().map(|cluster| clean(cluster)).collect::<Vec<_>>().join(",");
@@ -144,19 +126,29 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
     Err(InputError { place: None, text })
 }
 
-fn parse_values(given: &[(ResourceKey, String)]) -> Result<Resources, String> {
+/// A container's values, or the reason why they are unusable.
+fn container_values(
+    workload: &WorkloadRef,
+    container: &str,
+    given: &[(ResourceKey, String)],
+) -> Result<Resources, String> {
     let mut values = Resources::default();
     for (key, text) in given {
-        if text.contains("E+") {
-            return Err(format!("{key}: {} was rounded by a spreadsheet", quote(text)));
-        }
-        let is_placeholder = NO_VALUE.contains(&text.to_ascii_lowercase().as_str());
-        let value = if is_placeholder {
-            None
-        } else {
-            Some(quantity::parse(*key, text).map_err(|why| format!("{key}: {why}"))?)
-        };
-        values.set(*key, value);
+        values
+            .set(*key, parse_value(*key, text).map_err(|why| format!("container {}: {key}: {why}", quote(container)))?);
     }
+    if values.is_empty() {
+        return Err("KRR has no values for a container".to_owned());
+    }
+    let containers = ContainerResources::from([(container.to_owned(), values)]);
+    Recommendation::new(workload.clone(), containers).map_err(|error| error.to_string())?;
     Ok(values)
+}
+
+/// `None` for a placeholder.
+fn parse_value(key: ResourceKey, text: &str) -> Result<Option<u64>, String> {
+    if text.contains("E+") {
+        return Err(format!("{} was rounded by a spreadsheet", quote(text)));
+    }
+    if NO_VALUE.contains(&text.to_ascii_lowercase().as_str()) { Ok(None) } else { quantity::parse(key, text).map(Some) }
 }

@@ -1,7 +1,7 @@
 //! KRR's CSV formats, including spreadsheet exports. `csv` is human-readable (`(+150m) 100m -> 250m`) and names a
 //! workload only in its first row; `csv-raw` has plain numbers.
 
-use csv::{ReaderBuilder, StringRecord, Trim};
+use csv::{ReaderBuilder, Trim};
 
 use super::Scan;
 use crate::core::model::resources::ResourceKey;
@@ -34,7 +34,7 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
     for record in reader.records().map_while(Result::ok) {
         let cell = |at: Option<usize>| at.and_then(|at| record.get(at)).unwrap_or_default().to_owned();
         let is_named = !cell(name).is_empty();
-        if is_blank(&record) {
+        if record.iter().all(str::is_empty) {
             continue;
         }
         // A record's position may point into the previous line ending.
@@ -47,26 +47,15 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
             if delimiter != b',' && new.matches(',').count() == 1 { new.replace(',', ".") } else { new.to_owned() }
         };
         let values = values.into_iter().map(|(key, at)| (key, recommended(cell(at)))).collect();
-        let cell_or_previous = |at: Option<usize>, field: fn(&Scan) -> &String| match scans.last() {
-            Some(last) if !is_named => field(last).clone(),
-            _ => cell(at),
-        };
-        let (kind, namespace, name) = (
-            cell_or_previous(kind, |last| &last.kind),
-            cell_or_previous(namespace, |last| &last.namespace),
-            cell_or_previous(name, |last| &last.name),
-        );
-        let cluster = match scans.last() {
-            Some(last) if !is_named => last.cluster.clone(),
-            _ => Some(cell(cluster)).filter(|cluster| !cluster.is_empty()),
+        let (cluster, kind, namespace, name) = match scans.last() {
+            Some(last) if !is_named => {
+                (last.cluster.clone(), last.kind.clone(), last.namespace.clone(), last.name.clone())
+            }
+            _ => (Some(cell(cluster)).filter(|cluster| !cluster.is_empty()), cell(kind), cell(namespace), cell(name)),
         };
         scans.push(Scan { line, cluster, kind, namespace, name, container: cell(container), values, is_named });
     }
     Some(scans)
-}
-
-fn is_blank(record: &StringRecord) -> bool {
-    record.iter().all(str::is_empty)
 }
 
 /// Finds the header row. Returns its offset and the delimiter.
