@@ -35,24 +35,11 @@ pub(crate) fn why(measurement: &Measurement) -> Option<String> {
 /// `canary 0.81 (2 pods, 2 fail), control 0.02 (9 pods), threshold 0.25, unknown: 1 NoSeries`.
 pub(crate) fn values(measurement: &Measurement) -> String {
     let (mut parts, unit) = (Vec::new(), measurement.unit());
-    if measurement.canary.pods > 0 {
-        let failing = if measurement.canary.failing > 0 {
-            format!(", {} fail", measurement.canary.failing)
-        } else {
-            String::new()
-        };
-        parts.push(format!(
-            "canary {} ({}{failing})",
-            mean(&measurement.canary, unit),
-            text::plural(measurement.canary.pods, "pod")
-        ));
-    }
-    if measurement.control.pods > 0 {
-        parts.push(format!(
-            "control {} ({})",
-            mean(&measurement.control, unit),
-            text::plural(measurement.control.pods, "pod")
-        ));
+    for (name, stats) in [("canary", &measurement.canary), ("control", &measurement.control)] {
+        if !stats.is_empty() {
+            let failing = if stats.failing > 0 { format!(", {} fail", stats.failing) } else { String::new() };
+            parts.push(format!("{name} {} ({}{failing})", mean(stats, unit), text::plural(stats.pods, "pod")));
+        }
     }
     parts.push(format!("threshold {}", unit.format(measurement.threshold)));
     let unknown = measurement.canary.unknown().map(|(state, n)| format!("{n} {state}")).collect::<Vec<_>>();
@@ -86,23 +73,22 @@ pub(crate) fn pod(pod: &PodMeasurement, unit: Unit) -> String {
     out
 }
 
+/// The verdict with its reason, and the values.
+pub(super) fn summary(measurement: &Measurement) -> String {
+    let why = why(measurement).map_or(String::new(), |why| format!(": {why}"));
+    format!("{}{why}; {}", verdict(measurement), values(measurement))
+}
+
 /// The log lines for a measurement.
 pub(crate) fn log_lines(measurement: &Measurement) -> Vec<String> {
-    let why = why(measurement).map_or(String::new(), |why| format!(": {why}"));
     let evaluator = text::sanitize(&measurement.evaluator);
     let mut out = vec![match &measurement.outcome {
-        MeasurementOutcome::Error { .. } => format!("{evaluator} Error{why}"),
-        MeasurementOutcome::Judged(_) => format!("{evaluator} {}{why}; {}", verdict(measurement), values(measurement)),
+        MeasurementOutcome::Error { message, .. } => format!("{evaluator} Error: {}", text::sanitize(message)),
+        MeasurementOutcome::Judged(_) => format!("{evaluator} {}", summary(measurement)),
     }];
     // List the pods that fail or may fail, each with its cutoff.
-    out.extend(
-        measurement
-            .pods
-            .iter()
-            .filter(|pod| pod.fails != Fails::No)
-            .take(MAX_PODS)
-            .map(|suspect| pod(suspect, measurement.unit())),
-    );
+    let suspects = measurement.pods.iter().filter(|pod| pod.fails != Fails::No);
+    out.extend(suspects.take(MAX_PODS).map(|suspect| pod(suspect, measurement.unit())));
     out.extend(measurement.remarks.iter().map(|remark| text::sanitize(remark).into_owned()));
     out
 }

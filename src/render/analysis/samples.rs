@@ -1,66 +1,43 @@
 //! A run's measurements over time: each verdict, and a bar with its cutoff for each recorded pod.
 
+use std::collections::BTreeSet;
+
 use super::measurement;
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::measurement::{Measurement, PodMeasurement};
-use crate::core::analysis::unit::Unit;
 use crate::core::journal::{RunStarted, StepRecord};
 use crate::render::term::text;
 
 /// Width of a bar.
-const CELLS: u64 = 20;
-/// `CELLS` as a format width.
-const CELL_COLUMNS: usize = 20;
+const CELLS: usize = 20;
 
 /// Lines for every analyzed step; empty without an analysis.
 pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
     let mut out = Vec::new();
     for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
-        // Use one scale per evaluator, so that bars are comparable over time.
-        let evaluators = step.measurements.iter().map(|measurement| measurement.evaluator.as_str());
-        for evaluator in unique(evaluators) {
-            let measurements =
-                step.measurements.iter().filter(|measurement| measurement.evaluator == evaluator).collect::<Vec<_>>();
-            let max_value = measurements
-                .iter()
-                .flat_map(|measurement| &measurement.pods)
-                .filter_map(value)
-                .fold(Decimal::ONE, Decimal::max);
-            let first = measurements
-                .first()
-                .map(|measurement| (measurement.lookback, measurement.threshold, measurement.query.clone()));
-            let Some((lookback, threshold, query)) = first else { continue };
-            let window = humantime::format_duration(lookback);
-            let threshold = Unit::of(evaluator).format(threshold);
+        let mut shown = BTreeSet::new();
+        for first in step.measurements.iter().filter(|measurement| shown.insert(&measurement.evaluator)) {
+            let Measurement { evaluator, query, .. } = first;
+            let measurements = || step.measurements.iter().filter(|measurement| measurement.evaluator == *evaluator);
+            // Use one scale per evaluator, so that bars are comparable over time.
+            let pods = measurements().flat_map(|measurement| &measurement.pods);
+            let max_value = pods.filter_map(|pod| pod.sample.state.value()).fold(Decimal::ONE, Decimal::max);
+            let (window, threshold) =
+                (humantime::format_duration(first.lookback), first.unit().format(first.threshold));
             out.push(format!("{share}: {}, windows of {window}, threshold {threshold}", text::sanitize(evaluator)));
             if !query.is_empty() {
-                out.push(format!("  {}", text::sanitize(&query)));
+                out.push(format!("  {}", text::sanitize(query)));
             }
-            out.extend(measurements.iter().flat_map(|measurement| measurement_lines(measurement, max_value)));
+            out.extend(measurements().flat_map(|measurement| measurement_lines(measurement, max_value)));
         }
     }
     out
 }
 
-fn unique<'a>(names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
-    names.fold(Vec::new(), |mut known, name| {
-        if !known.contains(&name) {
-            known.push(name);
-        }
-        known
-    })
-}
-
 fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<String> {
-    let why = measurement::why(measurement).map_or(String::new(), |why| format!(": {why}"));
-    let mut out = vec![format!(
-        "  {}  {}{why}; {}",
-        text::time(measurement.at),
-        measurement::verdict(measurement),
-        measurement::values(measurement)
-    )];
+    let mut out = vec![format!("  {}  {}", text::time(measurement.at), measurement::summary(measurement))];
     out.extend(measurement.pods.iter().map(|pod| {
         let mark = if pod.fails == Fails::Yes { "✖" } else { " " };
         format!("  {} {mark} {}", bar(pod, max_value), measurement::pod(pod, measurement.unit()))
@@ -68,29 +45,23 @@ fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<Strin
     let unrecorded = measurement.canary.pods.saturating_sub(measurement.pods.len());
     if unrecorded > 0 && !measurement.pods.is_empty() {
         let more = text::plural(unrecorded, "more pod");
-        out.push(format!("  {:1$}   {more} measured but not recorded", "", CELL_COLUMNS));
+        out.push(format!("  {:CELLS$}   {more} measured but not recorded", ""));
     }
     out
 }
 
-fn value(pod: &PodMeasurement) -> Option<Decimal> {
-    pod.sample.state.measured().map(|measured| measured.value)
-}
-
-/// `████████┃···········`: filled up to the value, with a mark at the cutoff.
+/// `████████┃···········`: filled up to the value, with a mark at the cutoff. `max_value` is at least 1.
 fn bar(pod: &PodMeasurement, max_value: Decimal) -> String {
     let cell = |value: Decimal| {
-        let (value, max_value) =
-            (value.get_millionths().max(0).unsigned_abs(), max_value.get_millionths().unsigned_abs().max(1));
-        let cells = (u128::from(value) * u128::from(CELLS) / u128::from(max_value)).min(u128::from(CELLS));
-        u64::try_from(cells).unwrap_or(CELLS)
+        let cells = i128::from(value.get_millionths()) * CELLS as i128 / i128::from(max_value.get_millionths());
+        usize::try_from(cells.max(0)).unwrap_or(CELLS).min(CELLS)
     };
-    let (filled, cutoff) = (value(pod).map_or(0, cell), pod.cutoff.map(cell));
-    let unknown = value(pod).is_none();
-    let glyph = |at: u64| match at {
+    let value = pod.sample.state.value();
+    let (filled, cutoff) = (value.map_or(0, cell), pod.cutoff.map(cell));
+    let glyph = |at: usize| match at {
         at if cutoff == Some(at) => '┃',
         at if at < filled => '█',
-        _ if unknown => '?',
+        _ if value.is_none() => '?',
         _ => '·',
     };
     (0..CELLS).map(glyph).collect()
