@@ -82,7 +82,7 @@ pub async fn read_usage(
             let client = match clients.entry(reader.namespace(&batch).unwrap_or_default()) {
                 Entry::Occupied(entry) => Arc::clone(entry.get()),
                 Entry::Vacant(entry) => {
-                    let client = connect(entry.key())?.keeping_points();
+                    let client = connect(entry.key())?.with_points();
                     Arc::clone(entry.insert(Arc::new(client)))
                 }
             };

@@ -109,7 +109,7 @@ impl MetricsError {
         }
     }
 
-    /// Whether the error is permanent, so that a retry will not help.
+    /// Whether a retry will not help.
     pub const fn is_permanent(&self) -> bool {
         match &self.kind {
             MetricsErrorKind::NotConfigured

@@ -65,7 +65,7 @@ pub struct QueryResponse {
     pub body: BoxStream<'static, Result<Bytes, MetricsErrorKind>>,
 }
 
-/// A connection method to the server.
+/// Sends requests to the server: directly, through the API server proxy, or through a port-forward.
 pub trait Transport: Send + Sync {
     fn send(&self, request: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>>;
 
@@ -99,7 +99,7 @@ impl Prometheus {
 
     /// Returns every point of a range result, for queries that the server has already reduced.
     #[must_use]
-    pub(crate) const fn keeping_points(mut self) -> Self {
+    pub(crate) const fn with_points(mut self) -> Self {
         self.parse_options.keeps_points = true;
         self
     }

@@ -1,4 +1,4 @@
-//! Transports to an in-cluster Service: the API server proxy, and port-forwarding to one of its pods.
+//! The transport to an in-cluster Service: through the API server proxy, or a port-forward to one of its pods.
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;

@@ -134,14 +134,14 @@ pub enum SourceError {
     TextTable { name: String },
     #[error("directory {name} has no .yaml, .yml or .json file")]
     EmptyDirectory { name: String },
-    #[error("{name} has unusable entries: {what}")]
-    Unusable { name: String, what: String },
+    #[error("{name} has unusable entries: {summary}")]
+    Unusable { name: String, summary: String },
     #[error("{name} has no recommendation for namespace {namespace}, only for {others}: omit -n, or use one of those")]
     OtherNamespaces { name: String, namespace: String, others: String },
     #[error("{name} contains no recommendation: expected kind Recommendation, apiVersion {}", document::API_VERSION)]
     Empty { name: String },
     #[error("-f - is given twice: standard input can be read only once")]
-    StdinTwice,
+    DuplicateStdin,
     #[error("{workload} in namespace {} has two recommendations: {first} and {second}", .workload.namespace)]
     Duplicate { workload: Box<WorkloadRef>, first: String, second: String },
 }
@@ -162,7 +162,7 @@ pub async fn load(
     let mut stdin = Some(stdin);
     for argument in sources.files {
         if argument == "-" {
-            let stream = stdin.take().ok_or(SourceError::StdinTwice)?;
+            let stream = stdin.take().ok_or(SourceError::DuplicateStdin)?;
             let name = "standard input";
             add(name, &files::with_wait_notice(name, sources.notice, || files::read_stream(name, stream))?)?;
         } else if url::is_url(argument) {
@@ -211,11 +211,11 @@ fn select_in_scope(
     // If a workload is named, ignore problems with the others.
     unusable.retain(|entry| sources.named.is_none_or(|named| entry.workload == named.to_string()));
     if !unusable.is_empty() {
-        let what = summary(&unusable);
+        let summary = summarize(&unusable);
         if sources.strict || recommendations.is_empty() {
-            return Err(SourceError::Unusable { name: name.to_owned(), what });
+            return Err(SourceError::Unusable { name: name.to_owned(), summary });
         }
-        (sources.notice)(&format!("skipped from {name}: {what}"));
+        (sources.notice)(&format!("skipped from {name}: {summary}"));
     }
     let is_in_scope =
         |loaded: &LoadedRecommendation| !is_explicit || loaded.recommendation.workload.namespace == *namespace;
@@ -236,7 +236,7 @@ fn select_in_scope(
 }
 
 /// Summarizes skipped entries in one line, grouped by reason.
-fn summary(unusable: &[UnusableEntry]) -> String {
+fn summarize(unusable: &[UnusableEntry]) -> String {
     const MAX_LISTED: usize = 3;
     let mut reasons = BTreeMap::<&str, Vec<&str>>::new();
     for entry in unusable {
@@ -273,4 +273,4 @@ fn reject_duplicates(loaded: &[LoadedRecommendation]) -> Result<(), SourceError>
 mod tests;
 
 #[cfg(test)]
-mod tools_tests;
+mod recommender_tests;

@@ -10,8 +10,8 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 pub enum SetError {
     #[error("--set {0} names no container: write it as CONTAINER=requests.cpu=250m,limits.memory=256Mi")]
     NoContainer(String),
-    #[error("--set {text}: did you mean {meant}?")]
-    Dotted { text: String, meant: String },
+    #[error("--set {text}: did you mean {suggestion}?")]
+    DotAfterContainer { text: String, suggestion: String },
     #[error(
         "--set {text}: {piece} at column {column} has no value: write it as KEY=QUANTITY, such as requests.cpu=250m"
     )]
@@ -19,11 +19,11 @@ pub enum SetError {
     #[error("--set {text}: unknown key {key} at column {column}; {hint}")]
     UnknownKey { text: String, key: String, column: usize, hint: String },
     #[error("--set {text}: {key} at column {column} is duplicated")]
-    KeyTwice { text: String, key: ResourceKey, column: usize },
+    DuplicateKey { text: String, key: ResourceKey, column: usize },
     #[error("--set {text}: {key} at column {column}: {why}")]
-    BadQuantity { text: String, key: ResourceKey, column: usize, why: String },
+    InvalidQuantity { text: String, key: ResourceKey, column: usize, why: String },
     #[error("container {0} is in more than one --set: write all its values in one, separated by commas")]
-    ContainerTwice(String),
+    DuplicateContainer(String),
 }
 
 /// Parses one `--set` value.
@@ -35,7 +35,10 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     }
     // Container names cannot contain a dot.
     if let Some((name, key)) = container.split_once('.').filter(|(_, key)| find_key(key).is_ok()) {
-        return Err(SetError::Dotted { text: quote(text), meant: quote(&format!("{name}={key}={values}")) });
+        return Err(SetError::DotAfterContainer {
+            text: quote(text),
+            suggestion: quote(&format!("{name}={key}={values}")),
+        });
     }
     // `cpu=250m` is the syntax of `kubectl set resources --requests`.
     if ["cpu", "memory"].contains(&container) && values.starts_with(|first: char| first.is_ascii_digit()) {
@@ -47,7 +50,7 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     for piece in values.split(',') {
         let (key, value) = parse_assignment(text, piece, column)?;
         if resources.get(key).is_some() {
-            return Err(SetError::KeyTwice { text: quote(text), key, column });
+            return Err(SetError::DuplicateKey { text: quote(text), key, column });
         }
         resources.set(key, Some(value));
         column += piece.chars().count() + 1;
@@ -66,7 +69,7 @@ pub fn parse_all(texts: &[String]) -> Result<ContainerResources, SetError> {
     for text in texts {
         let (container, resources) = parse(text)?;
         if containers.contains_key(&container) {
-            return Err(SetError::ContainerTwice(quote(&container)));
+            return Err(SetError::DuplicateContainer(quote(&container)));
         }
         containers.insert(container, resources);
     }
@@ -83,7 +86,8 @@ fn parse_assignment(text: &str, piece: &str, column: usize) -> Result<(ResourceK
     if value.is_empty() {
         return Err(SetError::NoValue { text: text(), piece: quote(piece), column });
     }
-    let value = quantity::parse(key, value).map_err(|why| SetError::BadQuantity { text: text(), key, column, why })?;
+    let value =
+        quantity::parse(key, value).map_err(|why| SetError::InvalidQuantity { text: text(), key, column, why })?;
     Ok((key, value))
 }
 

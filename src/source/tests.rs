@@ -142,9 +142,9 @@ async fn a_url_is_downloaded() {
 #[tokio::test]
 async fn bad_responses_give_clear_errors() {
     let ok = || ResponseTemplate::new(200);
-    assert_snapshot!(from_server(ResponseTemplate::new(404)).await, @"SERVER/file?... answered 404 Not Found: check the URL, and whether it requires authentication");
-    assert_snapshot!(from_server(ok().set_body_raw("hello", "text/html; charset=utf-8")).await, @"SERVER/file?... answered with a web page, not a recommendation: use the URL of the raw file");
-    assert_snapshot!(from_server(ok().set_body_string("\n<!DOCTYPE html>")).await, @"SERVER/file?... answered with a web page, not a recommendation: use the URL of the raw file");
+    assert_snapshot!(from_server(ResponseTemplate::new(404)).await, @"SERVER/file?... returned 404 Not Found: check the URL, and whether it requires authentication");
+    assert_snapshot!(from_server(ok().set_body_raw("hello", "text/html; charset=utf-8")).await, @"SERVER/file?... returned a web page, not a recommendation: use the URL of the raw file");
+    assert_snapshot!(from_server(ok().set_body_string("\n<!DOCTYPE html>")).await, @"SERVER/file?... returned a web page, not a recommendation: use the URL of the raw file");
     assert_snapshot!(from_server(ok().set_body_bytes(vec![b'#'; 257 << 20])).await, @"SERVER/file?... is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
     assert_snapshot!(from_server(ok().set_body_string("spec: {")).await, @r"
     SERVER/file?...:1:7: not valid YAML: unclosed bracket '{'

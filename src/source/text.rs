@@ -79,19 +79,19 @@ pub(crate) struct Document<'a> {
 }
 
 /// Converts increasing byte offsets to line numbers in one pass.
-pub(crate) struct Lines<'a> {
+pub(crate) struct LineCounter<'a> {
     text: &'a str,
     at: usize,
     before: usize,
 }
 
-impl<'a> Lines<'a> {
-    pub(crate) const fn of(text: &'a str) -> Self {
+impl<'a> LineCounter<'a> {
+    pub(crate) const fn new(text: &'a str) -> Self {
         Self { text, at: 0, before: 0 }
     }
 
     /// The number of lines before offset `at`, which must not decrease between calls.
-    pub(crate) fn before(&mut self, at: usize) -> usize {
+    pub(crate) fn count_before(&mut self, at: usize) -> usize {
         self.before += self.text[self.at..at].matches('\n').count();
         self.at = at;
         self.before
@@ -99,9 +99,9 @@ impl<'a> Lines<'a> {
 }
 
 pub(crate) fn documents(text: &str) -> Vec<Document<'_>> {
-    let (mut documents, mut lines) = (Vec::new(), Lines::of(text));
+    let (mut documents, mut lines) = (Vec::new(), LineCounter::new(text));
     for range in split_json(text).unwrap_or_else(|| split_yaml(text)) {
-        let (at, line) = (range.start, lines.before(range.start));
+        let (at, line) = (range.start, lines.count_before(range.start));
         let column = text[..at].rsplit('\n').next().map_or(0, |start| start.chars().count());
         documents.push(Document { number: documents.len() + 1, text: &text[range], start: at, before: (line, column) });
     }

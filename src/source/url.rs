@@ -28,9 +28,9 @@ pub enum UrlError {
         #[source]
         source: reqwest::Error,
     },
-    #[error("{url} answered {status}: check the URL, and whether it requires authentication")]
+    #[error("{url} returned {status}: check the URL, and whether it requires authentication")]
     Status { url: String, status: String },
-    #[error("{url} answered with a web page, not a recommendation: use the URL of the raw file")]
+    #[error("{url} returned a web page, not a recommendation: use the URL of the raw file")]
     Html { url: String },
 }
 

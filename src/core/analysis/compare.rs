@@ -201,7 +201,7 @@ impl<'a> Comparison<'a> {
 
     /// Whether both groups use less than 70 % of their baseline CPU, through contention or lower load. The absence of
     /// throttling then does not show that the new limit is sufficient.
-    pub(crate) fn is_starved(&self) -> bool {
+    pub(crate) fn usage_fell_in_both_groups(&self) -> bool {
         let fell = |usage: Option<(u64, u64)>| usage.is_some_and(|(now, before)| now * 10 < before * 7);
         self.rules.saturates && fell(self.canary_usage()) && fell(self.control.usage)
     }

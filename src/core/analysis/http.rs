@@ -44,7 +44,7 @@ const OTLP: LabelAlias = ("k8s_namespace_name", "k8s_pod_name");
 const KUBERNETES_SD: LabelAlias = ("kubernetes_namespace", "kubernetes_pod_name");
 
 /// In order of preference. A mesh proxy also measures the time that a request waits for a throttled process.
-pub(crate) const PRESETS: &[Preset] = &[
+const PRESETS: &[Preset] = &[
     Preset {
         name: "Istio",
         counter: "istio_requests_total",

@@ -79,7 +79,7 @@ const fn is_zero(n: &u64) -> bool {
 }
 
 impl SampleValue {
-    /// A value that is not a ratio.
+    /// A value without a numerator and denominator.
     pub fn plain(value: Decimal, samples: u32) -> Self {
         Self { value, samples, ..Self::default() }
     }

@@ -265,7 +265,7 @@ fn reason_to_withhold_pass(
     if partial {
         return Some(InconclusiveReason::PartialResult);
     }
-    if comparison.is_starved() {
+    if comparison.usage_fell_in_both_groups() {
         return Some(InconclusiveReason::NodeContended);
     }
     let threshold = comparison.rules.threshold;

@@ -126,7 +126,6 @@ impl UsageHistory {
         out
     }
 
-    /// The finding on restarts and OOM kills.
     fn restarts_finding(&self) -> (bool, String) {
         let count = |count: Option<u64>, one: &str, many: &str| match count {
             None => format!("{many} were not measured"),

@@ -10,7 +10,7 @@ use serde_saphyr::Spanned;
 use super::Scan;
 use crate::core::model::resources::ResourceKey;
 use crate::source::diagnostic::InputError;
-use crate::source::text::{Lines, document_from};
+use crate::source::text::{LineCounter, document_from};
 
 #[derive(Deserialize)]
 struct Report<T> {
@@ -87,7 +87,7 @@ fn line_starts(content: &str) -> impl Iterator<Item = usize> {
 
 /// Parses every JSON report in the text, skipping unused fields. `None` unless all `reports` are valid JSON.
 fn parse_json(content: &str, mut reports: usize) -> Option<Vec<Scan>> {
-    let (mut scans, mut parsed_end, mut lines) = (Vec::new(), 0, Lines::of(content));
+    let (mut scans, mut parsed_end, mut lines) = (Vec::new(), 0, LineCounter::new(content));
     for start in line_starts(content) {
         if start < parsed_end || !content[start..].trim_start_matches([' ', '\t']).starts_with('{') {
             continue;
@@ -98,7 +98,7 @@ fn parse_json(content: &str, mut reports: usize) -> Option<Vec<Scan>> {
         parsed_end = start + values.byte_offset();
         for raw in report.scans {
             let at = raw.get().as_ptr().addr() - content.as_ptr().addr();
-            scans.push(serde_json::from_str::<Entry>(raw.get()).ok()?.scan(lines.before(at) + 1));
+            scans.push(serde_json::from_str::<Entry>(raw.get()).ok()?.scan(lines.count_before(at) + 1));
         }
     }
     (reports == 0).then_some(scans)

@@ -5,7 +5,7 @@ use csv::{ReaderBuilder, Trim};
 
 use super::Scan;
 use crate::core::model::resources::ResourceKey;
-use crate::source::text::Lines;
+use crate::source::text::LineCounter;
 
 const VALUE_COLUMNS: [(ResourceKey, &str); 4] = [
     (ResourceKey::RequestsCpu, "CPU Requests"),
@@ -30,7 +30,7 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
     let values =
         VALUE_COLUMNS.map(|(key, name)| (key, column(&format!("{name} Recommended")).or_else(|| column(name))));
     let mut scans = Vec::<Scan>::new();
-    let mut lines = Lines::of(content);
+    let mut lines = LineCounter::new(content);
     for record in reader.records().map_while(Result::ok) {
         let cell = |at: Option<usize>| at.and_then(|at| record.get(at)).unwrap_or_default().to_owned();
         let is_named = !cell(name).is_empty();
@@ -40,7 +40,7 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
         // A record's position may point into the previous line ending.
         let at = start + record.position().map_or(0, |position| usize::try_from(position.byte()).unwrap_or(0));
         let at = at + content[at..].len() - content[at..].trim_start().len();
-        let line = lines.before(at) + 1;
+        let line = lines.count_before(at) + 1;
         let recommended = |text: String| {
             let new = text.rsplit_once("->").map_or(text.as_str(), |(_, new)| new).trim();
             // If the delimiter is not a comma, a comma is a decimal separator.
