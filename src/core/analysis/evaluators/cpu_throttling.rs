@@ -92,6 +92,7 @@ fn throttled_share(
     if periods.summary.refreshes < MIN_REFRESHES {
         return Err(stale);
     }
-    let value = SampleValue::ratio(part, whole, periods.summary.samples).ok_or(SampleState::Idle)?;
+    let value = SampleValue::ratio(part, whole, periods.summary.samples)
+        .ok_or(SampleState::TooFewPeriods { periods: whole })?;
     Ok(SampleValue { usage, limit, ..value })
 }
