@@ -15,7 +15,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject as _;
 
 use super::error::{MetricsError, MetricsErrorKind};
-use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
+use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
 use crate::cluster::client::tls::{certificates, verifier};
 use crate::core::analysis::source::PrometheusSource;
 
@@ -37,7 +37,7 @@ impl HttpTransport {
 
     fn url(&self, query: &QueryRequest) -> Url {
         let mut url = self.base.clone();
-        let path = format!("{}{}", url.path().trim_end_matches('/'), query.path);
+        let path = format!("{}{QUERY_PATH}", url.path().trim_end_matches('/'));
         url.set_path(&path);
         url.set_query(query.url_query(self.base.query()).as_deref());
         url

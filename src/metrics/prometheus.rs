@@ -19,6 +19,9 @@ use super::parse::{self, Body, ParseOptions};
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::LabelNames;
 
+/// The path of the query API, without the transport's prefix.
+pub(super) const QUERY_PATH: &str = "/api/v1/query";
+
 /// Client-side timeout for the whole exchange. Not every server honors the `timeout` parameter.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -43,8 +46,6 @@ pub enum Method {
 #[derive(Clone, Debug)]
 pub struct QueryRequest {
     pub method: Method,
-    /// `/api/v1/query`, without the transport's prefix.
-    pub path: &'static str,
     /// URL-encoded; the body of a POST, the query of a GET.
     pub form: String,
 }
@@ -117,9 +118,8 @@ impl Prometheus {
         Ok(response)
     }
 
-    async fn exchange(&self, form: String) -> Result<QueryResult, MetricsErrorKind> {
-        let request = QueryRequest { method: Method::Post, path: "/api/v1/query", form };
-        let response = self.transport.send(request.clone()).await?;
+    async fn exchange(&self, mut form: String) -> Result<QueryResult, MetricsErrorKind> {
+        let response = self.transport.send(QueryRequest { method: Method::Post, form: form.clone() }).await?;
         if response.status == 200 {
             return read_success(response, &self.parse_options).await;
         }
@@ -131,12 +131,11 @@ impl Prometheus {
         if !matches!(first_status, 400 | 403 | 405 | 501) || matches!(error_kind, MetricsErrorKind::BadQuery(_)) {
             return Err(error_kind);
         }
-        let mut form = request.form;
         if !self.namespace.is_empty() {
             form.push_str("&namespace=");
             form.extend(utf8_percent_encode(&self.namespace, RESERVED));
         }
-        let retry = self.transport.send(QueryRequest { method: Method::Get, path: request.path, form }).await?;
+        let retry = self.transport.send(QueryRequest { method: Method::Get, form }).await?;
         match retry.status {
             200 => read_success(retry, &self.parse_options).await,
             // GET is not supported either, so report the original error.

@@ -5,7 +5,7 @@ use futures::future::BoxFuture;
 
 use super::error::MetricsErrorKind;
 use super::http::{authorization, headers, secrets};
-use super::prometheus::{Method, QueryRequest, QueryResponse, Transport};
+use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
@@ -68,7 +68,7 @@ fn http_request(
     base: &str,
     source: &PrometheusSource,
 ) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
-    let path = format!("{base}{}{}", source.path_prefix.trim_end_matches('/'), query.path);
+    let path = format!("{base}{}{QUERY_PATH}", source.path_prefix.trim_end_matches('/'));
     let mut builder = match query.method {
         Method::Post => http::Request::post(path).header("content-type", "application/x-www-form-urlencoded"),
         Method::Get => http::Request::get(format!("{path}?{}", query.form)),
@@ -100,7 +100,7 @@ mod tests {
             bearer_token_file: Some(token.path().display().to_string()),
             ..PrometheusSource::default()
         };
-        let query = QueryRequest { method: Method::Get, path: "/api/v1/query", form: String::new() };
+        let query = QueryRequest { method: Method::Get, form: String::new() };
         assert_eq!(port_forward_request(&query, &source).unwrap().headers()["authorization"], "Bearer dummy");
         // The API server would treat the header as the client's Kubernetes credentials.
         assert!(http_request(&query, "/proxy", &source).unwrap().headers().is_empty());
