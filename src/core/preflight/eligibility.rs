@@ -72,8 +72,11 @@ pub struct Eligible {
 impl Eligible {
     /// A message that names the containers that restart.
     pub(crate) fn restart_warning(&self) -> Option<String> {
-        let names = self.restarts.join(", ");
-        (!names.is_empty()).then(|| format!("container {names} restarts because of its resizePolicy"))
+        match self.restarts.as_slice() {
+            [] => None,
+            [name] => Some(format!("container {name} restarts because of its resizePolicy")),
+            names => Some(format!("containers {} restart because of their resizePolicy", names.join(", "))),
+        }
     }
 }
 

@@ -67,12 +67,13 @@ impl fmt::Display for Hpa {
 
 impl fmt::Display for TargetShift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pods = |count: u64| if count == 1 { "1 pod".to_owned() } else { format!("{count} pods") };
         match self.pods {
             Some((now, projected)) if now == projected => {
-                write!(f, "at the current load this metric keeps the workload at {now} pods")
+                write!(f, "at the current load this metric keeps the workload at {}", pods(now))
             }
             Some((now, projected)) => {
-                write!(f, "at the current load this metric scales to about {projected} pods instead of {now}")
+                write!(f, "at the current load this metric scales to about {} instead of {now}", pods(projected))
             }
             None if self.after > self.before => f.write_str("the same load scales to fewer pods"),
             None => f.write_str("the same load scales to more pods"),
@@ -209,7 +210,7 @@ mod tests {
         Some("app"),
         "50m",
         Some(2),
-        "80m 40m at the current load this metric scales to about 1 pods instead of 5"
+        "80m 40m at the current load this metric scales to about 1 pod instead of 5"
     )]
     fn a_changed_request_shifts_the_target(
         #[case] container: Option<&str>,
@@ -225,6 +226,12 @@ mod tests {
             format!("{} {} {shift}", utilization.key.display(shift.before), utilization.key.display(shift.after))
         });
         assert_eq!(shift.collect::<String>(), want);
+    }
+
+    #[test]
+    fn a_single_replica_is_singular() {
+        let shift = TargetShift { percent: 80, before: 80, after: 76, pods: Some((1, 1)) };
+        assert_eq!(shift.to_string(), "at the current load this metric keeps the workload at 1 pod");
     }
 
     #[rstest]

@@ -159,6 +159,12 @@ impl fmt::Display for Shortage {
             ShortageScope::Node(name) => (format!("node {name}"), "at most "),
             ShortageScope::Quota(name) => (format!("ResourceQuota {name}"), ""),
         };
+        if *pods == 1 {
+            return write!(
+                f,
+                "{scope} has no capacity for 1 pod that needs {requested} more of {key}: it has {left} left"
+            );
+        }
         let fitting = if *fits == 0 { "none".to_owned() } else { format!("{at_most}{fits}") };
         write!(
             f,
@@ -392,6 +398,13 @@ mod tests {
             pods((0..count).map(|at| [("app", if at == 0 { "requests.cpu=400m" } else { "requests.cpu=100m" })]));
         let full = format!("requests.cpu={}m", 300 + 100 * count);
         assert_shortage(&pods, &[("app", "requests.cpu=200m")], &full, want);
+    }
+
+    #[test]
+    fn a_single_pod_is_singular() {
+        let want = "node n1 has no capacity for 1 pod that needs 100m more of requests.cpu: it has 0 left";
+        let pods = pods([[("app", "requests.cpu=100m")]]);
+        assert_shortage(&pods, &[("app", "requests.cpu=200m")], "requests.cpu=100m", Some(want));
     }
 
     fn pods<const N: usize>(list: impl IntoIterator<Item = [(&'static str, &'static str); N]>) -> Vec<PodView> {

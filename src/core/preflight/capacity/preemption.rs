@@ -35,11 +35,14 @@ impl Preemption {
                 let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
                 Some(format!("the scheduler would preempt other pods to resize {workload}: {listed}{suffix}"))
             }
-            Self::Unknown(pods) => Some(format!(
-                "the scheduler may preempt other pods to resize {workload}: {pods} of its pods grow and have a raised \
-                 priority, and listing the victims requires permission to get nodes and to list pods in all \
-                 namespaces"
-            )),
+            Self::Unknown(pods) => {
+                let verbs = if *pods == 1 { "grows and has" } else { "grow and have" };
+                Some(format!(
+                    "the scheduler may preempt other pods to resize {workload}: {pods} of its pods {verbs} a raised \
+                     priority, and listing the victims requires permission to get nodes and to list pods in all \
+                     namespaces"
+                ))
+            }
         }
     }
 }
@@ -273,6 +276,14 @@ mod tests {
     #[case::preemption_policy_never(None, Preemption::NoVictims)]
     fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Preemption) {
         assert_eq!(predict("600m", priority, &[], |node| node.has_all_pods = false), want);
+    }
+
+    #[rstest]
+    #[case(1, "1 of its pods grows and has a raised priority")]
+    #[case(2, "2 of its pods grow and have a raised priority")]
+    fn the_verbs_agree_with_the_pod_count(#[case] pods: usize, #[case] want: &str) {
+        let message = Preemption::Unknown(pods).message(&testing::workload("").reference).unwrap();
+        assert!(message.contains(want), "{message}");
     }
 
     #[test]

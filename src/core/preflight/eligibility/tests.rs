@@ -323,6 +323,17 @@ fn restarts_and_warnings() {
 }
 
 #[test]
+fn several_restarting_containers_are_plural() {
+    let mut pod = pod(&WEB);
+    for container in pod.containers.values_mut() {
+        container.restarts_on.cpu = true;
+    }
+    let target = containers(&[("app", "requests.cpu=200m"), ("log", "requests.cpu=15m")]);
+    let warning = check_eligibility(&pod, &target, &context()).unwrap().restart_warning();
+    assert_eq!(warning.as_deref(), Some("containers app, log restart because of their resizePolicy"));
+}
+
+#[test]
 fn json_has_the_stable_code() {
     let reason =
         IneligibleReason::ContainerMissing { container: "app".into(), nearest: None, known: vec!["web".into()] };
