@@ -1,21 +1,18 @@
 //! Client-side checks of whether a pod can be resized to a target.
 //!
-//! The checks run in order of relevance: pod state, conflicting controllers, the target, then node and version limits.
+//! The checks run in order of relevance: pod state, conflicting controllers, the target, then version limits.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ineligible::{IneligibleReason, PodWarning, qos_class_name};
 use super::reversibility::forbids_memory_limit_decrease;
 use crate::core::did_you_mean::nearest;
-use crate::core::model::pod::{
-    ContainerRole, ContainerState, ContainerView, PodPhase, PodView, QosClass, UnresizablePod,
-};
+use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, UnresizablePod};
 use crate::core::model::pod_level;
 use crate::core::model::policy::Policy;
 use crate::core::model::qos::qos_class;
 use crate::core::model::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
-use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::rollout::health;
 
@@ -30,15 +27,7 @@ pub(crate) struct EligibilityContext<'a> {
     pub template_hash: Option<&'a str>,
     /// The pod-level resources in the workload's template.
     pub pod_level: Resources,
-    /// The allocatable resources of the pod's node. Before 1.36, only the kubelet checks them.
-    pub allocatable: Option<Amounts>,
-    /// The pod's node is known to run the static CPU manager.
-    pub static_cpu_manager: bool,
-    /// Current memory usage in bytes by container, if metrics are available.
-    pub memory_in_use: BTreeMap<&'a str, u64>,
     pub conflicting_controllers: &'a [ConflictingController],
-    /// Another active run that has selected this pod, such as `deployment/web #3`.
-    pub held_by: Option<&'a str>,
 }
 
 impl<'a> EligibilityContext<'a> {
@@ -50,7 +39,6 @@ impl<'a> EligibilityContext<'a> {
             template_hash: workload.template_hash.as_deref(),
             pod_level: workload.pod_level,
             conflicting_controllers: &workload.conflicting_controllers,
-            ..Self::default()
         }
     }
 }
@@ -115,12 +103,11 @@ pub(crate) fn check_eligibility(
         check_qos(pod, &container_changes, &pod_level)?;
     }
     for change in &container_changes {
-        check_memory_limit(change, context)?;
+        check_memory_limit(change, context.server_minor)?;
     }
     if !container_changes.is_empty() {
         check_fractional_bytes(pod, &container_changes)?;
     }
-    check_node(pod, &container_changes, &pod_level, context)?;
     // Checked last, because a container that is not running is the more specific reason.
     if !pod.is_ready() && !is_recoverable(pod, &container_changes) {
         return Err(IneligibleReason::NotReady);
@@ -180,9 +167,6 @@ fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), Inel
     // With `--only-current`, a missing permission must not cause old pods to be resized.
     if context.only_current && context.template_hash.is_none() && pod.template_hash.is_some() {
         return Err(IneligibleReason::TemplateUnknown);
-    }
-    if let Some(run) = context.held_by {
-        return Err(IneligibleReason::SelectedByOtherRun { run: run.to_owned() });
     }
     context.conflicting_controllers.iter().try_for_each(|controller| match controller {
         ConflictingController::Vpa { name, mode } if vpa_acts_on_running_pods(mode) => {
@@ -306,59 +290,18 @@ fn check_qos(
     Err(IneligibleReason::QosWouldChange { from: qos_class_name(pod.qos), to: qos_class_name(class) })
 }
 
-fn check_memory_limit(change: &ContainerChange<'_>, context: &EligibilityContext<'_>) -> Result<(), IneligibleReason> {
-    let container = || change.name.to_owned();
-    let Some(limit) = change.changes.get(ResourceKey::LimitsMemory) else { return Ok(()) };
-    let before = change.view.desired.get(ResourceKey::LimitsMemory);
-    let restarts = change.view.restarts_on.memory;
-    if forbids_memory_limit_decrease(context.server_minor) && !restarts {
-        match before {
-            None => return Err(IneligibleReason::MemoryLimitAdded { container: container() }),
-            Some(from) if limit < from => {
-                return Err(IneligibleReason::MemoryLimitDecrease { container: container(), from, to: limit });
-            }
-            Some(_) => {}
-        }
+/// Kubernetes 1.33 can only add or lower a memory limit if the container restarts.
+fn check_memory_limit(change: &ContainerChange<'_>, server_minor: u32) -> Result<(), IneligibleReason> {
+    if !forbids_memory_limit_decrease(server_minor) || change.view.restarts_on.memory {
+        return Ok(());
     }
-    // A restart frees the memory, so current usage does not matter.
-    match context.memory_in_use.get(change.name) {
-        Some(&in_use) if !restarts && in_use > limit => {
-            Err(IneligibleReason::MemoryInUse { container: container(), limit, in_use })
-        }
-        _ => Ok(()),
+    let Some(to) = change.changes.get(ResourceKey::LimitsMemory) else { return Ok(()) };
+    let container = change.name.to_owned();
+    match change.view.desired.get(ResourceKey::LimitsMemory) {
+        None => Err(IneligibleReason::MemoryLimitAdded { container }),
+        Some(from) if to < from => Err(IneligibleReason::MemoryLimitDecrease { container, from, to }),
+        Some(_) => Ok(()),
     }
-}
-
-/// Resizes that are Infeasible on the pod's node: increased requests above its allocatable, or exclusive CPUs. Init
-/// containers have completed and do not count.
-fn check_node(
-    pod: &PodView,
-    container_changes: &[ContainerChange<'_>],
-    pod_level: &Resources,
-    context: &EligibilityContext<'_>,
-) -> Result<(), IneligibleReason> {
-    let node = || pod.node.as_deref().unwrap_or("(none)").to_owned();
-    let changes_cpu = container_changes.iter().any(|change| change.changes.present().any(|(key, _)| key.is_cpu()));
-    if context.static_cpu_manager && changes_cpu && pod.qos == QosClass::Guaranteed {
-        return Err(IneligibleReason::StaticCpuManager { node: node() });
-    }
-    let Some(allocatable) = context.allocatable else { return Ok(()) };
-    let allocatable = Resources { requests: allocatable, limits: Amounts::default() };
-    for key in [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory] {
-        let rises = container_changes.iter().any(|change| change.after.get(key) > change.view.desired.get(key));
-        let requested = containers_after(pod, container_changes)
-            .filter(|(view, _)| view.role != ContainerRole::Init)
-            .filter_map(|(_, resources)| resources.get(key))
-            .fold(0, u64::saturating_add);
-        let requested = pod_level.get(key).unwrap_or(requested);
-        if let Some(allocatable) = allocatable.get(key)
-            && rises
-            && requested > allocatable
-        {
-            return Err(IneligibleReason::NodeAllocatable { node: node(), key, requested, allocatable });
-        }
-    }
-    Ok(())
 }
 
 fn pod_warnings(

@@ -76,23 +76,6 @@ pub enum IneligibleReason {
     MemoryLimitAdded {
         container: String,
     },
-    /// The new limit is below current usage, so the kubelet would retry forever.
-    MemoryInUse {
-        container: String,
-        limit: u64,
-        in_use: u64,
-    },
-    /// The requests exceed the node's allocatable resources. If the API server reports this, it is `NodeCapacity`
-    /// instead.
-    NodeAllocatable {
-        node: String,
-        key: ResourceKey,
-        requested: u64,
-        allocatable: u64,
-    },
-    StaticCpuManager {
-        node: String,
-    },
     /// The kubelet never completes a resize while the pod has fractional bytes of memory. `whole` has the rounded-up
     /// values.
     FractionOfByte {
@@ -108,19 +91,11 @@ pub enum IneligibleReason {
         name: String,
         mode: String,
     },
-    /// Another active run has selected this pod.
-    #[serde(rename = "touched-by-other-run")]
-    SelectedByOtherRun {
-        run: String,
-    },
-    /// This and the following variants come from the server-side dry run and hold its message.
+    /// This and the next three variants come from the server-side dry run and hold its message.
     LimitRange {
         words: String,
     },
     ResourceQuota {
-        words: String,
-    },
-    NodeCapacity {
         words: String,
     },
     #[serde(rename = "server-refuses")]
@@ -131,6 +106,35 @@ pub enum IneligibleReason {
     #[serde(rename = "altered")]
     Mutated {
         words: String,
+    },
+
+    // No check produces the remaining variants. They stay because serialized names are never removed
+    // (`tests/fixtures/wire-names.txt`).
+    /// Unused: the kubelet reports a limit below current usage as a failed resize.
+    MemoryInUse {
+        container: String,
+        limit: u64,
+        in_use: u64,
+    },
+    /// Unused: such a pod stays eligible, and the plan marks it `too large`.
+    NodeAllocatable {
+        node: String,
+        key: ResourceKey,
+        requested: u64,
+        allocatable: u64,
+    },
+    /// Unused, like [`Self::NodeAllocatable`].
+    NodeCapacity {
+        words: String,
+    },
+    /// Unused: the kubelet reports the resize as Infeasible.
+    StaticCpuManager {
+        node: String,
+    },
+    /// Unused: a run does not start while another one is active on the same pods.
+    #[serde(rename = "touched-by-other-run")]
+    SelectedByOtherRun {
+        run: String,
     },
 }
 
@@ -235,7 +239,6 @@ impl fmt::Display for IneligibleReason {
             Self::ExceedsPodLevel { container, key, wanted, own_key, own } => {
                 write_exceeds_pod_level(f, container.as_deref(), (*key, *wanted), (*own_key, *own))
             }
-            Self::SelectedByOtherRun { run } => write!(f, "is selected by run {run}, which is not finished"),
             Self::ManagedByVpa { name, mode } => {
                 write!(f, "VerticalPodAutoscaler {name:?} in mode {mode} {VPA_ADVICE}")
             }
@@ -246,15 +249,6 @@ impl fmt::Display for IneligibleReason {
             Self::MemoryLimitAdded { container } => {
                 write!(f, "container {container:?}: {NOT_ON_133} add limits.memory {BY_RESTART}")
             }
-            Self::MemoryInUse { container, limit, in_use } => {
-                let (limit, in_use) = ResourceKey::LimitsMemory.display_pair(*limit, *in_use);
-                write!(f, "container {container:?} uses {in_use} of memory now, more than the new limit {limit}")
-            }
-            Self::NodeAllocatable { node, key, requested, allocatable } => {
-                let (requested, allocatable) = key.display_pair(*requested, *allocatable);
-                write!(f, "would need {key} {requested} on node {node}, which has {allocatable} allocatable")
-            }
-            Self::StaticCpuManager { node } => write!(f, "is Guaranteed on node {node} {STATIC_CPU}"),
             Self::FractionOfByte { whole } => write_fractional_bytes(f, whole),
             Self::LimitRemoved { container, key } => write!(f, "container {container:?}: {key}=0 {NO_LIMIT}"),
             Self::Mutated { words } => f.write_str(words),
@@ -262,11 +256,14 @@ impl fmt::Display for IneligibleReason {
             Self::ResourceQuota { words } => write!(f, "a ResourceQuota forbids it: {words}"),
             Self::NodeCapacity { words } => write!(f, "it does not fit its node: {words}"),
             Self::ServerRejected { words } => write!(f, "the API server refuses the resize: {words}"),
+            Self::MemoryInUse { .. }
+            | Self::NodeAllocatable { .. }
+            | Self::StaticCpuManager { .. }
+            | Self::SelectedByOtherRun { .. } => f.write_str(self.code()),
         }
     }
 }
 
-const STATIC_CPU: &str = "with the static CPU manager, which does not resize exclusive CPUs";
 const POD_LEVEL_UNSUPPORTED: &str = "has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36, or 1.35 with the InPlacePodLevelResourcesVerticalScaling feature gate";
 const VPA_ADVICE: &str = "sets its resources; set its updateMode to Off or Initial first";
 const CHANGE_BOTH: &str = "change both together";

@@ -5,8 +5,7 @@ use proptest::prelude::*;
 use rstest::rstest;
 
 use super::*;
-use crate::core::model::pod::{ContainerTermination, FractionalBytes, ResizeCondition, RestartsOn};
-use crate::core::model::quantity::{Bytes, Millicores};
+use crate::core::model::pod::{ContainerTermination, FractionalBytes, QosClass, ResizeCondition, RestartsOn};
 use crate::core::testing::{any_resources, container, containers, hpa_on, parse_resources, pod};
 
 const WEB: [(&str, &str); 2] =
@@ -184,7 +183,6 @@ fn conflicting_controllers() {
     assert_snapshot!(conflicting_controllers(&vpa("Initial")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false vpa-initial: VerticalPodAutoscaler "web" in mode Initial gives new pods its own values"#);
     assert_snapshot!(conflicting_controllers(&vpa("Off")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false"#);
     assert_snapshot!(conflicting_controllers(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" targets 80% of requests.cpu: 88m per pod now, 168m after the resize; the same load scales to fewer pods"#);
-    assert_snapshot!(with_context(cpu, |context| context.held_by = Some("deployment/web #3")), @"touched-by-other-run: is selected by run deployment/web #3, which is not finished");
 }
 
 #[test]
@@ -283,27 +281,6 @@ fn kubernetes_133_and_memory_limits() {
     assert_snapshot!(on_133("app", "limits.memory=96Mi", true), @r#"eligible changes=["app=limits.memory=96Mi"] restarts=["app"] at_target=false"#);
     assert_snapshot!(on_133("app", "limits.memory=256Mi", false), @r#"eligible changes=["app=limits.memory=256Mi"] restarts=[] at_target=false"#);
     assert_snapshot!(with_context("limits.memory=96Mi", |_| {}), @r#"eligible changes=["app=limits.memory=96Mi"] restarts=[] at_target=false"#);
-}
-
-#[test]
-fn memory_that_is_in_use() {
-    let in_use = |context: &mut EligibilityContext<'_>| context.memory_in_use = BTreeMap::from([("app", 100 << 20)]);
-    assert_snapshot!(with_context("limits.memory=96Mi", in_use), @r#"memory-in-use: container "app" uses 100Mi of memory now, more than the new limit 96Mi"#);
-    assert!(with_context("limits.memory=100Mi", in_use).starts_with("eligible"));
-    assert!(with_context("requests.memory=32Mi", in_use).starts_with("eligible"));
-}
-
-#[test]
-fn infeasible_resizes() {
-    let small = |context: &mut EligibilityContext<'_>| {
-        context.allocatable = Some(Amounts { cpu: Some(Millicores::new(2000)), memory: Some(Bytes::new(1 << 30)) });
-    };
-    assert_snapshot!(with_context("requests.cpu=1991m", small), @"node-allocatable: would need requests.cpu 2001m on node n1, which has 2 allocatable");
-    assert_snapshot!(with_context("limits.memory=4Gi,requests.memory=2Gi", small), @"node-allocatable: would need requests.memory 2Gi on node n1, which has 1Gi allocatable");
-    assert!(with_context("requests.cpu=1990m", small).starts_with("eligible"));
-    let guaranteed = pod(&[("app", "limits.cpu=1,limits.memory=1Gi,requests.cpu=1,requests.memory=1Gi")]);
-    let context = EligibilityContext { static_cpu_manager: true, ..context() };
-    assert_snapshot!(show(check_eligibility(&guaranteed, &target("limits.cpu=2,requests.cpu=2"), &context)), @"static-cpu-manager: is Guaranteed on node n1 with the static CPU manager, which does not resize exclusive CPUs");
 }
 
 #[test]
