@@ -13,10 +13,10 @@ mod eviction;
 #[cfg(unix)]
 mod exec_plugin;
 mod fleet;
-mod heaps_and_owners;
 #[cfg(unix)]
 mod manual;
 mod metrics;
+mod operator_owned;
 mod permissions;
 mod persist;
 mod plans;
@@ -25,6 +25,7 @@ mod preflight;
 mod process;
 mod recommend;
 mod report;
+mod runtime_heaps;
 mod secrets;
 mod signals;
 mod sources;
