@@ -243,8 +243,6 @@ impl ContainerView {
 
     /// Whether changing these keys restarts the container: one restart for the whole change (KEP-1287).
     pub(crate) fn restarts_for(&self, changes: &Resources) -> bool {
-        changes.present().any(
-            |(key, _): (ResourceKey, u64)| if key.is_cpu() { self.restarts_on.cpu } else { self.restarts_on.memory },
-        )
+        changes.present().any(|(key, _)| if key.is_cpu() { self.restarts_on.cpu } else { self.restarts_on.memory })
     }
 }

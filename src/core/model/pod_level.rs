@@ -52,35 +52,20 @@ pub(crate) fn check_containers_fit(
     pod_level: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,
 ) -> Result<(), IneligibleReason> {
+    let check = |container: Option<&str>, resources: Resources, key, own_key| {
+        let values = resources.get(key).zip(pod_level.get(own_key));
+        let Some((wanted, own)) = values.filter(|(wanted, own)| wanted > own) else { return Ok(()) };
+        Err(IneligibleReason::ExceedsPodLevel { container: container.map(str::to_owned), key, wanted, own_key, own })
+    };
     let sum = pod.footprint(&resources_of);
     for (request, limit) in ResourceKey::PAIRS {
         for (name, view) in &pod.containers {
-            let requested = resources_of(name, view).get(limit);
-            check_within(Some(name), (limit, requested), (limit, pod_level.get(limit)))?;
+            check(Some(name), resources_of(name, view), limit, limit)?;
         }
-        check_within(None, (request, sum.get(request)), (request, pod_level.get(request)))?;
-        check_within(None, (request, sum.get(request)), (limit, pod_level.get(limit)))?;
+        check(None, sum, request, request)?;
+        check(None, sum, request, limit)?;
     }
     Ok(())
-}
-
-fn check_within(
-    container: Option<&str>,
-    requested: (ResourceKey, Option<u64>),
-    pod_level: (ResourceKey, Option<u64>),
-) -> Result<(), IneligibleReason> {
-    match (requested, pod_level) {
-        ((key, Some(requested)), (own_key, Some(pod_level))) if requested > pod_level => {
-            Err(IneligibleReason::ExceedsPodLevel {
-                container: container.map(str::to_owned),
-                key,
-                wanted: requested,
-                own_key,
-                own: pod_level,
-            })
-        }
-        _ => Ok(()),
-    }
 }
 
 /// The sum of the requests, and of each limit that every container sets.

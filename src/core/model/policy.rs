@@ -33,13 +33,6 @@ pub enum OnInfeasible {
     Evict,
 }
 
-impl OnInfeasible {
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-    fn is_default(&self) -> bool {
-        *self == Self::default()
-    }
-}
-
 /// What follows a step whose pods are at target and ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
@@ -77,9 +70,7 @@ impl TryFrom<String> for Pause {
         if text == "manual" {
             return Ok(Self::Manual);
         }
-        humantime::parse_duration(&text).map(Self::Timed).map_err(|_| {
-            format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m, or manual")
-        })
+        parse_unbounded(&text).map(Self::Timed).map_err(|error| format!("{error}, or manual"))
     }
 }
 
@@ -112,12 +103,12 @@ pub struct Policy {
     #[serde(with = "duration_text")]
     pub deferred_timeout: Duration,
     pub on_deferred: OnDeferred,
-    #[serde(default, skip_serializing_if = "OnInfeasible::is_default")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub on_infeasible: OnInfeasible,
     /// Allow changes that cannot be reverted in place.
     pub allow_one_way: bool,
     /// Allow resizes that preempt other pods (Kubernetes >= 1.38).
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub allow_preemption: bool,
     /// Skip pods of older templates.
     pub only_current: bool,
@@ -128,22 +119,21 @@ pub struct Policy {
     #[serde(default, skip_serializing_if = "Persist::is_none")]
     pub persist: Persist,
     /// Warn users who change the workload with kubectl.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub persist_warn: bool,
     /// Check that a new pod can start with the values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify_startup: Option<StartupMode>,
     /// Persist the values even if pods have crashed at them.
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub allow_unhealthy: bool,
     /// The analysis after each pause. Off by default.
     #[serde(default, skip_serializing_if = "AnalysisPolicy::is_default")]
     pub analysis: AnalysisPolicy,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
-const fn is_false(value: &bool) -> bool {
-    !*value
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Default for Policy {
@@ -177,16 +167,11 @@ impl Policy {
         self.on_deferred == OnDeferred::Evict || self.on_infeasible == OnInfeasible::Evict
     }
 
-    /// The wait after a step: the longer of the pause and the analysis window plus collection lag.
-    pub(crate) fn wait_after_step(&self) -> Duration {
-        let analysis = &self.analysis;
-        let window = analysis.lookback.saturating_add(analysis.collection_lag);
-        if analysis.is_enabled() { self.pause.duration().max(window) } else { self.pause.duration() }
-    }
-
-    /// The minimum duration of a step.
+    /// The minimum duration of a step: `min_ready`, then the longer of the pause and the analysis window.
     pub(crate) fn min_step_duration(&self) -> Duration {
-        self.wait_after_step() + self.min_ready
+        let (analysis, pause) = (&self.analysis, self.pause.duration());
+        let window = analysis.lookback.saturating_add(analysis.collection_lag);
+        self.min_ready + if analysis.is_enabled() { pause.max(window) } else { pause }
     }
 
     /// The recorded form: without passwords, tokens or preflight-only settings.
@@ -292,11 +277,14 @@ impl PolicyPatch {
 /// Longer durations are probably typos, and could overflow timestamps.
 pub const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
+fn parse_unbounded(text: &str) -> Result<Duration, String> {
+    humantime::parse_duration(text)
+        .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))
+}
+
 /// Parses a duration of at most a year.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text)
-        .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))?;
-    within_a_year(duration)
+    within_a_year(parse_unbounded(text)?)
 }
 
 /// Parses a non-zero duration of at most a year.
@@ -311,7 +299,7 @@ pub(crate) fn within_a_year(duration: Duration) -> Result<Duration, String> {
     Ok(duration)
 }
 
-pub(crate) fn not_zero(duration: Duration) -> Result<Duration, String> {
+fn not_zero(duration: Duration) -> Result<Duration, String> {
     if duration.is_zero() {
         return Err("must be greater than zero, such as 5m".to_owned());
     }
@@ -331,11 +319,7 @@ pub mod duration_text {
 
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
         let text = Cow::<'de, str>::deserialize(deserializer)?;
-        humantime::parse_duration(&text).map_err(|_| {
-            serde::de::Error::custom(format!(
-                "{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"
-            ))
-        })
+        super::parse_unbounded(&text).map_err(serde::de::Error::custom)
     }
 
     /// Serde adapter for an optional duration.

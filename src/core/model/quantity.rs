@@ -45,6 +45,16 @@ impl Millicores {
     pub fn parse(text: &str) -> Result<Self, QuantityError> {
         Decimal::parse(text)?.scaled_up(3, text).map(Self)
     }
+
+    /// Rounded for display: from ten cores up, as cores with two decimals.
+    pub fn rounded(self) -> String {
+        let exact = self.to_string();
+        if exact.trim_end_matches('m').len() <= MAX_DISPLAY_DIGITS || !exact.ends_with('m') {
+            exact
+        } else {
+            decimal(self.0, 1000, 2)
+        }
+    }
 }
 
 impl Bytes {
@@ -60,9 +70,7 @@ impl Bytes {
     pub fn parse(text: &str) -> Result<Self, QuantityError> {
         Decimal::parse(text)?.scaled_up(0, text).map(Self)
     }
-}
 
-impl Bytes {
     /// Parses a quantity from a cluster object, rounding down. The flag is set if a fraction of a byte was dropped.
     pub(crate) fn parse_floor(text: &str) -> Result<(Self, bool), QuantityError> {
         let rounded_up = Self::parse(text)?;
@@ -72,7 +80,22 @@ impl Bytes {
         let has_fraction = decimal.digits > 0 && divisor.is_none_or(|divisor| !digits.is_multiple_of(divisor));
         Ok((Self(rounded_up.0 - u64::from(has_fraction)), has_fraction))
     }
+
+    /// Rounded for display: `194Mi` for 203699302.
+    pub fn rounded(self) -> String {
+        let exact = self.to_string();
+        if exact.bytes().filter(u8::is_ascii_digit).count() <= MAX_DISPLAY_DIGITS {
+            return exact;
+        }
+        let fits = |(size, _): &&(u64, &str)| self.0 >= *size;
+        let Some((size, unit)) = BINARY.iter().find(fits) else { return exact };
+        let places = u32::from(self.0 / size < 100);
+        format!("{}{unit}", decimal(self.0, *size, places))
+    }
 }
+
+/// Numbers with more digits are rounded for display.
+const MAX_DISPLAY_DIGITS: usize = 4;
 
 const BINARY: [(u64, &str); 6] =
     [(1 << 60, "Ei"), (1 << 50, "Pi"), (1 << 40, "Ti"), (1 << 30, "Gi"), (1 << 20, "Mi"), (1 << 10, "Ki")];
@@ -102,35 +125,6 @@ impl fmt::Display for Bytes {
         let digits = |value: u64| value.checked_ilog10();
         let (value, unit) = if digits(decimal.0) < digits(binary.0) { decimal } else { binary };
         write!(f, "{value}{unit}")
-    }
-}
-
-/// Numbers with more digits are rounded for display.
-const MAX_DISPLAY_DIGITS: usize = 4;
-
-impl Millicores {
-    /// Rounded for display: from ten cores up, as cores with two decimals.
-    pub fn rounded(self) -> String {
-        let exact = self.to_string();
-        if exact.trim_end_matches('m').len() <= MAX_DISPLAY_DIGITS || !exact.ends_with('m') {
-            exact
-        } else {
-            decimal(self.0, 1000, 2)
-        }
-    }
-}
-
-impl Bytes {
-    /// Rounded for display: `194Mi` for 203699302.
-    pub fn rounded(self) -> String {
-        let exact = self.to_string();
-        if exact.bytes().filter(u8::is_ascii_digit).count() <= MAX_DISPLAY_DIGITS {
-            return exact;
-        }
-        let fits = |(size, _): &&(u64, &str)| self.0 >= *size;
-        let Some((size, unit)) = BINARY.iter().find(fits) else { return exact };
-        let places = u32::from(self.0 / size < 100);
-        format!("{}{unit}", decimal(self.0, *size, places))
     }
 }
 
@@ -177,10 +171,7 @@ impl Decimal {
         }
         let digits = if mantissa.is_empty() { 0 } else { mantissa.parse::<u128>().map_err(|_| malformed())? };
         let (power_of_ten, power_of_two) = scale(unit).ok_or_else(|| {
-            if unit.is_ascii()
-                && !unit.is_empty()
-                && unit.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'+')
-            {
+            if unit.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'+') {
                 QuantityError::UnknownUnit { text: text.to_owned(), unit: unit.to_owned() }
             } else {
                 malformed()

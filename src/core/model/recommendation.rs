@@ -69,22 +69,15 @@ fn check_container(name: &str, resources: &Resources) -> Result<(), Recommendati
     if resources.is_empty() {
         return Err(RecommendationError::NoValues { container: name.to_owned() });
     }
-    for (request, limit) in
-        [(ResourceKey::RequestsCpu, ResourceKey::LimitsCpu), (ResourceKey::RequestsMemory, ResourceKey::LimitsMemory)]
-    {
-        if let (Some(low), Some(high)) = (resources.get(request), resources.get(limit))
-            && low > high
-        {
-            return Err(RecommendationError::RequestAboveLimit {
-                container: name.to_owned(),
-                request,
-                request_value: request.exact(low),
-                limit,
-                limit_value: limit.exact(high),
-            });
-        }
-    }
-    Ok(())
+    let Some((request, limit)) = resources.request_above_limit() else { return Ok(()) };
+    let exact = |key: ResourceKey| key.exact(resources.get(key).unwrap_or_default());
+    Err(RecommendationError::RequestAboveLimit {
+        container: name.to_owned(),
+        request,
+        request_value: exact(request),
+        limit,
+        limit_value: exact(limit),
+    })
 }
 
 /// Whether this is a valid object name. Anything else must not reach a request path.

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use super::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, ResizeCondition};
-use super::quantity::{Bytes, Millicores};
 use super::resources::{ContainerResources, ResourceKey, Resources};
 
 /// The progress of a pod's resize.
@@ -111,11 +110,7 @@ pub fn is_accepted(view: &PodView) -> bool {
 pub(crate) fn applied_resources(container: &ContainerView) -> Resources {
     let mut applied = container.desired;
     for (key, desired) in container.desired.present() {
-        let allocated = match key {
-            ResourceKey::RequestsCpu => container.allocated.and_then(|amounts| amounts.cpu).map(Millicores::get),
-            ResourceKey::RequestsMemory => container.allocated.and_then(|amounts| amounts.memory).map(Bytes::get),
-            ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
-        };
+        let allocated = container.allocated.filter(|_| !key.is_limit()).and_then(|amounts| amounts.get(key));
         let actual = container.actual.and_then(|actual| actual.get(key));
         // The kubelet rounds fractional bytes up.
         let matches_desired = |value: &u64| {
@@ -151,8 +146,8 @@ pub(crate) fn spec_difference(view: &PodView, want: &ContainerResources) -> Opti
         for key in ResourceKey::ALL {
             let (current, desired) = (container.desired.get(key), resources.get(key));
             if current != desired {
-                let show = |v: Option<u64>| v.map_or_else(|| "absent".to_owned(), |v| key.exact(v));
-                return Some(format!("container {name} {key} is {}, not {}", show(current), show(desired)));
+                let (current, desired) = (exact_or_absent(key, current), exact_or_absent(key, desired));
+                return Some(format!("container {name} {key} is {current}, not {desired}"));
             }
         }
     }
@@ -182,20 +177,21 @@ fn classify_by_values(view: &PodView, want: &ContainerResources) -> ResizeState 
 
 fn is_allocated(container: &ContainerView, want: &Resources) -> bool {
     let Some(allocated) = container.allocated else { return true };
-    [
-        (ResourceKey::RequestsCpu, allocated.cpu.map(Millicores::get)),
-        (ResourceKey::RequestsMemory, allocated.memory.map(Bytes::get)),
-    ]
-    .into_iter()
-    .all(|(key, value)| want.get(key).is_none() || want.get(key) == value)
+    ResourceKey::REQUESTS.into_iter().all(|key| want.get(key).is_none() || want.get(key) == allocated.get(key))
 }
 
 fn actual_difference(name: &str, container: &ContainerView, want: &Resources) -> Option<String> {
     let Some(actual) = container.actual else { return Some(format!("container {name} reports no resources")) };
-    want.present().find(|(key, desired)| !equal_for_kernel(*key, *desired, actual.get(*key))).map(|(key, desired)| {
-        let actual_text = actual.get(key).map_or_else(|| "absent".to_owned(), |v| key.exact(v));
-        format!("container {name} {key} is {actual_text}, expected {}", key.exact(desired))
-    })
+    let (key, desired) = want.present().find(|(key, desired)| !equal_for_kernel(*key, *desired, actual.get(*key)))?;
+    Some(format!(
+        "container {name} {key} is {}, expected {}",
+        exact_or_absent(key, actual.get(key)),
+        key.exact(desired)
+    ))
+}
+
+fn exact_or_absent(key: ResourceKey, value: Option<u64>) -> String {
+    value.map_or_else(|| "absent".to_owned(), |value| key.exact(value))
 }
 
 /// Whether the values are equal, or both at most the kernel's minimum, which the kubelet reports in place of a lower

@@ -48,6 +48,8 @@ pub enum ResourceKey {
 impl ResourceKey {
     pub(crate) const ALL: [Self; 4] = [Self::RequestsCpu, Self::RequestsMemory, Self::LimitsCpu, Self::LimitsMemory];
 
+    pub(crate) const REQUESTS: [Self; 2] = [Self::RequestsCpu, Self::RequestsMemory];
+
     /// Each request with its limit.
     pub(crate) const PAIRS: [(Self, Self); 2] =
         [(Self::RequestsCpu, Self::LimitsCpu), (Self::RequestsMemory, Self::LimitsMemory)];
@@ -94,6 +96,11 @@ impl fmt::Display for ResourceKey {
 }
 
 impl Amounts {
+    /// The amount of the key's resource, CPU or memory, whether the key is a request or a limit.
+    pub(crate) fn get(self, key: ResourceKey) -> Option<u64> {
+        if key.is_cpu() { self.cpu.map(Millicores::get) } else { self.memory.map(Bytes::get) }
+    }
+
     /// Combines both key by key. A key that neither has stays absent.
     #[must_use]
     pub(crate) fn combine(self, other: Self, merge: impl Fn(u64, u64) -> u64) -> Self {
@@ -136,13 +143,10 @@ impl Resources {
     pub(crate) fn combine(&self, other: &Self, merge: impl Fn(u64, u64) -> u64) -> Self {
         let mut out = Self::default();
         for key in ResourceKey::ALL {
-            out.set(
-                key,
-                match (self.get(key), other.get(key)) {
-                    (None, None) => None,
-                    (left, right) => Some(merge(left.unwrap_or(0), right.unwrap_or(0))),
-                },
-            );
+            let (left, right) = (self.get(key), other.get(key));
+            if left.is_some() || right.is_some() {
+                out.set(key, Some(merge(left.unwrap_or(0), right.unwrap_or(0))));
+            }
         }
         out
     }
@@ -186,9 +190,9 @@ impl Resources {
 
     /// The first request that is above its limit, as the pair of keys.
     pub(crate) fn request_above_limit(&self) -> Option<(ResourceKey, ResourceKey)> {
-        ResourceKey::PAIRS.into_iter().find(
-            |&(request, limit)| matches!((self.get(request), self.get(limit)), (Some(low), Some(high)) if low > high),
-        )
+        ResourceKey::PAIRS
+            .into_iter()
+            .find(|&(request, limit)| self.get(limit).is_some_and(|max| self.get(request) > Some(max)))
     }
 
     /// Drops limits of 0, which mean unlimited.

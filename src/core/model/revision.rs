@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 
 use super::recommendation::Recommendation;
-use super::resources::ResourceKey;
+use super::workload::WorkloadRef;
 use crate::core::digest::hex_digest;
 
 /// SHA-256 over the canonical text of a recommendation, as 64 hex digits.
@@ -67,20 +67,12 @@ impl From<Revision> for String {
 /// The text a revision is the hash of: a version tag, group/kind, namespace, name, then for each container, sorted by
 /// name, its name and its present values as integers in millicores and bytes. One line each, no UID.
 pub fn canonical(recommendation: &Recommendation) -> String {
-    let workload = &recommendation.workload;
-    let mut text = format!(
-        "{VERSION_TAG}\n{}/{}\n{}\n{}\n",
-        workload.kind.group(),
-        workload.kind,
-        workload.namespace,
-        workload.name
-    );
+    let WorkloadRef { kind, namespace, name } = &recommendation.workload;
+    let mut text = format!("{VERSION_TAG}\n{}/{kind}\n{namespace}\n{name}\n", kind.group());
     for (name, resources) in recommendation.containers() {
         let _ = writeln!(text, "container {name}");
-        for key in ResourceKey::ALL {
-            if let Some(value) = resources.get(key) {
-                let _ = writeln!(text, "{key}={value}");
-            }
+        for (key, value) in resources.present() {
+            let _ = writeln!(text, "{key}={value}");
         }
     }
     text

@@ -39,9 +39,7 @@ impl Share {
             Self::Count(count) => usize::try_from(count).unwrap_or(usize::MAX).min(n),
         }
     }
-}
 
-impl Share {
     /// Whether this count exceeds the eligible pods and was probably meant as a percentage.
     fn lacks_percent_sign(self, eligible: usize) -> bool {
         match self {
@@ -55,18 +53,16 @@ impl FromStr for Share {
     type Err = ShareError;
 
     fn from_str(text: &str) -> Result<Self, ShareError> {
-        let malformed = || ShareError::Malformed(text.to_owned());
         let digits = text.strip_suffix('%').unwrap_or(text);
         if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
-            return Err(malformed());
+            return Err(ShareError::Malformed(text.to_owned()));
         }
-        let value = digits.parse::<u32>().map_err(|_| ShareError::OutOfRange(text.to_owned()))?;
-        let share = match (text.ends_with('%'), u8::try_from(value)) {
-            (true, Ok(percent @ 1..=100)) => Self::Percent(percent),
-            (false, _) if value >= 1 => Self::Count(value),
-            _ => return Err(ShareError::OutOfRange(text.to_owned())),
+        let share = if text.ends_with('%') {
+            digits.parse().ok().filter(|percent| (1..=100).contains(percent)).map(Self::Percent)
+        } else {
+            digits.parse().ok().filter(|count| *count >= 1).map(Self::Count)
         };
-        Ok(share)
+        share.ok_or_else(|| ShareError::OutOfRange(text.to_owned()))
     }
 }
 
@@ -162,17 +158,12 @@ impl Steps {
         if self.with_safe_first_step(eligible) != *self {
             out.push("a one-pod step is added first".to_owned());
         }
-        out.extend(self.uncovered_pods(eligible).map(|coverage| format!("the steps cover only {coverage}")));
+        out.extend(describe_uncovered(&self.0, eligible).map(|coverage| format!("the steps cover only {coverage}")));
         out
-    }
-
-    /// `1 of 4 pods; 3 are not part of any step`, if the last step does not cover all pods.
-    pub(crate) fn uncovered_pods(&self, eligible: usize) -> Option<String> {
-        describe_uncovered(&self.0, eligible)
     }
 }
 
-/// Describes the pods that the last of `steps` does not cover, if any.
+/// Describes the pods that the last of `steps` does not cover, if any: `1 of 4 pods; 3 are not part of any step`.
 pub(crate) fn describe_uncovered(steps: &[Share], eligible: usize) -> Option<String> {
     let last = steps.last()?.of(eligible);
     let (rest, verb) = (eligible - last, if eligible - last == 1 { "is" } else { "are" });
@@ -199,10 +190,7 @@ impl FromStr for Steps {
 
 impl fmt::Display for Steps {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, share) in self.0.iter().enumerate() {
-            write!(f, "{}{share}", if i == 0 { "" } else { "," })?;
-        }
-        Ok(())
+        f.write_str(&self.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
     }
 }
 
