@@ -143,7 +143,7 @@ pub(crate) async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSumm
         let Operation::Rollout(args, spec) = operation else { continue };
         let report = inspect(session, args, spec, history).await?;
         summary.is_refused |= !report.errors(spec).is_empty();
-        summary.has_changes |= report.plan.to_change() + report.plan.waiting() > 0;
+        summary.has_changes |= report.plan.has_changes();
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;
         }

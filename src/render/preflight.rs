@@ -42,7 +42,7 @@ fn message(error: &PreflightError) -> String {
         E::Irreversible(change) => change.to_string(),
         E::DryRunRejected { pod, reason, .. } => format!("pod {pod}: {reason}"),
         E::QuotaExceeded { workload, shortage } => format!("{workload}: {shortage}"),
-        E::WouldPreempt { workload, victims } => victims.message(workload).unwrap_or_default(),
+        E::WouldPreempt { workload, victims } => victims.message(workload),
         E::RestartBlocked { pod, reason } => format!("pod {pod} would restart, and {reason}"),
         E::HeapExceedsLimit { workload, runtime } => heap_exceeds_limit(workload, runtime),
         E::HistoryRisk { workload, container, finding, .. } => format!("{workload}, container {container}: {finding}"),

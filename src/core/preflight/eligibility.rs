@@ -75,9 +75,15 @@ struct ContainerChange<'a> {
     /// The current resources overlaid with the target, plus the requests that the API server defaults.
     after: Resources,
     /// The target's keys that differ from the current values.
-    changes: Resources,
+    patch: Resources,
     /// The container is in an OOM crash loop, and the target raises its memory limit.
     recovers: bool,
+}
+
+impl ContainerChange<'_> {
+    fn decreases(&self, key: ResourceKey) -> bool {
+        self.after.get(key) < self.view.desired.get(key)
+    }
 }
 
 /// The first minor version that resizes pods with pod-level resources (`spec.resources`).
@@ -90,51 +96,40 @@ pub(crate) fn check_eligibility(
     context: &EligibilityContext<'_>,
 ) -> Result<Eligible, IneligibleReason> {
     check_pod(pod, context)?;
-    let container_changes =
-        target.iter().map(|(name, desired)| container_change(pod, name, desired)).collect::<Result<Vec<_>, _>>()?;
-    let container_changes =
-        container_changes.into_iter().filter(|change| !change.changes.is_empty()).collect::<Vec<_>>();
-    for change in &container_changes {
-        check_values(change)?;
-    }
-    let pod_level = pod_level::after(pod, &context.pod_level, resized(&container_changes));
-    if !container_changes.is_empty() {
-        pod_level::check_containers_fit(pod, &pod_level, resized(&container_changes))?;
-        check_qos(pod, &container_changes, &pod_level)?;
-    }
-    for change in &container_changes {
-        check_memory_limit(change, context.server_minor)?;
-    }
-    if !container_changes.is_empty() {
-        check_fractional_bytes(pod, &container_changes)?;
+    let changes = target.iter().map(|(name, desired)| container_change(pod, name, desired));
+    let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
+    changes.retain(|change| !change.patch.is_empty());
+    changes.iter().try_for_each(check_values)?;
+    let pod_level = pod_level::after(pod, &context.pod_level, resized(&changes));
+    if !changes.is_empty() {
+        pod_level::check_containers_fit(pod, &pod_level, resized(&changes))?;
+        check_qos(pod, &changes, &pod_level)?;
+        changes.iter().try_for_each(|change| check_memory_limit(change, context.server_minor))?;
+        check_fractional_bytes(pod, &changes)?;
     }
     // Checked last, because a container that is not running is the more specific reason.
-    if !pod.is_ready() && !is_recoverable(pod, &container_changes) {
+    if !pod.is_ready() && !is_recoverable(pod, &changes) {
         return Err(IneligibleReason::NotReady);
     }
+    let restarting = changes.iter().filter(|change| change.view.restarts_for(&change.patch));
     Ok(Eligible {
-        changes: Arc::new(container_changes.iter().map(|change| (change.name.to_owned(), change.changes)).collect()),
-        restarts: container_changes
-            .iter()
-            .filter(|change| change.view.restarts_for(&change.changes))
-            .map(|change| change.name.to_owned())
-            .collect(),
-        at_target: container_changes.is_empty(),
+        changes: Arc::new(changes.iter().map(|change| (change.name.to_owned(), change.patch)).collect()),
+        restarts: restarting.map(|change| change.name.to_owned()).collect(),
+        at_target: changes.is_empty(),
         // Compare all of each container's values, even if the target names only some.
-        is_pending: container_changes.is_empty()
-            && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
-        warnings: pod_warnings(pod, &container_changes, &pod_level, context),
+        is_pending: changes.is_empty() && classify(pod, &pod.desired_of(target.keys())) != ResizeState::Applied,
+        warnings: pod_warnings(pod, &changes, &pod_level, context),
     })
 }
 
 /// Whether the resize may make an unready pod ready: it addresses an OOM crash loop, and every other container runs.
-fn is_recoverable(pod: &PodView, container_changes: &[ContainerChange<'_>]) -> bool {
+fn is_recoverable(pod: &PodView, changes: &[ContainerChange<'_>]) -> bool {
     let mut stopped = pod
         .containers
         .iter()
         .filter(|(_, view)| view.role != ContainerRole::Init && !matches!(view.state, ContainerState::Running { .. }));
-    container_changes.iter().any(|change| change.recovers)
-        && stopped.all(|(name, _)| container_changes.iter().any(|change| change.recovers && change.name == &**name))
+    changes.iter().any(|change| change.recovers)
+        && stopped.all(|(name, _)| changes.iter().any(|change| change.recovers && change.name == &**name))
 }
 
 /// Checks that do not depend on the target: pod state and conflicting controllers.
@@ -223,20 +218,15 @@ fn container_change<'a>(
         return Err(IneligibleReason::StartupBoost { container: container() });
     }
     let after = view.desired.overlaid(desired).with_implied_requests();
-    Ok(ContainerChange { name, view, after, changes: desired.changes_from(&view.desired), recovers })
+    Ok(ContainerChange { name, view, after, patch: desired.changes_from(&view.desired), recovers })
 }
 
 /// Fractional bytes anywhere in the pod prevent any resize from completing.
-fn check_fractional_bytes(pod: &PodView, container_changes: &[ContainerChange<'_>]) -> Result<(), IneligibleReason> {
+fn check_fractional_bytes(pod: &PodView, changes: &[ContainerChange<'_>]) -> Result<(), IneligibleReason> {
     let mut rounded = ContainerResources::new();
     for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
-        let changes = container_changes
-            .iter()
-            .find(|change| change.name == &**name)
-            .map(|change| change.changes)
-            .unwrap_or_default();
-        let fractional =
-            view.desired.present().filter(|(key, _)| view.fractions.of(*key) && changes.get(*key).is_none());
+        let patch = changes.iter().find(|change| change.name == &**name).map(|change| change.patch).unwrap_or_default();
+        let fractional = view.desired.present().filter(|(key, _)| view.fractions.of(*key) && patch.get(*key).is_none());
         for (key, value) in fractional {
             rounded.entry(name.to_string()).or_default().set(key, Some(value.saturating_add(1)));
         }
@@ -248,7 +238,7 @@ fn check_values(change: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
     let removed = |(key, value): &(ResourceKey, u64)| {
         *value == 0 && key.is_limit() && change.view.desired.get(*key).is_some_and(|limit| limit > 0)
     };
-    if let Some((key, _)) = change.changes.present().find(removed) {
+    if let Some((key, _)) = change.patch.present().find(removed) {
         return Err(IneligibleReason::LimitRemoved { container: change.name.to_owned(), key });
     }
     let Some((request, limit)) = change.after.request_above_limit() else { return Ok(()) };
@@ -263,25 +253,13 @@ fn check_values(change: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
 }
 
 /// A container's resources after the resize.
-fn resized<'a>(container_changes: &'a [ContainerChange<'a>]) -> impl Fn(&str, &ContainerView) -> Resources + 'a {
-    |name, view| container_changes.iter().find(|change| change.name == name).map_or(view.desired, |change| change.after)
+fn resized<'a>(changes: &'a [ContainerChange<'a>]) -> impl Fn(&str, &ContainerView) -> Resources + 'a {
+    |name, view| changes.iter().find(|change| change.name == name).map_or(view.desired, |change| change.after)
 }
 
-/// Every container's resources after the resize.
-fn containers_after<'a>(
-    pod: &'a PodView,
-    container_changes: &'a [ContainerChange<'a>],
-) -> impl Iterator<Item = (&'a ContainerView, Resources)> {
-    let after = resized(container_changes);
-    pod.containers.iter().map(move |(name, view)| (view, after(name, view)))
-}
-
-fn check_qos(
-    pod: &PodView,
-    container_changes: &[ContainerChange<'_>],
-    pod_level: &Resources,
-) -> Result<(), IneligibleReason> {
-    let resources_after = containers_after(pod, container_changes).map(|(_, resources)| resources).collect::<Vec<_>>();
+fn check_qos(pod: &PodView, changes: &[ContainerChange<'_>], pod_level: &Resources) -> Result<(), IneligibleReason> {
+    let after = resized(changes);
+    let resources_after = pod.containers.iter().map(|(name, view)| after(name, view)).collect::<Vec<_>>();
     // Pod-level resources, if set, alone determine the class.
     let class = if pod_level.is_empty() { qos_class(&resources_after) } else { qos_class([pod_level]) };
     if class == pod.qos {
@@ -295,7 +273,7 @@ fn check_memory_limit(change: &ContainerChange<'_>, server_minor: u32) -> Result
     if !forbids_memory_limit_decrease(server_minor) || change.view.restarts_on.memory {
         return Ok(());
     }
-    let Some(to) = change.changes.get(ResourceKey::LimitsMemory) else { return Ok(()) };
+    let Some(to) = change.patch.get(ResourceKey::LimitsMemory) else { return Ok(()) };
     let container = change.name.to_owned();
     match change.view.desired.get(ResourceKey::LimitsMemory) {
         None => Err(IneligibleReason::MemoryLimitAdded { container }),
@@ -306,19 +284,16 @@ fn check_memory_limit(change: &ContainerChange<'_>, server_minor: u32) -> Result
 
 fn pod_warnings(
     pod: &PodView,
-    container_changes: &[ContainerChange<'_>],
+    changes: &[ContainerChange<'_>],
     pod_level: &Resources,
     context: &EligibilityContext<'_>,
 ) -> Vec<PodWarning> {
     let mut warnings = Vec::new();
-    let after = |name: &str, view: &ContainerView| {
-        container_changes.iter().find(|change| change.name == name).map_or(view.desired, |change| change.after)
-    };
     for controller in context.conflicting_controllers {
         match controller {
             ConflictingController::Hpa(hpa) => {
-                warnings
-                    .extend(hpa.shifted_targets(pod, after).map(|(target, shift)| PodWarning::hpa(hpa, target, shift)));
+                let shifted = hpa.shifted_targets(pod, resized(changes));
+                warnings.extend(shifted.map(|(target, shift)| PodWarning::hpa(hpa, target, shift)));
             }
             ConflictingController::Vpa { name, mode } if mode == "Initial" => {
                 warnings.push(PodWarning::VpaInitial { name: name.clone() });
@@ -329,20 +304,20 @@ fn pod_warnings(
     if has_older_template(pod, context.template_hash) {
         warnings.push(PodWarning::OlderTemplate);
     }
-    for change in container_changes {
+    for change in changes {
         if change.recovers {
             let may_need_replacement = may_keep_pod_memory_limit(pod, context.server_minor);
             warnings.push(PodWarning::OomCrashLoop { container: change.name.to_owned(), may_need_replacement });
         }
-        let patched = change.view.desired.overlaid(&change.changes);
+        let patched = change.view.desired.overlaid(&change.patch);
         for (key, value) in change.after.present().filter(|(key, _)| patched.get(*key).is_none()) {
             warnings.push(PodWarning::ServerAddsRequest { container: change.name.to_owned(), key, value });
         }
     }
     warnings.extend(if pod_level.is_empty() {
-        init_container_warnings(pod, container_changes)
+        init_container_warnings(pod, changes)
     } else {
-        pod_level_warnings(pod, container_changes, pod_level)
+        pod_level_warnings(pod, changes, pod_level)
     });
     if let Some(pending) = &pod.resize_pending {
         warnings.push(PodWarning::ResizePending { reason: pending.reason.to_string() });
@@ -351,36 +326,32 @@ fn pod_warnings(
 }
 
 /// Decreased requests that free no capacity because the pod-level request is unchanged.
-fn pod_level_warnings(
-    pod: &PodView,
-    container_changes: &[ContainerChange<'_>],
-    pod_level: &Resources,
-) -> Vec<PodWarning> {
+fn pod_level_warnings(pod: &PodView, changes: &[ContainerChange<'_>], pod_level: &Resources) -> Vec<PodWarning> {
     let warning_for = |key: ResourceKey| {
-        let shrinks = container_changes.iter().any(|change| change.after.get(key) < change.view.desired.get(key));
+        let shrinks = changes.iter().any(|change| change.decreases(key));
         let value = pod_level.get(key).filter(|value| shrinks && pod.pod_level.get(key) == Some(*value))?;
         Some(PodWarning::PodLevelRequest { key, value })
     };
-    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(warning_for).collect()
+    ResourceKey::REQUESTS.into_iter().filter_map(warning_for).collect()
 }
 
 /// Decreased requests that free less capacity than expected because an init container requests more.
-fn init_container_warnings(pod: &PodView, container_changes: &[ContainerChange<'_>]) -> Vec<PodWarning> {
+fn init_container_warnings(pod: &PodView, changes: &[ContainerChange<'_>]) -> Vec<PodWarning> {
     if !pod.has_init_containers() {
         return Vec::new();
     }
     let current = |_: &str, view: &ContainerView| view.desired;
-    let after = resized(container_changes);
+    let after = resized(changes);
     let running = |name: &str, view: &ContainerView| {
         if view.role == ContainerRole::Init { Resources::default() } else { after(name, view) }
     };
     let (before, counted, without_init) = (pod.footprint(current), pod.footprint(&after), pod.footprint(running));
     let warning_for = |key: ResourceKey| {
-        let shrinks = container_changes.iter().any(|change| change.after.get(key) < change.view.desired.get(key));
+        let shrinks = changes.iter().any(|change| change.decreases(key));
         let value = counted.get(key).filter(|value| shrinks && Some(*value) > without_init.get(key))?;
         Some(PodWarning::InitContainerRequest { key, value, gives_back: before.get(key) > Some(value) })
     };
-    [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().filter_map(warning_for).collect()
+    ResourceKey::REQUESTS.into_iter().filter_map(warning_for).collect()
 }
 
 #[cfg(test)]

@@ -118,14 +118,9 @@ impl Hpa {
         let [percent, used, before, after] = [percent, used, before, after].map(u128::from);
         let (usage, target) = (used * before, (percent * after).max(1));
         let is_within_tolerance = usage.abs_diff(target) * 100 <= target * TOLERANCE;
-        let desired_replicas = if is_within_tolerance {
-            u128::from(self.replicas)
-        } else {
-            (u128::from(self.replicas) * usage).div_ceil(target)
-        };
-        u64::try_from(desired_replicas)
-            .unwrap_or(u64::MAX)
-            .clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
+        let current = u128::from(self.replicas);
+        let desired = if is_within_tolerance { current } else { (current * usage).div_ceil(target) };
+        u64::try_from(desired).unwrap_or(u64::MAX).clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
     }
 }
 

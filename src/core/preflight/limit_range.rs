@@ -44,27 +44,19 @@ impl LimitRange {
     /// The stricter of two ranges.
     #[must_use]
     pub(crate) fn intersect(self, other: Self) -> Self {
-        let merge = |a: Amounts, b: Amounts, largest: bool| {
-            let (a, b) = (as_limits(a), as_limits(b));
-            let mut out = a.overlaid(&b);
-            for (_, key) in ResourceKey::PAIRS {
-                if let (Some(a), Some(b)) = (a.get(key), b.get(key)) {
-                    out.set(key, Some(if largest { a.max(b) } else { a.min(b) }));
-                }
-            }
-            out.limits
-        };
+        let lower_amounts =
+            |a: Amounts, b: Amounts| Amounts { cpu: lower(a.cpu, b.cpu), memory: lower(a.memory, b.memory) };
         Self {
-            min: merge(self.min, other.min, true),
-            max: merge(self.max, other.max, false),
-            default: merge(self.default, other.default, false),
-            max_ratio: [0, 1].map(|index| [self.max_ratio[index], other.max_ratio[index]].into_iter().flatten().min()),
+            min: self.min.combine(other.min, u64::max),
+            max: lower_amounts(self.max, other.max),
+            default: lower_amounts(self.default, other.default),
+            max_ratio: [0, 1].map(|index| lower(self.max_ratio[index], other.max_ratio[index])),
         }
     }
 
     /// The minimum and maximum of the resource with this limit key.
     pub(crate) fn bounds(&self, limit: ResourceKey) -> (Option<u64>, Option<u64>) {
-        (as_limits(self.min).get(limit), as_limits(self.max).get(limit))
+        (self.min.get(limit), self.max.get(limit))
     }
 
     /// The lowest request that the maximum ratio allows for this limit.
@@ -80,7 +72,7 @@ impl LimitRange {
                 (resources.get(request_key), resources.get(limit_key), self.bounds(limit_key));
             let is_limit_valid = match limit {
                 Some(limit) => max.is_none_or(|max| limit <= max),
-                None => max.or(as_limits(self.default).get(limit_key)).or(self.min_request(limit_key, 0)).is_none(),
+                None => max.or(self.default.get(limit_key)).or(self.min_request(limit_key, 0)).is_none(),
             };
             let min_request = min.max(limit.and_then(|limit| self.min_request(limit_key, limit)));
             if is_limit_valid { (request < min_request).then_some(request_key) } else { Some(limit_key) }
@@ -89,7 +81,8 @@ impl LimitRange {
 
     /// The containers' resources with the default limits applied.
     pub fn with_defaults(&self, current: &ContainerResources) -> ContainerResources {
-        current.iter().map(|(name, current)| (name.clone(), as_limits(self.default).overlaid(current))).collect()
+        let defaults = Resources { limits: self.default, ..Resources::default() };
+        current.iter().map(|(name, current)| (name.clone(), defaults.overlaid(current))).collect()
     }
 
     /// The capped requests, and which of them changed. `current` is the result of
@@ -133,8 +126,9 @@ impl LimitRange {
     }
 }
 
-const fn as_limits(limits: Amounts) -> Resources {
-    Resources { requests: Amounts { cpu: None, memory: None }, limits }
+/// The lower of two upper bounds, where `None` is unbounded.
+fn lower<T: Ord>(a: Option<T>, b: Option<T>) -> Option<T> {
+    a.into_iter().chain(b).min()
 }
 
 #[cfg(test)]

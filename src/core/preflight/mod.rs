@@ -19,8 +19,6 @@ pub(crate) mod start_decision;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::evidence::preflight::{SafetyChecks, needs_startup_check};
-
 use self::capacity::node_autoscaler::NodeAutoscaler;
 use self::capacity::preemption::{self, Preemption, unresolved_shortages};
 use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, quota_surge_warnings, rollback_capacity_warning};
@@ -30,13 +28,13 @@ use self::plan::Plan;
 use self::start_decision::{StartDecision, decide_start};
 use super::analysis::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
+use super::evidence::preflight::{SafetyChecks, needs_startup_check};
 use super::journal::{Denial, Entry, Record, RunStarted};
 use super::model::policy::Policy;
 use super::model::recommendation::Recommendation;
 use super::model::resources::ContainerResources;
 use super::model::revision::Revision;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use super::persist::notes;
 use super::persist::{self, Persist, TemplateResources, owner};
 use super::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
 use super::usage::{UsageHistory, UsageRisk};
@@ -176,9 +174,7 @@ impl PreflightReport {
         match self.start_decision(spec) {
             StartDecision::Resume(_) | StartDecision::Supersede(_) => true,
             StartDecision::Start | StartDecision::Denied(_) => {
-                self.plan.to_change() + self.plan.waiting() > 0
-                    || !is_persisted
-                    || needs_startup_check(&self.record, spec)
+                self.plan.has_changes() || !is_persisted || needs_startup_check(&self.record, spec)
             }
         }
     }
@@ -213,12 +209,10 @@ impl PreflightReport {
                 pod: dry_run.pod.clone(),
                 reason: Box::new(reason),
             }));
-            errors
-                .extend(self.missing_permissions.iter().cloned().map(Box::new).map(PreflightError::MissingPermissions));
+            let missing = self.missing_permissions.iter().cloned().map(Box::new);
+            errors.extend(missing.map(PreflightError::MissingPermissions));
             errors.extend(self.last_step_error(spec));
-            errors.extend(
-                self.persist.as_ref().and_then(|persist_preflight| persist_error(reference, persist_preflight)),
-            );
+            errors.extend(self.persist.as_ref().and_then(|checked| persist_error(reference, checked)));
             errors.extend(self.metrics.as_ref().err().cloned());
         }
         errors
@@ -247,14 +241,18 @@ impl PreflightReport {
 
     /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
     pub(crate) fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
-        let is_new_run = !self.is_resumed(spec);
         let has_work = self.has_work(spec) || self.plan.pods.is_empty();
-        let heap_errors = runtime::heap_errors(&self.runtimes, &self.workload.reference);
+        if self.is_resumed(spec) || !has_work {
+            return Vec::new();
+        }
         let reference = &self.workload.reference;
-        let argo_errors = argo::update_in_progress(reference, &self.plan).into_iter();
-        let argo_errors = argo_errors.chain(argo::unsupported_persistence(reference, spec.policy.persist));
-        let errors = owner::operator_managed_error(&self.workload).into_iter().chain(argo_errors).chain(heap_errors);
-        errors.chain(self.history_errors(spec)).filter(|_| is_new_run && has_work).collect()
+        owner::operator_managed_error(&self.workload)
+            .into_iter()
+            .chain(argo::update_in_progress(reference, &self.plan))
+            .chain(argo::unsupported_persistence(reference, spec.policy.persist))
+            .chain(runtime::heap_errors(&self.runtimes, reference))
+            .chain(self.history_errors(spec))
+            .collect()
     }
 
     /// Quota, preemption and eviction errors, which a dry run of single pods does not reveal.
@@ -270,8 +268,7 @@ impl PreflightReport {
 
     /// The pods that the scheduler would preempt, if any.
     fn preemption(&self) -> Option<Preemption> {
-        let prediction = self.can_preempt().then(|| preemption::predict_preemption(&self.plan.changes(), &self.nodes));
-        prediction.filter(|victims| *victims != Preemption::NoVictims)
+        if self.can_preempt() { preemption::predict_preemption(&self.plan.changes(), &self.nodes) } else { None }
     }
 
     /// Whether the scheduler preempts pods for a resize.
@@ -281,32 +278,33 @@ impl PreflightReport {
 
     /// Warnings about the run's consequences.
     pub fn notes(&self, spec: &RunSpec) -> Vec<String> {
-        let preemption = self.preemption().filter(|_| spec.policy.allow_preemption);
-        let preemption = preemption.and_then(|victims| victims.message(&self.workload.reference));
-        let quota_warnings = quota_surge_warnings(&self.plan.changes(), &self.quotas, &self.workload.template);
+        let (workload, target, mode) = (&self.workload, spec.recommendation.containers(), spec.policy.persist);
         let is_new_run = self.starts_new_run(spec);
-        let target = spec.recommendation.containers();
-        let persistence_notes =
-            is_new_run.then(|| notes::notes(&self.record, &self.workload, target, spec.policy.persist));
-        let owner = is_new_run.then(|| owner::unknown_owner_warning(&self.workload)).flatten();
-        let runtimes = runtime::heap_warnings(&self.runtimes);
-        let autoscaler =
-            self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler).filter(|_| is_new_run);
-        let autoscaler_warning =
-            autoscaler.and_then(|autoscaler| autoscaler.warning(&self.workload, target, spec.policy.persist));
-        let others = preemption.into_iter().chain(owner).chain(runtimes);
-        let oom_kills = oom_denials::warnings(&self.record, target).into_iter().filter(|_| is_new_run);
-        others
-            .chain(self.oversized_volumes.iter().map(ToString::to_string))
-            .chain(oom_kills)
-            .chain(self.safety.notes(spec).filter(|_| is_new_run))
-            .chain(self.analysis_suggestion(spec).filter(|_| is_new_run))
-            .chain(spec.policy.analysis.threshold_warnings().filter(|_| is_new_run))
-            .chain(quota_warnings)
-            .chain(self.surge_warning.clone())
-            .chain(persistence_notes.into_iter().flatten())
-            .chain(autoscaler_warning)
-            .collect()
+        let mut notes = Vec::new();
+        if spec.policy.allow_preemption {
+            notes.extend(self.preemption().map(|victims| victims.message(&workload.reference)));
+        }
+        notes.extend(owner::unknown_owner_warning(workload).filter(|_| is_new_run));
+        notes.extend(runtime::heap_warnings(&self.runtimes));
+        notes.extend(self.oversized_volumes.iter().map(ToString::to_string));
+        if is_new_run {
+            notes.extend(oom_denials::warnings(&self.record, target));
+            notes.extend(self.safety.notes(spec));
+            notes.extend(self.analysis_suggestion(spec));
+            notes.extend(spec.policy.analysis.threshold_warnings());
+        }
+        notes.extend(quota_surge_warnings(&self.plan.changes(), &self.quotas, &workload.template));
+        notes.extend(self.surge_warning.clone());
+        if is_new_run {
+            notes.extend(persist::notes::notes(&self.record, workload, target, mode));
+            notes.extend(self.detected_autoscaler().and_then(|autoscaler| autoscaler.warning(workload, target, mode)));
+        }
+        notes
+    }
+
+    /// The autoscaler of the workload's nodes, or else of the cluster.
+    fn detected_autoscaler(&self) -> Option<NodeAutoscaler> {
+        self.nodes.iter().find_map(|node| node.autoscaler).or(self.node_autoscaler)
     }
 
     /// A warning that other pods may take the capacity that a rollback needs.
@@ -360,8 +358,8 @@ impl PreflightReport {
     /// The side effects on pods, grouped by message.
     fn pod_warnings(&self) -> Vec<String> {
         let mut pods_by_message = BTreeMap::<String, Vec<&str>>::new();
-        for (pod, eligible) in self.plan.eligible().filter(|(pod, eligible)| pod.step.is_some() && !eligible.at_target)
-        {
+        for pod in &self.plan.pods {
+            let Some(eligible) = pod.to_resize() else { continue };
             let one_way = pod.one_way.iter().map(ToString::to_string);
             let warnings = eligible.warnings.iter().map(ToString::to_string);
             for message in eligible.restart_warning().into_iter().chain(one_way).chain(warnings) {

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::capacity::PodResize;
 use super::eligibility::{self, Eligible};
 use super::ineligible::IneligibleReason;
-use super::reversibility::{self, IrreversibleChange};
+use super::reversibility::{IrreversibleChange, forbids_memory_limit_decrease, irreversible_changes};
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::policy::Policy;
@@ -53,18 +53,18 @@ pub struct PodPlan {
     pub step: Option<usize>,
 }
 
+impl PodPlan {
+    /// The result of the eligibility check, if a step selects the pod and its spec does not have the target yet.
+    pub(crate) fn to_resize(&self) -> Option<&Eligible> {
+        self.eligibility.as_ref().ok().filter(|eligible| self.step.is_some() && !eligible.at_target)
+    }
+}
+
 /// Before and after the resize.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
 pub struct BeforeAfter {
     pub before: Resources,
     pub after: Resources,
-}
-
-/// Pods with the same resources and changes, for which one dry run is enough.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct PodShape {
-    /// Indices into `Plan::pods`. The first pod represents the others.
-    pub pods: Vec<usize>,
 }
 
 /// Checks every pod of the workload and assigns the steps.
@@ -80,12 +80,11 @@ pub fn plan<'a>(
     let mut ineligible = Vec::new();
     let mut interner = ResourcesInterner::default();
     for pod in pods {
-        let before = interner.before(pod, target);
         let mut planned = PodPlan {
             name: pod.name.clone(),
             uid: pod.uid.clone(),
             node: pod.node.clone(),
-            before,
+            before: interner.before(pod, target),
             eligibility: eligibility::check_eligibility(pod, target, &context),
             effective: BeforeAfter::default(),
             pod_level: None,
@@ -110,13 +109,12 @@ pub fn plan<'a>(
         pod.step = steps.iter().position(|step| index < step.pods);
     }
     ineligible.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut pods = eligible;
-    pods.extend(ineligible);
-    Plan { pods, steps }
+    eligible.extend(ineligible);
+    Plan { pods: eligible, steps }
 }
 
 /// The pod's effective resources, and its pod-level resources if it has any, before and after the changes.
-fn effective_resources(
+pub(super) fn effective_resources(
     pod: &PodView,
     changes: &ContainerResources,
     template: &Resources,
@@ -161,23 +159,22 @@ impl ResourcesInterner {
     }
 }
 
-/// The irreversible changes on a pod whose current resources are `before`.
+/// The irreversible changes on a pod whose current resources are `before`. Containers that `before` lacks are skipped,
+/// because the eligibility check rejects them.
 pub(crate) fn one_way(
     pod: &PodView,
     before: &ContainerResources,
     target: &ContainerResources,
     server_minor: u32,
 ) -> Vec<IrreversibleChange> {
-    let memory_restarts = target
-        .keys()
-        .filter(|name| pod.containers.get(name.as_str()).is_some_and(|container| container.restarts_on.memory))
-        .cloned()
-        .collect();
-    reversibility::irreversible_changes(
-        before,
-        target,
-        &reversibility::ReversibilityContext { server_minor, memory_restarts },
-    )
+    let mut changes = Vec::new();
+    for (name, desired) in target {
+        let Some(before) = before.get(name) else { continue };
+        let restarts = pod.containers.get(name).is_some_and(|container| container.restarts_on.memory);
+        let can_lower_memory_limit = restarts || !forbids_memory_limit_decrease(server_minor);
+        changes.extend(irreversible_changes(name, before, desired, can_lower_memory_limit));
+    }
+    changes
 }
 
 impl Plan {
@@ -203,12 +200,22 @@ impl Plan {
 
     /// Selected pods whose spec does not have the target yet.
     pub(crate) fn to_change(&self) -> usize {
-        self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_some()).count()
+        self.pods.iter().filter_map(PodPlan::to_resize).count()
     }
 
     /// Selected pods that have the target in their spec but not in their status.
     pub fn waiting(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| eligible.is_pending && pod.step.is_some()).count()
+    }
+
+    /// Whether a selected pod lacks the target in its spec or its status.
+    pub(crate) fn has_changes(&self) -> bool {
+        self.to_change() + self.waiting() > 0
+    }
+
+    /// Eligible pods that need no change.
+    pub(crate) fn at_target(&self) -> usize {
+        self.eligible().count() - self.to_change() - self.waiting() - self.unselected()
     }
 
     /// Eligible pods that are not at target and that no step selects.
@@ -231,7 +238,7 @@ impl Plan {
     /// The nodes with the most pods to resize. One full node is enough to stall a run.
     pub(crate) fn busiest_nodes(&self, limit: usize) -> Vec<Arc<str>> {
         let mut nodes = BTreeMap::<_, usize>::new();
-        for (pod, _) in self.eligible().filter(|(pod, eligible)| pod.step.is_some() && !eligible.at_target) {
+        for pod in self.pods.iter().filter(|pod| pod.to_resize().is_some()) {
             *nodes.entry(pod.node.clone()).or_default() += 1;
         }
         let mut nodes = nodes.into_iter().filter_map(|(name, pods)| Some((pods, name?))).collect::<Vec<_>>();
@@ -239,19 +246,15 @@ impl Plan {
         nodes.into_iter().take(limit).map(|(_, name)| name).collect()
     }
 
-    /// The pods to resize, grouped by identical patches.
-    pub fn shapes(&self) -> Vec<PodShape> {
-        let mut shapes =
-            BTreeMap::<(&ContainerResources, &ContainerResources, Option<&BeforeAfter>), Vec<usize>>::new();
+    /// The indices of the pods to resize, grouped by identical resources and changes. One dry run covers a group.
+    pub fn shapes(&self) -> Vec<Vec<usize>> {
+        let mut shapes = BTreeMap::<_, Vec<usize>>::new();
         for (index, pod) in self.pods.iter().enumerate() {
-            if let Ok(eligible) = &pod.eligibility
-                && pod.step.is_some()
-                && !eligible.at_target
-            {
-                shapes.entry((&*pod.before, &*eligible.changes, pod.pod_level.as_deref())).or_default().push(index);
+            if let Some(eligible) = pod.to_resize() {
+                shapes.entry((&pod.before, &eligible.changes, &pod.pod_level)).or_default().push(index);
             }
         }
-        shapes.into_values().map(|pods| PodShape { pods }).collect()
+        shapes.into_values().collect()
     }
 }
 

@@ -1,20 +1,10 @@
 //! Changes that cannot be rolled back in place, and therefore require `--allow-one-way`.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::Serialize;
 
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-
-/// What reversibility depends on besides the values.
-#[derive(Clone, Debug)]
-pub(crate) struct ReversibilityContext {
-    /// The minor version of the API server: 33 for 1.33.
-    pub server_minor: u32,
-    /// Containers whose memory `resizePolicy` is `RestartContainer`, for which 1.33 allows a lower limit.
-    pub memory_restarts: BTreeSet<String>,
-}
+use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A change that cannot be reverted on the running pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
@@ -51,22 +41,12 @@ impl fmt::Display for IrreversibleChange {
     }
 }
 
-/// The irreversible parts of the change from `before` to `target`, which may be partial. Containers that `before` lacks
-/// are skipped, because the eligibility check rejects them.
-pub(crate) fn irreversible_changes(
-    before: &ContainerResources,
-    target: &ContainerResources,
-    context: &ReversibilityContext,
-) -> Vec<IrreversibleChange> {
-    let pairs = target.iter().filter_map(|(name, desired)| Some((name, before.get(name)?, desired)));
-    pairs.flat_map(|(name, before, desired)| irreversible_container_changes(name, before, desired, context)).collect()
-}
-
-fn irreversible_container_changes(
+/// The irreversible parts of one container's change from `before` to `desired`, which may be partial.
+pub(super) fn irreversible_changes(
     name: &str,
     before: &Resources,
     desired: &Resources,
-    context: &ReversibilityContext,
+    can_lower_memory_limit: bool,
 ) -> Vec<IrreversibleChange> {
     let container = || name.to_owned();
     let mut changes = Vec::new();
@@ -81,8 +61,7 @@ fn irreversible_container_changes(
             IrreversibleChange::ServerAddsRequest { container: container(), key, value }
         });
     }
-    if forbids_memory_limit_decrease(context.server_minor)
-        && !context.memory_restarts.contains(name)
+    if !can_lower_memory_limit
         && let (Some(from), Some(to)) = (before.get(ResourceKey::LimitsMemory), after.get(ResourceKey::LimitsMemory))
         && to > from
     {
@@ -102,10 +81,18 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::{any_resources, containers};
+    use crate::core::model::resources::ContainerResources;
+    use crate::core::preflight::plan::one_way;
+    use crate::core::testing::{any_resources, containers, pod};
 
-    fn context(server_minor: u32) -> ReversibilityContext {
-        ReversibilityContext { server_minor, memory_restarts: BTreeSet::from(["restarts-on-memory".to_owned()]) }
+    fn irreversible(
+        before: &ContainerResources,
+        target: &ContainerResources,
+        server_minor: u32,
+    ) -> Vec<IrreversibleChange> {
+        let mut pod = pod(&[("app", ""), ("restarts-on-memory", "")]);
+        pod.containers.get_mut("restarts-on-memory").unwrap().restarts_on.memory = true;
+        one_way(&pod, before, target, server_minor)
     }
 
     #[rstest]
@@ -130,7 +117,7 @@ mod tests {
         #[case] target: &str,
         #[case] want: &[&str],
     ) {
-        let got = irreversible_changes(&containers(&[(name, before)]), &containers(&[(name, target)]), &context(minor));
+        let got = irreversible(&containers(&[(name, before)]), &containers(&[(name, target)]), minor);
         assert_eq!(got.iter().map(ToString::to_string).collect::<Vec<_>>(), want);
     }
 
@@ -145,14 +132,14 @@ mod tests {
                 }
             }
             let as_app = |resources: Resources| ContainerResources::from([("app".to_owned(), resources)]);
-            prop_assert_eq!(irreversible_changes(&as_app(before), &as_app(kept), &context(37)), vec![]);
+            prop_assert_eq!(irreversible(&as_app(before), &as_app(kept), 37), vec![]);
         }
 
         #[test]
         fn a_reversible_change_adds_no_key(before in any_resources(), change in any_resources()) {
             let as_app = |resources: Resources| ContainerResources::from([("app".to_owned(), resources)]);
             let after = before.overlaid(&change).with_implied_requests();
-            if irreversible_changes(&as_app(before), &as_app(change), &context(37)).is_empty() {
+            if irreversible(&as_app(before), &as_app(change), 37).is_empty() {
                 prop_assert!(after.added_to(&before).iter().all(|key| key.is_limit() && after.get(*key) == Some(0)));
                 prop_assert!(before.present().all(|(key, value)| after.overlaid(&before).get(key) == Some(value)));
             }
@@ -161,7 +148,7 @@ mod tests {
         #[test]
         fn unchanged_values_are_reversible(before in any_resources()) {
             let before = ContainerResources::from([("app".to_owned(), before.with_implied_requests())]);
-            prop_assert_eq!(irreversible_changes(&before, &before, &context(33)), vec![]);
+            prop_assert_eq!(irreversible(&before, &before, 33), vec![]);
         }
     }
 }

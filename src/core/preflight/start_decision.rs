@@ -2,6 +2,7 @@
 
 use crate::core::journal::{Denial, Record, Run, Stage};
 use crate::core::model::revision::Revision;
+use crate::core::rollout::types::outcome::RunOutcome;
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum StartDecision<'a> {
@@ -29,7 +30,6 @@ pub(crate) fn decide_start<'a>(record: &'a Record, revision: &Revision) -> Start
 
 /// Whether the run is active, or ended with pods still at its values.
 pub(crate) fn can_roll_back(run: &Run) -> bool {
-    use crate::core::rollout::types::outcome::RunOutcome;
     match &run.stage {
         Stage::Stepping { .. }
         | Stage::Pausing { .. }

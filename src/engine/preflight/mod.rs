@@ -2,8 +2,8 @@
 
 mod analysis;
 mod permissions;
-pub(crate) mod runtimes;
-pub(crate) mod startup;
+mod runtimes;
+mod startup;
 
 pub(crate) use self::analysis::find_http_source;
 pub use self::analysis::skew;
@@ -22,7 +22,7 @@ use crate::cluster::errors::OperationError;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient as _};
-use crate::cluster::rbac::{Permission, RbacFeature, permissions_for};
+use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::quotas::quotas;
 use crate::cluster::resources::{node_autoscalers, pod_config};
 use crate::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle, WriteMode};
@@ -282,12 +282,11 @@ impl PreflightRunner<'_> {
         plan: &Plan,
         pods: &[PodView],
     ) -> Result<Vec<DryRunResult>, PreflightFailure> {
-        let shapes = plan.shapes();
-        let resizes = shapes.iter().take(MAX_SHAPES).filter_map(|shape| {
-            let first = &plan.pods[*shape.pods.first()?];
+        let resizes = plan.shapes().into_iter().take(MAX_SHAPES).filter_map(|shape| {
+            let first = &plan.pods[*shape.first()?];
             let view = pods.iter().find(|pod| pod.uid == first.uid)?;
             let eligible = first.eligibility.as_ref().ok()?;
-            Some((shape.pods.clone(), Resize::new(view, (*eligible.changes).clone(), &workload.pod_level)))
+            Some((shape, Resize::new(view, (*eligible.changes).clone(), &workload.pod_level)))
         });
         let namespace = &workload.reference.namespace;
         let responses = join_all(resizes.map(|(pods, resize)| async move {
@@ -349,9 +348,9 @@ impl PreflightRunner<'_> {
         if spec.policy.evicts() {
             let is_served = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
             let mode = if is_served { Mode::Request } else { Mode::Api };
-            preflight
-                .missing_permissions
-                .extend(self.check_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?);
+            let missing =
+                self.check_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
+            preflight.missing_permissions.extend(missing);
             let drive_permissions = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
             // Only the first eviction reveals whether the cluster has eviction controllers.
             if let Some(first) = self.missing(namespace, &drive_permissions).await?.first() {
@@ -363,12 +362,10 @@ impl PreflightRunner<'_> {
         if let Some(pod) = preflight.restarting_pod() {
             let budget = self.cluster.budget(&preflight.workload).await?;
             if let DisruptionBudget::Unreadable { message } = budget {
-                let is_pdb_permission = |permission: &Permission| permission.resource == "poddisruptionbudgets";
-                let permissions =
-                    permissions_for(RbacFeature::Rollout).into_iter().filter(is_pdb_permission).collect::<Vec<_>>();
-                preflight.missing_permissions.push(
-                    self.describe_missing(namespace, &permissions, PermissionPurpose::Budgets { pod, message }).await,
-                );
+                let mut permissions = permissions_for(RbacFeature::Rollout);
+                permissions.retain(|permission| permission.resource == "poddisruptionbudgets");
+                let purpose = PermissionPurpose::Budgets { pod, message };
+                preflight.missing_permissions.push(self.describe_missing(namespace, &permissions, purpose).await);
             } else if let Some(error) = restart_blocked(pod, &budget) {
                 return Err(PreflightFailure::Refused(error));
             }

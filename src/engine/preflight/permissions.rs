@@ -2,8 +2,7 @@
 
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, missing_permissions, permissions_for, user_name};
-use crate::core::persist::Persist;
-use crate::core::persist::supports_policies;
+use crate::core::persist::{Persist, supports_policies};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose, RunSpec, persistence_uses};
 
@@ -25,12 +24,10 @@ impl PreflightRunner<'_> {
                 version: self.version.git.clone(),
             }));
         }
-        let is_needed = |permission: &Permission| {
-            persistence_uses(policy, workload.kind, permission.resource, permission.namespaced)
-        };
-        let needed = permissions_for(RbacFeature::Persist).into_iter().filter(is_needed);
+        let mut needed = permissions_for(RbacFeature::Persist);
+        needed.retain(|permission| persistence_uses(policy, workload.kind, permission.resource, permission.namespaced));
         let purpose = PermissionPurpose::Persist { mode: policy.persist, workload: workload.clone() };
-        self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), purpose).await
+        self.require_permissions(&workload.namespace, &needed, purpose).await
     }
 
     /// Fails with every missing permission and the RBAC manifest that grants it.

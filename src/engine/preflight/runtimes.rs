@@ -6,7 +6,6 @@ use std::future::ready;
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
 use super::PreflightRunner;
-use crate::cluster::ClusterError;
 use crate::cluster::resources::pod_config;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
@@ -23,8 +22,8 @@ const CONCURRENCY: usize = 8;
 const MAX_GROUPS: usize = 32;
 
 impl PreflightRunner<'_> {
-    /// Reads the heap settings and memory-backed volumes. A failed read becomes a warning.
-    pub(crate) async fn runtimes(
+    /// Reads one pod of each group and the `ConfigMap`s that it references. A failed read becomes a warning.
+    pub(super) async fn runtimes(
         &self,
         workload: &WorkloadView,
         plan: &Plan,
@@ -32,22 +31,6 @@ impl PreflightRunner<'_> {
         record: &Record,
         warnings: &mut Vec<String>,
     ) -> (Vec<HeapCheck>, BTreeSet<OversizedVolumes>) {
-        let result = self.read_runtimes(workload, plan, pods, record, warnings).await;
-        result.unwrap_or_else(|error| {
-            warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
-            Default::default()
-        })
-    }
-
-    /// Reads one pod of each group and the `ConfigMap`s that it references.
-    async fn read_runtimes(
-        &self,
-        workload: &WorkloadView,
-        plan: &Plan,
-        pods: &[PodView],
-        record: &Record,
-        warnings: &mut Vec<String>,
-    ) -> Result<(Vec<HeapCheck>, BTreeSet<OversizedVolumes>), ClusterError> {
         let (read, namespace) = (&self.connection.read, &workload.reference.namespace);
         let groups = pod_groups(plan, pods);
         if groups.len() > MAX_GROUPS {
@@ -57,7 +40,11 @@ impl PreflightRunner<'_> {
         }
         let names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
         let reads = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
-        let manifests = reads.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?;
+        let manifests = reads.buffered(CONCURRENCY).try_collect::<Vec<_>>().await;
+        let manifests = manifests.unwrap_or_else(|error| {
+            warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
+            Vec::new()
+        });
         let manifests = groups.iter().zip(&manifests).filter_map(|(group, manifest)| Some((group, manifest.as_ref()?)));
         let manifests = manifests.collect::<Vec<_>>();
         let names = manifests.iter().flat_map(|(group, manifest)| group.containers(manifest));
@@ -68,10 +55,9 @@ impl PreflightRunner<'_> {
         });
         let maps = reads.buffered(CONCURRENCY).filter_map(ready).collect::<ConfigMaps>().await;
         let runs = record.summaries(self.clock.now());
-        let detected = manifests
-            .iter()
-            .flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs))
-            .collect();
-        Ok((detected, manifests.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest)).collect()))
+        let heaps =
+            manifests.iter().flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs));
+        let volumes = manifests.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest));
+        (heaps.collect(), volumes.collect())
     }
 }

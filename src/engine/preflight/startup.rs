@@ -12,9 +12,8 @@ use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;
-use crate::core::preflight::PermissionPurpose;
-use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::{PermissionPurpose, RunSpec};
 use crate::core::startup::{StartupMode, preflight};
 
 impl PreflightRunner<'_> {
@@ -26,15 +25,11 @@ impl PreflightRunner<'_> {
         spec: &RunSpec,
     ) -> Result<SafetyChecks, PreflightFailure> {
         let (values, mode, now) = (spec.recommendation.containers(), spec.policy.verify_startup, self.clock.now());
+        let owned = pods.iter().filter(|pod| workload.owns(pod));
         Ok(SafetyChecks {
             startup_refusal: self.startup_refusal(workload, values, mode).await?,
             startup_warning: preflight::warning(mode, workload, values, pods),
-            unhealthy: unhealthy_pods(
-                &record.summaries(now),
-                values,
-                pods.iter().filter(|pod| workload.owns(pod)),
-                now,
-            ),
+            unhealthy: unhealthy_pods(&record.summaries(now), values, owned, now),
         })
     }
 

@@ -26,7 +26,7 @@ fn render_plan(
     let spec = testing::run_spec(&workload.reference, &record_fixtures::containers(target));
     let mut report = testing::preflight_report(workload, &pods, &spec);
     let message = "node didn't have enough allocatable resources: cpu, requested: 25, allocatable: 20".to_owned();
-    let pods = report.plan.shapes().swap_remove(0).pods;
+    let pods = report.plan.shapes().swap_remove(0);
     let pod = report.plan.pods[pods[0]].name.clone();
     report.dry_runs = vec![DryRunResult { pod, pods, response: ResizePatchResult::NodeCapacity { message } }];
     report.dry_runs.extend(refused.iter().cloned());

@@ -15,13 +15,11 @@ impl PreflightReport {
         let nodes = self.nodes.iter().map(|node| (&node.name, node)).collect::<BTreeMap<_, _>>();
         let rejected = self.node_capacity_rejections().flat_map(|(dry_run, _)| &dry_run.pods).collect::<BTreeSet<_>>();
         let is_too_large = |(index, pod): &(usize, &PodPlan)| {
-            let is_resized = pod.step.is_some() && pod.eligibility.as_ref().is_ok_and(|eligible| !eligible.at_target);
-            let node = pod.node.as_ref().and_then(|name| nodes.get(name));
-            is_resized
-                && node.map_or_else(
-                    || rejected.contains(index),
-                    |node| node.exceeds_allocatable(&pod.effective.after).is_some(),
-                )
+            let exceeds = match pod.node.as_ref().and_then(|name| nodes.get(name)) {
+                Some(node) => node.exceeds_allocatable(&pod.effective.after).is_some(),
+                None => rejected.contains(index),
+            };
+            exceeds && pod.to_resize().is_some()
         };
         self.plan.pods.iter().enumerate().filter(is_too_large).map(|(index, _)| index).collect()
     }

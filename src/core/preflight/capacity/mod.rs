@@ -32,9 +32,11 @@ pub struct PodResize {
 impl PodResize {
     /// Whether a request increases.
     pub fn grows(&self) -> bool {
-        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
-            .into_iter()
-            .any(|key| self.effective.after.get(key) > self.effective.before.get(key))
+        ResourceKey::REQUESTS.into_iter().any(|key| self.effective.after.get(key) > self.effective.before.get(key))
+    }
+
+    fn is_on(&self, node: &NodeCapacity) -> bool {
+        self.node.as_ref() == Some(&node.name)
     }
 }
 
@@ -90,12 +92,16 @@ pub struct NodeCapacity {
 impl NodeCapacity {
     /// A message if the pod's requests exceed the node's allocatable resources.
     pub(crate) fn exceeds_allocatable(&self, pod: &Resources) -> Option<String> {
-        let allocatable = Resources { requests: self.allocatable, limits: Amounts::default() };
-        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory].into_iter().find_map(|key| {
-            let (requested, allocatable) =
-                pod.get(key).zip(allocatable.get(key)).filter(|(requested, allocatable)| requested > allocatable)?;
-            Some(format_shortfall(key, (allocatable, "allocatable"), requested))
+        ResourceKey::REQUESTS.into_iter().find_map(|key| {
+            let (requested, allocatable) = (pod.get(key)?, self.allocatable.get(key)?);
+            (requested > allocatable).then(|| format_shortfall(key, (allocatable, "allocatable"), requested))
         })
+    }
+
+    /// Whether these total requests fit. An unknown allocatable amount is unlimited.
+    fn can_hold(&self, requests: Amounts) -> bool {
+        let fits = |key| requests.get(key).unwrap_or(0) <= self.allocatable.get(key).unwrap_or(u64::MAX);
+        ResourceKey::REQUESTS.into_iter().all(fits)
     }
 }
 
@@ -182,32 +188,26 @@ fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) 
         return key.display_pair(requested, left);
     }
     let is_whole = |unit: u64| requested.is_multiple_of(unit) && left.is_multiple_of(unit);
-    let (requested_shown, left_shown) = match key {
-        ResourceKey::RequestsCpu | ResourceKey::LimitsCpu if !is_whole(1000) => {
-            (format!("{requested}m"), format!("{left}m"))
-        }
-        ResourceKey::RequestsMemory | ResourceKey::LimitsMemory
-            if requested >= MEBIBYTE && !is_whole(MEBIBYTE << 10) =>
-        {
-            (format!("{}Mi", requested.div_ceil(MEBIBYTE)), format!("{}Mi", left / MEBIBYTE))
-        }
-        ResourceKey::RequestsCpu | ResourceKey::LimitsCpu | ResourceKey::RequestsMemory | ResourceKey::LimitsMemory => {
-            (key.display(requested), key.display(left))
-        }
+    let (requested_shown, left_shown) = if key.is_cpu() && !is_whole(1000) {
+        (format!("{requested}m"), format!("{left}m"))
+    } else if !key.is_cpu() && requested >= MEBIBYTE && !is_whole(MEBIBYTE << 10) {
+        (format!("{}Mi", requested.div_ceil(MEBIBYTE)), format!("{}Mi", left / MEBIBYTE))
+    } else {
+        (key.display(requested), key.display(left))
     };
     (requested_shown, if left == 0 { key.display(0) } else { left_shown })
 }
 
 /// The scarcest resource of each node that lacks capacity.
-pub(crate) fn shortages(changes: &[PodResize], nodes: &[NodeCapacity]) -> Vec<Shortage> {
+fn shortages<'a>(changes: &[PodResize], nodes: impl IntoIterator<Item = &'a NodeCapacity>) -> Vec<Shortage> {
     let node_shortage = |node: &NodeCapacity| {
-        let on_node = changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)).collect::<Vec<_>>();
+        let on_node = changes.iter().filter(|pod| pod.is_on(node)).collect::<Vec<_>>();
         let running = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
         let requested = running.fold(Amounts::default(), |sum, pod| sum.combine(pod.requests, u64::saturating_add));
         let resources = |requests: Amounts| Resources { requests, limits: Amounts::default() };
         scarcest(&ShortageScope::Node(node.name.clone()), &on_node, resources(node.allocatable), resources(requested))
     };
-    nodes.iter().filter_map(node_shortage).collect()
+    nodes.into_iter().filter_map(node_shortage).collect()
 }
 
 /// The scarcest resource of each quota that the changes would exceed.
@@ -258,10 +258,7 @@ pub(crate) fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool
         amount(&pod.effective.before).saturating_sub(amount(&pod.effective.after))
     };
     let total_released = |key: ResourceKey| changes.iter().map(|pod| released(pod, key)).fold(0, u64::saturating_add);
-    let keys = [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
-        .into_iter()
-        .filter(|key| total_released(*key) > 0)
-        .collect::<Vec<_>>();
+    let keys = ResourceKey::REQUESTS.into_iter().filter(|key| total_released(*key) > 0).collect::<Vec<_>>();
     let pods = changes.iter().filter(|pod| keys.iter().any(|key| released(pod, *key) > 0)).collect::<Vec<_>>();
     let nodes = pods.iter().filter_map(|pod| pod.node.as_deref()).collect::<BTreeSet<_>>();
     let location = match (nodes.len(), nodes.first()) {

@@ -3,11 +3,10 @@
 
 use super::{NodeCapacity, NodePod, PodResize, Shortage, shortages};
 use crate::core::journal::{PodDisposition, Run};
-use crate::core::model::pod::{ContainerView, PodView};
-use crate::core::model::pod_level;
-use crate::core::model::resources::{Amounts, ResourceKey, Resources};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::{Amounts, Resources};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::plan::BeforeAfter;
+use crate::core::preflight::plan::effective_resources;
 
 /// The first minor version in which a resize preempts pods.
 pub(crate) const RESIZE_PREEMPTION_SINCE: u32 = 38;
@@ -15,9 +14,9 @@ pub(crate) const RESIZE_PREEMPTION_SINCE: u32 = 38;
 /// The maximum number of victims that a message names.
 const MAX_LISTED_VICTIMS: usize = 5;
 
+/// A prediction that pods would be preempted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Preemption {
-    NoVictims,
     /// The victims, as `namespace/name`.
     Victims(Vec<Box<str>>),
     /// The number of high-priority pods that grow on nodes that cannot be read.
@@ -25,40 +24,36 @@ pub enum Preemption {
 }
 
 impl Preemption {
-    /// `None` if no pod would be preempted.
-    pub fn message(&self, workload: &WorkloadRef) -> Option<String> {
+    pub fn message(&self, workload: &WorkloadRef) -> String {
         match self {
-            Self::NoVictims => None,
             Self::Victims(pods) => {
                 let listed = pods.iter().take(MAX_LISTED_VICTIMS).map(|pod| &**pod).collect::<Vec<_>>().join(", ");
                 let omitted = pods.len().saturating_sub(MAX_LISTED_VICTIMS);
                 let suffix = if omitted > 0 { format!(" and {omitted} more") } else { String::new() };
-                Some(format!("the scheduler would preempt other pods to resize {workload}: {listed}{suffix}"))
+                format!("the scheduler would preempt other pods to resize {workload}: {listed}{suffix}")
             }
             Self::Unknown(pods) => {
                 let verbs = if *pods == 1 { "grows and has" } else { "grow and have" };
-                Some(format!(
+                format!(
                     "the scheduler may preempt other pods to resize {workload}: {pods} of its pods {verbs} a raised \
                      priority, and listing the victims requires permission to get nodes and to list pods in all \
                      namespaces"
-                ))
+                )
             }
         }
     }
 }
 
-pub(crate) fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Preemption {
+/// `None` if no pod would be preempted.
+pub(crate) fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) -> Option<Preemption> {
     let victims = nodes.iter().flat_map(|node| victims_on_node(changes, node)).collect::<Vec<_>>();
     if !victims.is_empty() {
-        return Preemption::Victims(victims);
+        return Some(Preemption::Victims(victims));
     }
     // On unreadable nodes, report only pods above the default priority: pods below it are meant to be preempted.
-    let is_node_known =
-        |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.node.as_ref() == Some(&node.name));
-    match changes.iter().filter(|pod| may_preempt(pod) && !is_node_known(pod)).count() {
-        0 => Preemption::NoVictims,
-        pods => Preemption::Unknown(pods),
-    }
+    let is_node_known = |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.is_on(node));
+    let unknown = changes.iter().filter(|pod| may_preempt(pod) && !is_node_known(pod)).count();
+    (unknown > 0).then_some(Preemption::Unknown(unknown))
 }
 
 /// Whether the pod grows and could preempt pods of the default priority.
@@ -70,13 +65,7 @@ pub(crate) fn may_preempt(pod: &PodResize) -> bool {
 pub(crate) fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
     let change = |pod: &PodView| {
         let recorded = run.pods.get(&pod.uid).filter(|recorded| recorded.disposition != PodDisposition::Foreign)?;
-        let restored = |name: &str, view: &ContainerView| {
-            recorded.baseline.get(name).map_or(view.desired, |baseline| view.desired.overlaid(baseline))
-        };
-        let effective = BeforeAfter {
-            before: pod_level::effective(pod, template, |_, view| view.desired),
-            after: pod_level::effective(pod, template, restored),
-        };
+        let (effective, _) = effective_resources(pod, &recorded.baseline, template);
         let preempts_below = pod.preempts_below;
         Some(PodResize { uid: pod.uid.clone(), node: pod.node.clone(), effective, preempts_below })
     };
@@ -86,8 +75,7 @@ pub(crate) fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources
 /// Shortages on the nodes where preemption would not resolve them.
 pub(crate) fn unresolved_shortages(changes: &[PodResize], nodes: &[NodeCapacity], can_preempt: bool) -> Vec<Shortage> {
     let preempts = |node: &&NodeCapacity| can_preempt && !victims_on_node(changes, node).is_empty();
-    let nodes = nodes.iter().filter(|node| !preempts(node)).cloned().collect::<Vec<_>>();
-    shortages(changes, &nodes)
+    shortages(changes, nodes.iter().filter(|node| !preempts(node)))
 }
 
 /// The capacity warnings for a rollback.
@@ -106,10 +94,9 @@ impl RollbackCapacity {
         nodes: &[NodeCapacity],
         can_preempt: bool,
     ) -> Self {
+        let preemption = if can_preempt { predict_preemption(changes, nodes) } else { None };
         Self {
-            preemption: can_preempt
-                .then(|| predict_preemption(changes, nodes))
-                .and_then(|prediction| prediction.message(workload)),
+            preemption: preemption.map(|preemption| preemption.message(workload)),
             shortages: unresolved_shortages(changes, nodes, can_preempt).iter().map(ToString::to_string).collect(),
         }
     }
@@ -119,7 +106,7 @@ impl RollbackCapacity {
 fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> {
     let mut node_pods = node.pods.clone();
     let mut victims = Vec::new();
-    for pod in changes.iter().filter(|pod| pod.node.as_ref() == Some(&node.name)) {
+    for pod in changes.iter().filter(|pod| pod.is_on(node)) {
         let Some(index) = node_pods.iter().position(|node_pod| node_pod.uid == pod.uid) else { continue };
         let mut resized = node_pods.remove(index);
         // The pod overhead is unchanged.
@@ -141,33 +128,26 @@ fn select_victims(
     preempts_below: Option<i32>,
     requested: Amounts,
 ) -> Option<Vec<Box<str>>> {
-    let fits = |sum: Amounts| {
-        let within = |request: Option<u64>, max: Option<u64>| request.unwrap_or(0) <= max.unwrap_or(u64::MAX);
-        let amount = |amounts: Amounts, key| Resources { requests: amounts, limits: Amounts::default() }.get(key);
-        [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]
-            .into_iter()
-            .all(|key| within(amount(sum, key), amount(node.allocatable, key)))
-    };
     let add = |sum: Amounts, node_pod: &NodePod| sum.combine(node_pod.requests, u64::saturating_add);
     // Nominated pods count if their priority is at least as high.
     let counts = |node_pod: &&NodePod| {
         !node_pod.is_nominated || preempts_below.is_none_or(|priority| node_pod.priority >= priority)
     };
-    if fits(node_pods.iter().filter(counts).fold(requested, add)) {
+    if node.can_hold(node_pods.iter().filter(counts).fold(requested, add)) {
         return Some(Vec::new());
     }
     let below = preempts_below.filter(|_| !node.disables_preemption)?;
     let is_lower = |node_pod: &NodePod| node_pod.priority < below && !node_pod.is_nominated;
     let (lower, remaining): (Vec<_>, Vec<_>) = node_pods.iter().cloned().partition(is_lower);
     let mut sum = remaining.iter().filter(counts).fold(requested, add);
-    if !fits(sum) {
+    if !node.can_hold(sum) {
         return None;
     }
     // Like the scheduler: remove all lower-priority pods, then add back those that fit.
     *node_pods = remaining;
     let (mut reprieved, mut victims) = (Vec::new(), Vec::new());
     for node_pod in reprieve_order(node, lower) {
-        if fits(add(sum, &node_pod)) {
+        if node.can_hold(add(sum, &node_pod)) {
             sum = add(sum, &node_pod);
             reprieved.push(node_pod);
         } else {
@@ -227,7 +207,12 @@ mod tests {
     }
 
     /// `high-0` and `high-1` grow from 150m to `cpu` on a node with 2 CPU.
-    fn predict(cpu: &str, priority: Option<i32>, others: &[NodePod], change: impl Fn(&mut NodeCapacity)) -> Preemption {
+    fn predict(
+        cpu: &str,
+        priority: Option<i32>,
+        others: &[NodePod],
+        change: impl Fn(&mut NodeCapacity),
+    ) -> Option<Preemption> {
         let pods = ["high-0", "high-1"].map(|name| PodView {
             uid: PodUid::new(name),
             preempts_below: priority,
@@ -262,19 +247,21 @@ mod tests {
         let others = others.iter().zip(["low-0", "low-1"]).zip([9, 1]);
         let others = others.map(|((priority, name), age)| node_pod(name, *priority, "requests.cpu=700m", age));
         let mut predicted = match predict(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
-            Preemption::NoVictims => Vec::new(),
-            Preemption::Victims(names) => names,
-            Preemption::Unknown(pods) => panic!("unknown prediction for {pods} pods, although the node is readable"),
+            None => Vec::new(),
+            Some(Preemption::Victims(names)) => names,
+            Some(Preemption::Unknown(pods)) => {
+                panic!("unknown prediction for {pods} pods, although the node is readable")
+            }
         };
         predicted.sort();
         assert_eq!(predicted.join(" "), want);
     }
 
     #[rstest]
-    #[case::default_priority(Some(0), Preemption::NoVictims)]
-    #[case::high_priority(Some(10), Preemption::Unknown(2))]
-    #[case::preemption_policy_never(None, Preemption::NoVictims)]
-    fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Preemption) {
+    #[case::default_priority(Some(0), None)]
+    #[case::high_priority(Some(10), Some(Preemption::Unknown(2)))]
+    #[case::preemption_policy_never(None, None)]
+    fn unreadable_nodes(#[case] priority: Option<i32>, #[case] want: Option<Preemption>) {
         assert_eq!(predict("600m", priority, &[], |node| node.has_all_pods = false), want);
     }
 
@@ -282,14 +269,14 @@ mod tests {
     #[case(1, "1 of its pods grows and has a raised priority")]
     #[case(2, "2 of its pods grow and have a raised priority")]
     fn the_verbs_agree_with_the_pod_count(#[case] pods: usize, #[case] want: &str) {
-        let message = Preemption::Unknown(pods).message(&testing::workload("").reference).unwrap();
+        let message = Preemption::Unknown(pods).message(&testing::workload("").reference);
         assert!(message.contains(want), "{message}");
     }
 
     #[test]
     fn a_node_can_disable_preemption() {
         let others = [node_pod("low", 0, "requests.cpu=1400m", 0)];
-        assert_eq!(predict("600m", Some(10), &others, |node| node.disables_preemption = true), Preemption::NoVictims);
+        assert_eq!(predict("600m", Some(10), &others, |node| node.disables_preemption = true), None);
     }
 
     /// Two pods of equal priority. The younger one has a PodDisruptionBudget.
@@ -300,7 +287,7 @@ mod tests {
         let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| node_pod(name, 0, "requests.cpu=700m", age));
         others[1].budgets = vec![0];
         let predicted = predict("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
-        assert_eq!(predicted, Preemption::Victims(vec![want.into()]));
+        assert_eq!(predicted, Some(Preemption::Victims(vec![want.into()])));
     }
 
     #[test]
@@ -308,7 +295,7 @@ mod tests {
         let others = ["low-0", "low-1"].map(|name| node_pod(name, 0, "requests.cpu=700m", 0));
         assert_eq!(
             predict("600m", Some(10), &others, |_| {}),
-            Preemption::Victims(vec!["pay/low-1 (or another pod of the same age)".into()])
+            Some(Preemption::Victims(vec!["pay/low-1 (or another pod of the same age)".into()]))
         );
     }
 
@@ -320,10 +307,7 @@ mod tests {
         let nominated = NodePod { is_nominated: true, ..node_pod("next", priority, "requests.cpu=700m", 0) };
         let others = [node_pod("low", 0, "requests.cpu=700m", 0), nominated];
         let predicted = predict("600m", Some(10), &others, |_| {});
-        assert_eq!(
-            predicted,
-            if want.is_empty() { Preemption::NoVictims } else { Preemption::Victims(vec![want.into()]) }
-        );
+        assert_eq!(predicted, if want.is_empty() { None } else { Some(Preemption::Victims(vec![want.into()])) });
     }
 
     #[test]

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::preemption::may_preempt;
 use super::{NodeCapacity, PodResize};
-use crate::core::model::resources::{Amounts, ResourceKey};
+use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::PreflightReport;
 
 /// In a cluster with more nodes than this, the check is skipped.
@@ -17,7 +17,7 @@ impl PreflightReport {
         let changes = self.plan.changes();
         let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;
         let adds_pods = self.workload.reference.kind.may_surge();
-        let adds_nodes = self.node_autoscaler.is_some() || self.nodes.iter().any(|node| node.autoscaler.is_some());
+        let adds_nodes = self.detected_autoscaler().is_some();
         let is_relevant = adds_pods && !adds_nodes && !self.nodes.is_empty() && self.shortages().is_empty();
         (is_relevant && !self.nodes.iter().any(|node| fits(pod, &changes, node))).then(|| pod.clone())
     }
@@ -25,14 +25,13 @@ impl PreflightReport {
 
 /// Whether the node can hold a copy of `pod` after the changes.
 fn fits(pod: &PodResize, changes: &[PodResize], node: &NodeCapacity) -> bool {
-    let resized = changes.iter().filter(|change| change.node.as_ref() == Some(&node.name));
+    let resized = changes.iter().filter(|change| change.is_on(node));
     let requested =
         node.pods.iter().fold(pod.effective.after.requests, |sum, pod| sum.combine(pod.requests, u64::saturating_add));
-    let Amounts { cpu, memory } = resized.fold(requested, |sum, PodResize { effective, .. }| {
+    node.can_hold(resized.fold(requested, |sum, PodResize { effective, .. }| {
         sum.combine(effective.after.requests, u64::saturating_add)
             .combine(effective.before.requests, u64::saturating_sub)
-    });
-    cpu <= node.allocatable.cpu.or(cpu) && memory <= node.allocatable.memory.or(memory)
+    }))
 }
 
 /// The warning, if none of `nodes` can hold a copy of `pod`.

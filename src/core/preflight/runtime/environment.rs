@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::UnknownSource;
 use super::settings::VARIABLES;
+use crate::core::model::quantity::Bytes;
 
 /// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
 pub(crate) type ConfigMaps = BTreeMap<String, Option<BTreeMap<String, String>>>;
@@ -61,8 +62,7 @@ fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit:
     if resource.is_object() {
         let is_own = [&Value::Null, &container["name"]].contains(&&resource["containerName"]);
         let limit = limit.filter(|_| is_own && resource["resource"] == "limits.memory");
-        let divisor =
-            crate::core::model::quantity::Bytes::parse(text(&resource["divisor"])).map_or(1, |unit| unit.get().max(1));
+        let divisor = Bytes::parse(text(&resource["divisor"])).map_or(1, |unit| unit.get().max(1));
         return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| unknown(UnknownSource::Start));
     }
     if from.is_object() { unknown(UnknownSource::Start) } else { Some(String::new()) }

@@ -90,65 +90,55 @@ impl HeapCheck {
     }
 
     fn notes(&self) -> Vec<String> {
-        let Self { container, after, .. } = self;
-        let (heap, setting, limit) = (self.heap(), self.setting(), ResourceKey::LimitsMemory.display(*after));
-        let max_heap = match self.heap.max {
-            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
-                let reason = format!("options that cannot be resolved may override {setting}");
-                return vec![format!(
-                    "container {container}: {reason}: it is unknown whether {heap} fits limits.memory {limit}"
-                )];
-            }
-            MaxHeap::Bytes(max_heap) | MaxHeap::OfLimit(max_heap) => max_heap,
+        let (setting, limit) = (self.setting(), ResourceKey::LimitsMemory.display(self.after));
+        let unknown =
+            |why: String| vec![format!("{why}: it is unknown whether {} fits limits.memory {limit}", self.heap())];
+        let is_not_lowered = self.before.is_some_and(|before| before <= self.after);
+        match self.heap.max {
             // Most Secrets hold no heap settings, so only warn for a decrease.
-            MaxHeap::Unknown(_)
-                if self.heap.setting == "envFrom" && self.before.is_some_and(|before| before <= *after) =>
-            {
-                return Vec::new();
+            MaxHeap::Unknown(_) if self.heap.setting == "envFrom" && is_not_lowered => Vec::new(),
+            MaxHeap::Unknown(source) => unknown(format!("{setting} {}", source.explanation())),
+            MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
+                unknown(format!("options that cannot be resolved may override {setting}"))
             }
-            MaxHeap::Unknown(source) => {
-                let why = match source {
-                    UnknownSource::Secret => "comes from a Secret, which is never read",
-                    UnknownSource::ConfigMap => "comes from a ConfigMap that cannot be read",
-                    UnknownSource::Start => "depends on the limit that the container started with",
-                    UnknownSource::Unparsed => "cannot be parsed or resolved",
-                };
-                let message = format!("{setting} {why}: it is unknown whether {heap} fits limits.memory {limit}");
-                return vec![format!("container {container}: {message}")];
+            MaxHeap::Bytes(max_heap) | MaxHeap::OfLimit(max_heap) => {
+                let notes = [self.headroom_note(max_heap), self.unused_limit_note(max_heap), self.untested_heap_note()];
+                notes.into_iter().flatten().collect()
             }
-        };
-        let (shown, enough) = (ResourceKey::LimitsMemory.display(max_heap), format_safe_limit(max_heap));
+        }
+    }
+
+    fn headroom_note(&self, max_heap: u64) -> Option<String> {
         let relation = match self.verdict() {
-            HeapVerdict::TooSmall => Some("is below"),
-            HeapVerdict::Tight => Some("leaves little headroom above"),
-            HeapVerdict::Fits | HeapVerdict::Unknown => None,
+            HeapVerdict::TooSmall => "is below",
+            HeapVerdict::Tight => "leaves little headroom above",
+            HeapVerdict::Fits | HeapVerdict::Unknown => return None,
         };
-        let headroom_note = relation.map(|relation| {
-            format!(
-                "container {container}: limits.memory {limit} {relation} {heap}, which may grow to {shown} ({setting}): with less than \
-                 {enough} it may be OOM-killed"
-            )
-        });
-        let grows = self.before.is_some_and(|before| before < *after) && max_heap < *after;
+        let [limit, size] = [self.after, max_heap].map(|bytes| ResourceKey::LimitsMemory.display(bytes));
+        let (heap, setting, enough) = (self.heap(), self.setting(), format_safe_limit(max_heap));
+        Some(format!(
+            "limits.memory {limit} {relation} {heap}, which may grow to {size} ({setting}): with less than {enough} it \
+             may be OOM-killed"
+        ))
+    }
+
+    fn unused_limit_note(&self, max_heap: u64) -> Option<String> {
+        let grows = self.before.is_some_and(|before| before < self.after) && max_heap < self.after;
         // A restarted runtime computes its percentage from the new limit.
         let heap_stays = grows && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
-        let unused_limit_note = self.heap.runtime.filter(|_| heap_stays).map(|runtime| {
-            let resource = runtime.limited_resource();
-            format!(
-                "container {container}: {runtime} will not use the higher limit: {resource} stays at {shown} ({setting})"
-            )
-        });
-        headroom_note.into_iter().chain(unused_limit_note).chain(self.untested_heap_warning()).collect()
+        let runtime = self.heap.runtime.filter(|_| heap_stays)?;
+        let (resource, size) = (runtime.limited_resource(), ResourceKey::LimitsMemory.display(max_heap));
+        Some(format!("{runtime} will not use the higher limit: {resource} stays at {size} ({})", self.setting()))
     }
 
     /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.
-    fn untested_heap_warning(&self) -> Option<String> {
+    fn untested_heap_note(&self) -> Option<String> {
         let shrinks = self.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before);
+        let (heap, setting) = (self.heap(), self.setting());
         shrinks.then(|| {
-            let (container, heap, setting) = (&self.container, self.heap(), self.setting());
             format!(
-                "container {container}: {heap} ({setting}) will shrink at the next container start, which this run \
-                 does not test under load; set a fixed heap size to keep it"
+                "{heap} ({setting}) will shrink at the next container start, which this run does not test under load; \
+                 set a fixed heap size to keep it"
             )
         })
     }
@@ -165,11 +155,9 @@ pub(crate) fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<P
 
 /// The distinct warnings.
 pub(crate) fn heap_warnings(checks: &[HeapCheck]) -> Vec<String> {
-    checks
-        .iter()
-        .filter(|check| !check.is_refused(checks))
-        .flat_map(HeapCheck::notes)
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .collect()
+    let mut warnings = BTreeSet::new();
+    for check in checks.iter().filter(|check| !check.is_refused(checks)) {
+        warnings.extend(check.notes().iter().map(|note| format!("container {}: {note}", check.container)));
+    }
+    warnings.into_iter().collect()
 }

@@ -117,6 +117,16 @@ impl UnknownSource {
         }
     }
 
+    /// Continues a sentence that starts with the setting.
+    const fn explanation(self) -> &'static str {
+        match self {
+            Self::Secret => "comes from a Secret, which is never read",
+            Self::ConfigMap => "comes from a ConfigMap that cannot be read",
+            Self::Start => "depends on the limit that the container started with",
+            Self::Unparsed => "cannot be parsed or resolved",
+        }
+    }
+
     /// The source of an unknown value in `text`, if it has one.
     fn within(text: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|source| text.contains(source.marker()))

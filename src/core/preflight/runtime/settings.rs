@@ -58,12 +58,8 @@ impl Launcher {
     fn options(&self, command: &Command) -> Vec<RuntimeOption> {
         let Some(arguments) = self.arguments(command) else {
             // An entrypoint script may pass any option on to the runtime.
-            return command
-                .words
-                .iter()
-                .filter(|word| word.starts_with('-'))
-                .map(|word| (word.clone(), None))
-                .collect();
+            let options = command.words.iter().filter(|word| word.starts_with('-'));
+            return options.map(|word| (word.clone(), None)).collect();
         };
         let (mut options, mut words) = (Vec::<RuntimeOption>::new(), arguments.iter());
         while let Some(word) = words.next() {

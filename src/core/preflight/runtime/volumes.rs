@@ -34,12 +34,8 @@ pub(crate) fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<O
         let names = volumes.iter().map(|volume| text(&volume["name"]).to_owned()).collect();
         let is_lowered = limit_of(container).is_none_or(|before| limit < before);
         let container = text(&container["name"]).to_owned();
-        (is_lowered && size.is_none_or(|size| size >= limit)).then_some(OversizedVolumes {
-            container,
-            names,
-            size,
-            limit,
-        })
+        let is_oversized = is_lowered && size.is_none_or(|size| size >= limit);
+        is_oversized.then_some(OversizedVolumes { container, names, size, limit })
     };
     group.containers(manifest).filter_map(check_container).collect()
 }
