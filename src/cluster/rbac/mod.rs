@@ -34,7 +34,6 @@ pub enum RbacFeature {
 /// One RBAC verb on one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Permission {
-    pub feature: RbacFeature,
     /// Empty for the core group.
     pub group: &'static str,
     pub resource: &'static str,
@@ -75,193 +74,171 @@ impl fmt::Display for Permission {
 
 /// A row of the tables below: verbs on one resource, with one reason.
 struct PermissionRule {
-    group: &'static str,
-    resource: &'static str,
-    subresource: &'static str,
+    /// The resource as kubectl names it: `RESOURCE[.GROUP][/SUBRESOURCE]`.
+    target: &'static str,
     verbs: &'static [&'static str],
     namespaced: bool,
     required: bool,
     why: &'static str,
 }
 
-const fn need(
-    resource: (&'static str, &'static str, &'static str),
-    verbs: &'static [&'static str],
-    why: &'static str,
-) -> PermissionRule {
-    let (group, resource, subresource) = resource;
-    PermissionRule { group, resource, subresource, verbs, namespaced: true, required: true, why }
+const fn required(target: &'static str, verbs: &'static [&'static str], why: &'static str) -> PermissionRule {
+    PermissionRule { target, verbs, namespaced: true, required: true, why }
 }
 
-const fn optional(mut rule: PermissionRule) -> PermissionRule {
-    rule.required = false;
-    rule
+const fn optional(target: &'static str, verbs: &'static [&'static str], why: &'static str) -> PermissionRule {
+    PermissionRule { target, verbs, namespaced: true, required: false, why }
 }
 
-const fn cluster_wide(mut rule: PermissionRule) -> PermissionRule {
-    rule.namespaced = false;
-    rule
+impl PermissionRule {
+    const fn cluster_wide(self) -> Self {
+        Self { namespaced: false, ..self }
+    }
+
+    fn permissions(&self) -> impl Iterator<Item = Permission> {
+        let Self { target, verbs, namespaced, required, why } = *self;
+        let (resource, subresource) = target.split_once('/').unwrap_or((target, ""));
+        let (resource, group) = resource.split_once('.').unwrap_or((resource, ""));
+        verbs.iter().map(move |verb| Permission { group, resource, subresource, verb, namespaced, required, why })
+    }
 }
 
 const READ: &[&str] = &["get", "list", "watch"];
 const LIST_WATCH: &[&str] = &["list", "watch"];
 const LIST: &[&str] = &["list"];
+const MANAGE: &[&str] = &["get", "list", "create", "update", "patch", "delete"];
 
 const ROLLOUT: &[PermissionRule] = &[
-    need(("", "pods", ""), READ, "read pod resources and resize status"),
-    need(("", "pods", "resize"), &["patch"], "resize running pods; the view, edit and admin roles do not include it"),
-    need(("apps", "deployments", ""), &["get"], "find the pods of a Deployment"),
-    need(("apps", "statefulsets", ""), &["get"], "find the pods of a StatefulSet"),
-    need(("apps", "daemonsets", ""), &["get"], "find the pods of a DaemonSet"),
-    need(("apps", "replicasets", ""), &["get", "list"], "identify the pods of the current template"),
-    optional(need(("batch", "jobs", ""), &["get"], "find the pods of a Job")),
-    need(
-        ("", "configmaps", ""),
-        &["get", "list", "create", "update", "patch"],
-        "store the record and read heap settings",
-    ),
-    optional(need((ARGO, "rollouts", ""), &["get"], "find the pods of a Rollout of Argo Rollouts")),
-    need(("coordination.k8s.io", "leases", ""), &["get", "create", "update", "patch"], "prevent concurrent runs"),
-    optional(need(
-        ("policy", "poddisruptionbudgets", ""),
+    required("pods", READ, "read pod resources and resize status"),
+    required("pods/resize", &["patch"], "resize running pods; the view, edit and admin roles do not include it"),
+    required("deployments.apps", &["get"], "find the pods of a Deployment"),
+    required("statefulsets.apps", &["get"], "find the pods of a StatefulSet"),
+    required("daemonsets.apps", &["get"], "find the pods of a DaemonSet"),
+    required("replicasets.apps", &["get", "list"], "identify the pods of the current template"),
+    optional("jobs.batch", &["get"], "find the pods of a Job"),
+    required("configmaps", &["get", "list", "create", "update", "patch"], "store the record and read heap settings"),
+    optional("rollouts.argoproj.io", &["get"], "find the pods of a Rollout of Argo Rollouts"),
+    required("leases.coordination.k8s.io", &["get", "create", "update", "patch"], "prevent concurrent runs"),
+    optional(
+        "poddisruptionbudgets.policy",
         LIST,
         "respect PDBs; without it, resizes that restart containers are refused",
-    )),
-    optional(need(
-        ("autoscaling", "horizontalpodautoscalers", ""),
-        LIST,
-        "detect an HPA that scales on the same resource",
-    )),
-    optional(need(
-        ("autoscaling.k8s.io", "verticalpodautoscalers", ""),
-        LIST,
-        "detect a VPA that changes the same pods",
-    )),
-    optional(need(("", "events", ""), &["create"], "emit Events when a run starts or ends")),
-    optional(need(("", "limitranges", ""), LIST, "fit a VPA recommendation to the namespace's limits")),
-    optional(need(("apps", "controllerrevisions", ""), LIST, "identify the pods of a DaemonSet's current template")),
-    optional(need(("", "resourcequotas", ""), LIST, "check that quotas allow resizing all pods")),
-    optional(need(("apps", "deployments", ""), LIST_WATCH, "select workloads, and share one watch across a fleet")),
-    optional(need(("apps", "statefulsets", ""), LIST, "select workloads by namespace or label")),
-    optional(need(("apps", "daemonsets", ""), LIST, "select workloads by namespace or label")),
-    optional(need((ARGO, "rollouts", ""), LIST, "select workloads by namespace or label")),
-    optional(need(("apps", "replicasets", ""), &["watch"], "share one watch across a fleet")),
-    optional(need(("", "configmaps", ""), &["watch"], "share one watch across a fleet")),
-    optional(cluster_wide(need(("", "nodes", ""), &["get"], "check that the target fits the pod's node"))),
-    optional(cluster_wide(need(("", "pods", ""), LIST, "compute free node capacity and predict preemptions"))),
-    optional(cluster_wide(need(("", "events", ""), LIST, "detect pods preempted by a resize"))),
-    optional(cluster_wide(need(("", "nodes", ""), LIST_WATCH, "share one node watch across a fleet"))),
-    optional(cluster_wide(need(("", "pods", ""), &["watch"], "share one cluster-wide pod watch across a fleet"))),
-    optional(cluster_wide(need(("", "events", ""), &["watch"], "share one preemption event watch across a fleet"))),
-    optional(cluster_wide(need(
-        (ADMISSION, "mutatingadmissionpolicies", ""),
+    ),
+    optional("horizontalpodautoscalers.autoscaling", LIST, "detect an HPA that scales on the same resource"),
+    optional("verticalpodautoscalers.autoscaling.k8s.io", LIST, "detect a VPA that changes the same pods"),
+    optional("events", &["create"], "emit Events when a run starts or ends"),
+    optional("limitranges", LIST, "fit a VPA recommendation to the namespace's limits"),
+    optional("controllerrevisions.apps", LIST, "identify the pods of a DaemonSet's current template"),
+    optional("resourcequotas", LIST, "check that quotas allow resizing all pods"),
+    optional("deployments.apps", LIST_WATCH, "select workloads, and share one watch across a fleet"),
+    optional("statefulsets.apps", LIST, "select workloads by namespace or label"),
+    optional("daemonsets.apps", LIST, "select workloads by namespace or label"),
+    optional("rollouts.argoproj.io", LIST, "select workloads by namespace or label"),
+    optional("replicasets.apps", &["watch"], "share one watch across a fleet"),
+    optional("configmaps", &["watch"], "share one watch across a fleet"),
+    optional("nodes", &["get"], "check that the target fits the pod's node").cluster_wide(),
+    optional("pods", LIST, "compute free node capacity and predict preemptions").cluster_wide(),
+    optional("events", LIST, "detect pods preempted by a resize").cluster_wide(),
+    optional("nodes", LIST_WATCH, "share one node watch across a fleet").cluster_wide(),
+    optional("pods", &["watch"], "share one cluster-wide pod watch across a fleet").cluster_wide(),
+    optional("events", &["watch"], "share one preemption event watch across a fleet").cluster_wide(),
+    optional(
+        "mutatingadmissionpolicies.admissionregistration.k8s.io",
         &["get"],
         "detect a pending persistence policy from an earlier run",
-    ))),
-    optional(cluster_wide(need(
-        (ADMISSION, "mutatingadmissionpolicies", ""),
-        LIST,
-        "name the policy that mutates a resize",
-    ))),
-    optional(cluster_wide(need(
-        (ADMISSION, "mutatingadmissionpolicybindings", ""),
+    )
+    .cluster_wide(),
+    optional("mutatingadmissionpolicies.admissionregistration.k8s.io", LIST, "name the policy that mutates a resize")
+        .cluster_wide(),
+    optional(
+        "mutatingadmissionpolicybindings.admissionregistration.k8s.io",
         LIST,
         "check a whole fleet for pending persistence policies",
-    ))),
-    optional(cluster_wide(need(
-        (ADMISSION, "mutatingwebhookconfigurations", ""),
+    )
+    .cluster_wide(),
+    optional(
+        "mutatingwebhookconfigurations.admissionregistration.k8s.io",
         LIST,
         "name the webhook that mutates a resize",
-    ))),
+    )
+    .cluster_wide(),
 ];
 
 const ANALYZE: &[PermissionRule] = &[
-    optional(cluster_wide(need(("", "services", ""), LIST, "discover Prometheus"))),
-    need(("", "services", ""), &["get"], "find the pods behind the Service of Prometheus, for a port-forward"),
-    need(("", "services", "proxy"), &["create"], "query Prometheus through the API server"),
-    need(("", "pods", ""), LIST, "find a pod of Prometheus for a port-forward"),
-    need(("", "pods", "portforward"), &["create", "get"], "query Prometheus through a port-forward"),
+    optional("services", LIST, "discover Prometheus").cluster_wide(),
+    required("services", &["get"], "find the pods behind the Service of Prometheus, for a port-forward"),
+    required("services/proxy", &["create"], "query Prometheus through the API server"),
+    required("pods", LIST, "find a pod of Prometheus for a port-forward"),
+    required("pods/portforward", &["create", "get"], "query Prometheus through a port-forward"),
 ];
 
 const EVICT: &[PermissionRule] = &[
-    need(("", "pods", ""), READ, "watch evicted pods terminate"),
-    need(("", "pods", "eviction"), &["create"], "evict pods"),
-    optional(need(("policy", "poddisruptionbudgets", ""), &["get", "list"], "name the PDB that blocks an eviction")),
-    optional(need(("apps", "deployments", ""), &["get"], "read the desired replica count")),
-    optional(need(("apps", "replicasets", ""), &["get", "list"], "read the desired replica count")),
-    optional(need(("apps", "statefulsets", ""), &["get"], "read the desired replica count")),
-    optional(need(("apps", "daemonsets", ""), &["get"], "read the desired replica count")),
-    optional(need(("batch", "jobs", ""), &["get"], "check whether an eviction would fail a Job")),
-    optional(need(
-        ("lifecycle.k8s.io", "evictionrequests", ""),
+    required("pods", READ, "watch evicted pods terminate"),
+    required("pods/eviction", &["create"], "evict pods"),
+    optional("poddisruptionbudgets.policy", &["get", "list"], "name the PDB that blocks an eviction"),
+    optional("deployments.apps", &["get"], "read the desired replica count"),
+    optional("replicasets.apps", &["get", "list"], "read the desired replica count"),
+    optional("statefulsets.apps", &["get"], "read the desired replica count"),
+    optional("daemonsets.apps", &["get"], "read the desired replica count"),
+    optional("jobs.batch", &["get"], "check whether an eviction would fail a Job"),
+    optional(
+        "evictionrequests.lifecycle.k8s.io",
         &["get", "list", "watch", "create", "patch", "delete"],
         "request a graceful eviction",
-    )),
-    optional(need(("lifecycle.k8s.io", "evictions", ""), READ, "follow a graceful eviction")),
-    optional(need(
-        ("lifecycle.k8s.io", "evictions", ""),
-        &["create", "patch"],
-        "drive a graceful eviction if no controller does",
-    )),
-    optional(need(
-        ("lifecycle.k8s.io", "evictions", "status"),
-        &["patch"],
-        "report as a responder, or drive an eviction",
-    )),
-    optional(need(("lifecycle.k8s.io", "evictionrequests", "status"), &["patch"], "drive a graceful eviction")),
+    ),
+    optional("evictions.lifecycle.k8s.io", READ, "follow a graceful eviction"),
+    optional("evictions.lifecycle.k8s.io", &["create", "patch"], "drive a graceful eviction if no controller does"),
+    optional("evictions.lifecycle.k8s.io/status", &["patch"], "report as a responder, or drive an eviction"),
+    optional("evictionrequests.lifecycle.k8s.io/status", &["patch"], "drive a graceful eviction"),
 ];
 
-const MANAGE: &[&str] = &["get", "list", "create", "update", "patch", "delete"];
-const ARGO: &str = "argoproj.io";
-const ADMISSION: &str = "admissionregistration.k8s.io";
-
 const PERSIST: &[PermissionRule] = &[
-    cluster_wide(need(
-        (ADMISSION, "mutatingadmissionpolicies", ""),
+    required(
+        "mutatingadmissionpolicies.admissionregistration.k8s.io",
         MANAGE,
         "apply the values at the next template change",
-    )),
-    cluster_wide(need(
-        (ADMISSION, "mutatingadmissionpolicybindings", ""),
+    )
+    .cluster_wide(),
+    required(
+        "mutatingadmissionpolicybindings.admissionregistration.k8s.io",
         MANAGE,
         "apply the values at the next template change",
-    )),
-    optional(cluster_wide(need(
-        (ADMISSION, "validatingadmissionpolicies", ""),
+    )
+    .cluster_wide(),
+    optional(
+        "validatingadmissionpolicies.admissionregistration.k8s.io",
         MANAGE,
         "warn users who change the workload with kubectl",
-    ))),
-    optional(cluster_wide(need(
-        (ADMISSION, "validatingadmissionpolicybindings", ""),
+    )
+    .cluster_wide(),
+    optional(
+        "validatingadmissionpolicybindings.admissionregistration.k8s.io",
         MANAGE,
         "warn users who change the workload with kubectl",
-    ))),
-    optional(need(("", "pods", ""), &["create"], "verify with a dry run that new pods get the values")),
-    need(("apps", "deployments", ""), &["patch"], "verify the admission policy with a dry-run patch of a Deployment"),
-    need(("apps", "statefulsets", ""), &["patch"], "verify the admission policy with a dry-run patch of a StatefulSet"),
-    need(("apps", "daemonsets", ""), &["patch"], "verify the admission policy with a dry-run patch of a DaemonSet"),
+    )
+    .cluster_wide(),
+    optional("pods", &["create"], "verify with a dry run that new pods get the values"),
+    required("deployments.apps", &["patch"], "verify the admission policy with a dry-run patch of a Deployment"),
+    required("statefulsets.apps", &["patch"], "verify the admission policy with a dry-run patch of a StatefulSet"),
+    required("daemonsets.apps", &["patch"], "verify the admission policy with a dry-run patch of a DaemonSet"),
 ];
 
 const ADOPT: &[PermissionRule] = &[
-    need(("apps", "deployments", ""), &["patch"], "write the values to the template of a Deployment"),
-    need(("apps", "replicasets", ""), &["patch", "delete"], "keep the pods of a Deployment while its template changes"),
-    need(("apps", "statefulsets", ""), &["patch"], "write the values to the template of a StatefulSet"),
-    need(("apps", "daemonsets", ""), &["patch"], "write the values to the template of a DaemonSet"),
-    optional(need(
-        (ARGO, "rollouts", ""),
-        &["patch"],
-        "write the values to the template of a Rollout of Argo Rollouts",
-    )),
-    optional(need((ARGO, "rollouts", "status"), &["patch"], "clear the outdated pod template hash of a Rollout")),
-    need(("apps", "controllerrevisions", ""), LIST, "find the new template of a DaemonSet"),
-    need(("", "pods", ""), &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
+    required("deployments.apps", &["patch"], "write the values to the template of a Deployment"),
+    required("replicasets.apps", &["patch", "delete"], "keep the pods of a Deployment while its template changes"),
+    required("statefulsets.apps", &["patch"], "write the values to the template of a StatefulSet"),
+    required("daemonsets.apps", &["patch"], "write the values to the template of a DaemonSet"),
+    optional("rollouts.argoproj.io", &["patch"], "write the values to the template of a Rollout of Argo Rollouts"),
+    optional("rollouts.argoproj.io/status", &["patch"], "clear the outdated pod template hash of a Rollout"),
+    required("controllerrevisions.apps", LIST, "find the new template of a DaemonSet"),
+    required("pods", &["patch"], "keep the pods of a StatefulSet or DaemonSet while its template changes"),
 ];
 
 const VERIFY_STARTUP: &[PermissionRule] = &[
-    need(("", "pods", ""), &["create"], "start a trial pod"),
-    need(("", "pods", ""), &["delete"], "delete the trial pod, or a replacement that does not start"),
-    need(("", "services", ""), LIST, "check that no Service would send traffic to a trial pod"),
-    need(("", "persistentvolumeclaims", ""), &["get"], "check that a trial pod mounts no exclusive volume"),
+    required("pods", &["create"], "start a trial pod"),
+    required("pods", &["delete"], "delete the trial pod, or a replacement that does not start"),
+    required("services", LIST, "check that no Service would send traffic to a trial pod"),
+    required("persistentvolumeclaims", &["get"], "check that a trial pod mounts no exclusive volume"),
 ];
 
 /// A feature's permissions, one per verb, in order of use.
@@ -274,21 +251,7 @@ pub fn permissions_for(feature: RbacFeature) -> Vec<Permission> {
         RbacFeature::Adopt => ADOPT,
         RbacFeature::VerifyStartup => VERIFY_STARTUP,
     };
-    rules
-        .iter()
-        .flat_map(|rule| {
-            rule.verbs.iter().map(|verb| Permission {
-                feature,
-                group: rule.group,
-                resource: rule.resource,
-                subresource: rule.subresource,
-                verb,
-                namespaced: rule.namespaced,
-                required: rule.required,
-                why: rule.why,
-            })
-        })
-        .collect()
+    rules.iter().flat_map(PermissionRule::permissions).collect()
 }
 
 /// Concurrent access reviews: enough to hide latency, few enough to avoid throttling.
@@ -300,18 +263,13 @@ pub async fn missing_permissions(
     namespace: &str,
     permissions: &[Permission],
 ) -> Result<Vec<Permission>, OperationError> {
-    let reviews: Api<SelfSubjectAccessReview> = Api::all(client.clone());
-    let review = |permission: Permission| {
-        let reviews = reviews.clone();
-        async move {
-            let response = reviews.create(&PostParams::default(), &access_review(&permission, namespace)).await;
-            let response = response
-                .map_err(|error| OperationError::new(format!("check the permission to {permission}"), &error))?;
-            let Some(status) = response.status else {
-                let operation = format!("check the permission to {permission}");
-                return Err(OperationError { operation, reason: "the access review has no status".to_owned() });
-            };
-            Ok((!status.allowed).then_some(permission))
+    let reviews = &Api::<SelfSubjectAccessReview>::all(client.clone());
+    let review = |permission: Permission| async move {
+        let operation = format!("check the permission to {permission}");
+        match reviews.create(&PostParams::default(), &access_review(&permission, namespace)).await {
+            Ok(SelfSubjectAccessReview { status: Some(status), .. }) => Ok((!status.allowed).then_some(permission)),
+            Ok(_) => Err(OperationError { operation, reason: "the access review has no status".to_owned() }),
+            Err(error) => Err(OperationError::new(operation, &error)),
         }
     };
     let results = futures::stream::iter(permissions.iter().copied()).map(review).buffered(MAX_CONCURRENT_REVIEWS);
@@ -351,15 +309,12 @@ pub(crate) fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str
     let (namespaced, cluster_scoped): (Vec<Permission>, Vec<Permission>) =
         permissions.iter().copied().partition(|permission| permission.namespaced);
     let mut documents = Vec::new();
-    if !namespaced.is_empty() {
-        let name = grant_name(&namespaced, user);
-        documents.push(role("Role", &name, Some(namespace), &namespaced));
-        documents.push(binding("Role", &name, Some(namespace), user));
-    }
-    if !cluster_scoped.is_empty() {
-        let name = grant_name(&cluster_scoped, user);
-        documents.push(role("ClusterRole", &name, None, &cluster_scoped));
-        documents.push(binding("ClusterRole", &name, None, user));
+    for (kind, namespace, permissions) in [("Role", Some(namespace), namespaced), ("ClusterRole", None, cluster_scoped)]
+    {
+        if !permissions.is_empty() {
+            let name = grant_name(&permissions, user);
+            documents.extend([role(kind, &name, namespace, &permissions), binding(kind, &name, namespace, user)]);
+        }
     }
     documents.join("---\n")
 }
@@ -391,9 +346,7 @@ pub(crate) fn reference_yaml() -> String {
         ("kapr-adopt", permissions_for(RbacFeature::Adopt)),
         ("kapr-verify-startup", permissions_for(RbacFeature::VerifyStartup)),
     ];
-    let documents: Vec<String> =
-        roles.iter().map(|(name, permissions)| role("ClusterRole", name, None, permissions)).collect();
-    text.push_str(&documents.join("---\n"));
+    text.push_str(&roles.map(|(name, permissions)| role("ClusterRole", name, None, &permissions)).join("---\n"));
     text
 }
 
