@@ -37,9 +37,8 @@ impl CommandError {
         Self { exit, error: error.into(), hints: Vec::new(), block: None }
     }
 
-    /// Creates an error from a message.
     pub(crate) fn from_message(exit: Exit, message: impl Into<String>) -> Self {
-        Self::new(exit, anyhow::anyhow!("{}", message.into()))
+        Self::new(exit, anyhow::Error::msg(message.into()))
     }
 
     pub fn usage(message: impl Into<String>) -> Self {
@@ -71,6 +70,7 @@ impl CommandError {
 
     /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters.
     pub fn render(&self, columns: usize) -> String {
+        let has_snippet = self.error.is::<SourceError>();
         let mut text = String::from("error: ");
         let mut printed = String::new();
         for (depth, cause) in self.error.chain().enumerate() {
@@ -81,7 +81,6 @@ impl CommandError {
             }
             let separator = if depth == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
-            let has_snippet = self.error.is::<SourceError>();
             let cleaned = if has_snippet { sanitize_lines(&cause) } else { sanitize(&cause).into_owned() };
             let _ = write!(text, "{separator}{cleaned}");
             printed.push_str(&cause);
@@ -91,7 +90,7 @@ impl CommandError {
             let _ = writeln!(text, "hint: {}", sanitize(hint));
         }
         // Wrapping would misalign a source snippet.
-        if !self.error.is::<SourceError>() {
+        if !has_snippet {
             text = wrap_paragraphs(&text, columns);
         }
         if let Some(block) = &self.block {
@@ -113,10 +112,10 @@ const ADMISSION_HINT: &str = "a run needs a ConfigMap and a Lease, both labelled
 
 impl From<ClusterError> for CommandError {
     fn from(error: ClusterError) -> Self {
-        let forbidden = matches!(error, ClusterError::Forbidden { .. });
-        let exit = if forbidden { Exit::Refused } else { Exit::Unexpected };
-        let base = Self::new(exit, error);
-        if forbidden { base.hint(CHECK_HINT) } else { base }
+        match error {
+            ClusterError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(CHECK_HINT),
+            _ => Self::new(Exit::Unexpected, error),
+        }
     }
 }
 
@@ -211,25 +210,22 @@ impl From<RunError<Self>> for CommandError {
 impl From<ConnectError> for CommandError {
     fn from(error: ConnectError) -> Self {
         // Connection failures are unexpected. All other errors are caused by flags or the kubeconfig.
-        let exit = match error {
+        match error {
             ConnectError::Credentials { .. }
             | ConnectError::InCluster { .. }
             | ConnectError::Client { .. }
             | ConnectError::ServerChanged { .. }
-            | ConnectError::NotRebuildable => Exit::Unexpected,
-            _ => Exit::Usage,
-        };
-        let is_kubeconfig_error = matches!(
-            error,
+            | ConnectError::NotRebuildable => Self::new(Exit::Unexpected, error),
             ConnectError::KubeconfigMissing { .. }
-                | ConnectError::KubeconfigIsDirectory { .. }
-                | ConnectError::KubeconfigUnreadable { .. }
-                | ConnectError::KubeconfigInvalid { .. }
-                | ConnectError::BadEntry { .. }
-                | ConnectError::NoCurrentContext { .. }
-        );
-        let base = Self::new(exit, error);
-        if is_kubeconfig_error { base.hint("specify another file with --kubeconfig or $KUBECONFIG") } else { base }
+            | ConnectError::KubeconfigIsDirectory { .. }
+            | ConnectError::KubeconfigUnreadable { .. }
+            | ConnectError::KubeconfigInvalid { .. }
+            | ConnectError::BadEntry { .. }
+            | ConnectError::NoCurrentContext { .. } => {
+                Self::new(Exit::Usage, error).hint("specify another file with --kubeconfig or $KUBECONFIG")
+            }
+            _ => Self::new(Exit::Usage, error),
+        }
     }
 }
 

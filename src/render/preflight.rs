@@ -85,6 +85,7 @@ const OMIT_EVICT: &str = "omit --on-infeasible=evict and --on-deferred=evict";
 const OMIT_HISTORY: &str = "omit --require-history (requireHistory in a file)";
 const OMIT_PERSIST: &str = "omit --persist to validate the values without persisting them";
 const OMIT_ADOPT: &str = "omit --persist=adopt to validate the values without persisting them";
+const ADD_ADOPT: &str = "add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout";
 const USE_REPLACE: &str =
     "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
 
@@ -100,14 +101,13 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
         E::MissingPermissions(missing) => permission_hints(missing),
         E::ResizeForbidden(_) => single("`kubectl kapr check` lists the missing permissions"),
         E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
-        E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => reasons.iter().take(MAX_LISTED).map(reason).collect(),
+        E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => {
+            reasons.iter().take(MAX_LISTED).map(describe_reason).collect()
+        }
         E::Irreversible(_) => single("a rollback could not restore the pods; pass --allow-one-way to continue"),
         E::DryRunRejected { workload, target, .. } => {
-            vec![format!(
-                "nothing was changed; for the result of every pod: {}{}",
-                command("plan", workload),
-                set_flags(target)
-            )]
+            let plan = command("plan", workload) + &set_flags(target);
+            vec![format!("nothing was changed; for the result of every pod: {plan}")]
         }
         E::QuotaExceeded { .. } => single("lower the values, select fewer pods with --steps, or raise the quota"),
         E::WouldPreempt { .. } => single("lower the request, free capacity on the node, or pass --allow-preemption"),
@@ -156,10 +156,8 @@ fn eviction_fallback_message(error: &EvictionFallbackError) -> String {
             "the template of {workload} does not have the new values: an evicted pod would be recreated without them"
         ),
         E::TemplateNotRolledOut(workload) => {
-            format!(
-                "{workload} {}: an evicted pod would be recreated from an older template",
-                rollout_blocker(workload).0
-            )
+            let (blocker, _) = rollout_blocker(workload);
+            format!("{workload} {blocker}: an evicted pod would be recreated from an older template")
         }
     }
 }
@@ -198,12 +196,7 @@ fn startup_check_hints(error: &StartupCheckError) -> Vec<String> {
         E::StartupCheckNotRecorded { workload, .. } => {
             vec![format!("end it with `{}`, then run this command again", command("rollback", workload))]
         }
-        E::ReplaceRequiresAdopt => {
-            vec![
-                "add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout"
-                    .to_owned(),
-            ]
-        }
+        E::ReplaceRequiresAdopt => vec![ADD_ADOPT.to_owned()],
         E::ReplaceBlocked { workload, budget } => {
             vec![format!("scale up or relax the budget: kubectl get pdb {budget} -n {}", workload.namespace)]
         }
@@ -224,8 +217,7 @@ fn adoption_message(error: &AdoptionError) -> String {
         }
         E::PodsLackValues { workload, pod, reason, count, .. } => {
             let reason = reason.as_ref().map_or("does not have them".to_owned(), ToString::to_string);
-            let more = if *count > 1 { format!(" (and {} more)", count - 1) } else { String::new() };
-            format!("not every pod of {workload} has the values: pod {pod} {reason}{more}")
+            format!("not every pod of {workload} has the values: pod {pod} {reason}{}", and_more(*count))
         }
         E::ManagedByTool { workload, managed_by } => {
             let (next, source) = (managed_by.next_sync(), managed_by.source());
@@ -250,14 +242,13 @@ fn adoption_hints(error: &AdoptionError) -> Vec<String> {
         E::PodsLackValues { workload, values, .. } => {
             vec![format!("to resize the pods and then adopt: {}", rollout_and_adopt(workload, values))]
         }
-        E::ManagedByTool { workload, managed_by } => vec![
-            format!("put the validated values into {} first: {}", managed_by.source(), command("commit", workload)),
-            format!(
-                "then apply them without replacing pods: {} -- {}",
-                command("adopt", workload),
-                managed_by.command()
-            ),
-        ],
+        E::ManagedByTool { workload, managed_by } => {
+            let (commit, adopt) = (command("commit", workload), command("adopt", workload));
+            vec![
+                format!("put the validated values into {} first: {commit}", managed_by.source()),
+                format!("then apply them without replacing pods: {adopt} -- {}", managed_by.command()),
+            ]
+        }
         E::ManifestSetsHoldField { .. } => {
             vec!["remove that field from the manifest first; removing it does not replace any pods".to_owned()]
         }
@@ -306,11 +297,7 @@ fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) ->
     if denial.cause.is_static_policy() {
         // Retrying cannot help: only new pods can get the values.
         let advice = "such pods cannot be resized in place: put the values into the template, which replaces the pods";
-        return vec![
-            history,
-            advice.to_owned(),
-            format!("{}{}", command("export", workload), set_flags(&denial.target)),
-        ];
+        return vec![history, advice.to_owned(), command("export", workload) + &set_flags(&denial.target)];
     }
     vec![history, format!("to try it again: kubectl kapr allow {workload} {revision} -n {}", workload.namespace)]
 }
@@ -322,11 +309,16 @@ fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, Ineligi
         count => format!("none of the {count} pods of {workload} is eligible"),
     };
     // A single reason goes into the message, because some outputs omit hints.
-    if let [only] = reasons { format!("{summary}: {}", reason(only)) } else { summary }
+    if let [only] = reasons { format!("{summary}: {}", describe_reason(only)) } else { summary }
 }
 
-fn reason((pod, pods, reason): &(Box<str>, usize, IneligibleReason)) -> String {
-    if *pods == 1 { format!("pod {pod} {reason}") } else { format!("pod {pod} (and {} more) {reason}", pods - 1) }
+fn describe_reason((pod, pods, reason): &(Box<str>, usize, IneligibleReason)) -> String {
+    format!("pod {pod}{} {reason}", and_more(*pods))
+}
+
+/// ` (and 2 more)` after the first of three pods, and nothing after the only one.
+pub(super) fn and_more(pods: usize) -> String {
+    if pods > 1 { format!(" (and {} more)", pods - 1) } else { String::new() }
 }
 
 fn heap_exceeds_limit(workload: &WorkloadRef, runtime: &runtime::HeapCheck) -> String {

@@ -84,8 +84,8 @@ async fn metrics_check(
             let mut series = response.series.iter().map(|series| &series.labels);
             series.any(|labels| *labels.metric == **metric && !labels.pod.is_empty() && !labels.container.is_empty())
         };
-        if evaluator.metrics().iter().all(has_series) { &mut available } else { &mut unavailable }
-            .push(evaluator.name());
+        let names = if evaluator.metrics().iter().all(has_series) { &mut available } else { &mut unavailable };
+        names.push(evaluator.name());
     }
     match find_http_source(server, &selector, now, |pod| !pod.is_empty()).await {
         Ok(Some(source)) => available.push(format!("latency and errors ({})", source.preset.name)),

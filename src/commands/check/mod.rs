@@ -1,7 +1,7 @@
 //! `kubectl kapr check`: read-only checks of a rollout's prerequisites.
 
-pub(crate) mod metrics;
-pub(crate) mod permissions;
+mod metrics;
+mod permissions;
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -14,7 +14,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::metrics::metrics_group;
-use self::permissions::{namespace_check, permissions_group};
+use self::permissions::{feature_name, namespace_check, permissions_group};
 use super::args::analysis::PrometheusFlags;
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
 use super::ui::printer::document;
@@ -26,7 +26,7 @@ use crate::cluster::rbac::{RbacFeature, grant_yaml, user_name};
 use crate::core::exit::Exit;
 use crate::core::persist::supports_policies;
 use crate::error::CommandResult;
-use crate::render::term::text::sanitize;
+use crate::render::term::text::{sanitize, sanitize_json};
 
 /// Check that the cluster, your permissions and this machine are ready for a rollout
 ///
@@ -43,13 +43,11 @@ pub struct CheckArgs {
 
 /// The values of `--grant`.
 fn grant_parser() -> impl TypedValueParser<Value = RbacFeature> {
-    choice([
-        (PossibleValue::new("rollout"), RbacFeature::Rollout),
-        (PossibleValue::new("evict"), RbacFeature::Evict),
-        (PossibleValue::new("persist"), RbacFeature::Persist),
-        (PossibleValue::new("adopt"), RbacFeature::Adopt),
-        (PossibleValue::new("verify-startup"), RbacFeature::VerifyStartup),
-    ])
+    use RbacFeature::{Adopt, Evict, Persist, Rollout, VerifyStartup};
+    choice(
+        [Rollout, Evict, Persist, Adopt, VerifyStartup]
+            .map(|feature| (PossibleValue::new(feature_name(feature)), feature)),
+    )
 }
 
 /// The result of a check.
@@ -146,7 +144,7 @@ pub(crate) async fn run(
         out.write_all(report.grant.as_deref().unwrap_or_default().as_bytes())?;
     } else if output.output == OutputFormat::Json {
         let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
-        writeln!(out, "{}", crate::render::term::text::sanitize_json(&text))?;
+        writeln!(out, "{}", sanitize_json(&text))?;
     } else if let Some(text) = document(&output.output, || json!(report))? {
         out.write_all(text.as_bytes())?;
     } else {
@@ -175,31 +173,28 @@ async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature)
 
 /// Checks the API server. Also returns its version if it is reachable.
 async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>) {
-    let mut checks = Vec::new();
+    let group = |checks| Group { name: "cluster", checks };
     let version = match server_version(&connection.read).await {
+        Ok(version) => version,
         Err(failure) => {
             let hint = "check the context and the network, and that you are logged in: kubectl cluster-info";
-            checks.push(Check::fail("server-reachable", failure.to_string(), hint));
-            None
-        }
-        Ok(version) => {
-            checks.push(Check::pass("server-reachable", connection_summary(connection)));
-            let text = format!("server version {version}");
-            checks.push(if version.supports_resize() {
-                Check::pass("server-version", text)
-            } else {
-                Check::fail("server-version", text, "resizing running pods needs Kubernetes 1.33 or newer")
-            });
-            checks.extend(namespace_check(connection).await);
-            checks.push(resize_check(serves_resize(&connection.read).await));
-            if !supports_policies(version.minor) {
-                let hint = "it requires Kubernetes 1.36; on older versions, use the output of kubectl kapr export";
-                checks.push(Check::warn("server-persistence", "--persist is not supported on this version", hint));
-            }
-            Some(version)
+            return (group(vec![Check::fail("server-reachable", failure.to_string(), hint)]), None);
         }
     };
-    (Group { name: "cluster", checks }, version)
+    let mut checks = vec![Check::pass("server-reachable", connection_summary(connection))];
+    let text = format!("server version {version}");
+    checks.push(if version.supports_resize() {
+        Check::pass("server-version", text)
+    } else {
+        Check::fail("server-version", text, "resizing running pods needs Kubernetes 1.33 or newer")
+    });
+    checks.extend(namespace_check(connection).await);
+    checks.push(resize_check(serves_resize(&connection.read).await));
+    if !supports_policies(version.minor) {
+        let hint = "it requires Kubernetes 1.36; on older versions, use the output of kubectl kapr export";
+        checks.push(Check::warn("server-persistence", "--persist is not supported on this version", hint));
+    }
+    (group(checks), Some(version))
 }
 
 fn connection_summary(connection: &Connection) -> String {
@@ -228,10 +223,7 @@ fn resize_check(served: Result<bool, OperationError>) -> Check {
 const TOLERATED_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 fn machine_group(connection: &Connection) -> Group {
-    let mut checks = Vec::new();
-    if let Some(skew) = connection.clock_skew() {
-        checks.push(skew_check(skew));
-    }
+    let mut checks = Vec::from_iter(connection.clock_skew().map(skew_check));
     let path = std::env::var_os("PATH").unwrap_or_default();
     checks.push(shadow_check(&shadowing_plugins(std::env::split_paths(&path))));
     Group { name: "this machine", checks }
@@ -250,17 +242,9 @@ fn skew_check(skew: SignedDuration) -> Check {
 
 /// Finds plugins that shadow a subcommand: for `kubectl kapr rollout`, kubectl tries `kubectl-kapr-rollout` first.
 fn shadowing_plugins(path: impl Iterator<Item = PathBuf>) -> BTreeSet<PathBuf> {
-    let mut plugins = BTreeSet::new();
-    for directory in path {
-        let Ok(entries) = std::fs::read_dir(directory) else { continue };
-        for entry in entries.flatten() {
-            let name = entry.file_name();
-            if name.to_string_lossy().starts_with("kubectl-kapr-") && is_executable(&entry.path()) {
-                plugins.insert(entry.path());
-            }
-        }
-    }
-    plugins
+    let entries = path.filter_map(|directory| std::fs::read_dir(directory).ok()).flatten().flatten();
+    let plugins = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("kubectl-kapr-"));
+    plugins.map(|entry| entry.path()).filter(|path| is_executable(path)).collect()
 }
 
 #[cfg(unix)]

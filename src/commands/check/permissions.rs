@@ -69,7 +69,7 @@ async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
     absent
 }
 
-fn feature_name(feature: RbacFeature) -> &'static str {
+pub(super) fn feature_name(feature: RbacFeature) -> &'static str {
     match feature {
         RbacFeature::Rollout => "rollout",
         RbacFeature::Analyze => "analyze",
@@ -95,18 +95,14 @@ fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) 
     let describe = |permissions: &[Permission]| {
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
     };
-    if !required.is_empty() {
-        let text = format!("you may not {name} in namespace {namespace}: no permission to {}", describe(&required));
-        vec![Check::warn(id, text, hint)]
+    let action = format!("{name} in namespace {namespace}");
+    vec![if !required.is_empty() {
+        Check::warn(id, format!("you may not {action}: no permission to {}", describe(&required)), hint)
     } else if !denied.is_empty() {
-        let text = format!(
-            "you may {name} in namespace {namespace}, but with limitations: no permission to {}",
-            describe(denied)
-        );
-        vec![Check::warn(id, text, hint)]
+        Check::warn(id, format!("you may {action}, but with limitations: no permission to {}", describe(denied)), hint)
     } else {
-        vec![Check::pass(id, format!("you may {name} in namespace {namespace}"))]
-    }
+        Check::pass(id, format!("you may {action}"))
+    }]
 }
 
 fn missing_check(text: &str, permission: Permission) -> Check {

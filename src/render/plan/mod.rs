@@ -1,17 +1,19 @@
 //! The plan as a table and as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::format::document::Document;
+use super::preflight::and_more;
 use super::term::page::Page;
 use super::term::table::{Column, Table, TruncateAt};
 use super::term::text;
 use super::usage;
 use crate::core::model::policy::Pause;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::persist::owner;
 use crate::core::preflight::capacity::Shortage;
 use crate::core::preflight::plan::{BeforeAfter, Plan, PodPlan};
@@ -68,7 +70,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
         page.line(&format!("{} {hidden} more: -o wide shows all", text::ELLIPSIS));
     }
     page.gap();
-    notes(view, &mut page);
+    grouped_pod_notes(&view.preflight.plan, &mut page);
     workload_notes(view, &mut page);
     page.gap();
     page.line(&counts(view, too_large.len()));
@@ -76,32 +78,29 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
 }
 
 fn header(view: &PlanView<'_>, page: &mut Page) {
-    if let Some(context) = view.context {
-        page.field("context", &text::sanitize(context));
-    }
-    page.field("namespace", &text::sanitize(&view.preflight.workload.reference.namespace));
-    page.field("workload", &text::sanitize(&view.preflight.workload.reference.to_string()));
-    page.field("revision", view.spec.revision().short());
-    page.fields("change", &changes(view.spec.recommendation.containers(), &view.preflight.plan));
-    let steps =
-        view.preflight.plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
+    let PlanView { context, spec, preflight } = view;
+    let (plan, workload, revision) = (&preflight.plan, &preflight.workload.reference, spec.revision());
+    sanitized_fields(page, "context", context);
+    page.field("namespace", &text::sanitize(&workload.namespace));
+    page.field("workload", &text::sanitize(&workload.to_string()));
+    page.field("revision", revision.short());
+    page.fields("change", &changes(spec.recommendation.containers(), plan));
+    let steps = plan.steps.iter().map(|step| format!("{} ({})", step.share, text::plural(step.pods, "pod")));
     page.field("steps", &steps.collect::<Vec<_>>().join(", "));
-    if view.spec.policy.pause == Pause::Manual {
+    if spec.policy.pause == Pause::Manual {
         page.field("pause", MANUAL_PAUSE);
     }
-    if let Some(mode) = view.spec.policy.verify_startup {
+    if let Some(mode) = spec.policy.verify_startup {
         page.field("startup", description(mode));
     }
-    let min_duration = view.preflight.plan.min_duration(&view.spec.policy);
-    if view.preflight.plan.to_change() > 0 && !min_duration.is_zero() {
+    let min_duration = plan.min_duration(&spec.policy);
+    if plan.to_change() > 0 && !min_duration.is_zero() {
         page.field("time", &format!("at least {}", humantime::format_duration(min_duration)));
     }
-    for warning in view.spec.policy.steps.warnings(view.preflight.plan.eligible().count()) {
+    for warning in spec.policy.steps.warnings(plan.eligible().count()) {
         page.field("note", &warning);
     }
-    let revision = view.spec.revision();
-    if let Some(denial) = view.preflight.record.denial(&revision) {
-        let workload = &view.preflight.workload.reference;
+    if let Some(denial) = preflight.record.denial(&revision) {
         let namespace = &workload.namespace;
         let next_step = if denial.cause.is_static_policy() {
             "such pods cannot be resized in place: put the values into the template".to_owned()
@@ -115,7 +114,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
 
 /// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct old values are listed.
 pub(crate) fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
-    let line = |(name, resources): (&String, &crate::core::model::resources::Resources)| {
+    let line = |(name, resources): (&String, &Resources)| {
         let values = resources.present().map(|(key, value)| {
             let before = current_values(plan, name, key);
             let new = key.display(value);
@@ -189,7 +188,7 @@ const fn verdict(pod: &PodPlan) -> &'static str {
 
 /// `requests.cpu 20m→25m`; the container is named where there are several.
 fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
-    let container_change = |(name, resources): (&String, &crate::core::model::resources::Resources)| {
+    let container_change = |(name, resources): (&String, &Resources)| {
         let before = pod.before.get(name).copied().unwrap_or_default();
         let values = resources.present().map(|(key, value)| {
             let (old, new) = match before.get(key) {
@@ -244,79 +243,58 @@ impl NoteKind {
 }
 
 fn pod_notes(pod: &PodPlan) -> Vec<(NoteKind, String)> {
-    let mut out = Vec::new();
-    match &pod.eligibility {
-        Err(reason) => out.push((NoteKind::Refused(reason.code()), reason.to_string())),
-        Ok(eligible) => {
-            out.extend(
-                pod.one_way
-                    .iter()
-                    .map(|one_way| (NoteKind::OneWay, format!("{one_way}; `rollout` requires --allow-one-way"))),
-            );
-            out.extend(eligible.restart_warning().map(|message| (NoteKind::Restarts, message)));
-            out.extend(
-                eligible.warnings.iter().map(|warning| (NoteKind::Warning(warning.code()), warning.to_string())),
-            );
-        }
-    }
-    out
+    let eligible = match &pod.eligibility {
+        Ok(eligible) => eligible,
+        Err(reason) => return vec![(NoteKind::Refused(reason.code()), reason.to_string())],
+    };
+    let one_way = pod.one_way.iter().map(|change| format!("{change}; `rollout` requires --allow-one-way"));
+    one_way
+        .map(|message| (NoteKind::OneWay, message))
+        .chain(eligible.restart_warning().map(|message| (NoteKind::Restarts, message)))
+        .chain(eligible.warnings.iter().map(|warning| (NoteKind::Warning(warning.code()), warning.to_string())))
+        .collect()
 }
 
-/// Each distinct note with its pods, then the dry run's results and capacity warnings.
-fn notes(view: &PlanView<'_>, page: &mut Page) {
+/// Each distinct note about pods, with the pods that it applies to.
+fn grouped_pod_notes(plan: &Plan, page: &mut Page) {
     let mut groups = BTreeMap::<(NoteKind, String), Vec<&str>>::new();
-    for pod in &view.preflight.plan.pods {
-        for (kind, message) in pod_notes(pod) {
-            groups.entry((kind, message)).or_default().push(&pod.name);
+    for pod in &plan.pods {
+        for note in pod_notes(pod) {
+            groups.entry(note).or_default().push(&pod.name);
         }
     }
     let mut last_label = "";
     for ((kind, message), pods) in &groups {
         let label = if kind.label() == last_label { "" } else { kind.label() };
         last_label = kind.label();
-        let message = text::sanitize(message);
-        let line = match kind {
-            NoteKind::Refused(code) => {
-                format!("{} ({code}): {message}", describe_pods(pods, view.preflight.plan.pods.len()))
-            }
-            NoteKind::OneWay | NoteKind::Restarts | NoteKind::Warning(_) => {
-                format!("{}: {message}", describe_pods(pods, view.preflight.plan.pods.len()))
-            }
-        };
-        page.field(label, &line);
-    }
-    for (at, (dry_run, refusal)) in view.preflight.dry_run_rejections().enumerate() {
-        let label = if at == 0 { "server" } else { "" };
-        let others = dry_run.pods.len().saturating_sub(1);
-        let more = if others > 0 { format!(" (and {others} more)") } else { String::new() };
-        page.field(
-            label,
-            &format!("pod {}{more}: {}", text::sanitize(&dry_run.pod), text::sanitize(&refusal.to_string())),
-        );
-    }
-    if let Some(message) = view.preflight.too_large_warning(view.spec) {
-        page.field("too large", &text::sanitize(&message));
-    }
-    for (at, shortage) in view.preflight.shortages().iter().enumerate() {
-        let label = if at == 0 { "too full" } else { "" };
-        page.field(label, &format!("{}: the rest would be Deferred", text::sanitize(&shortage.to_string())));
+        let code = if let NoteKind::Refused(code) = kind { format!(" ({code})") } else { String::new() };
+        page.field(label, &format!("{}{code}: {}", describe_pods(pods, plan.pods.len()), text::sanitize(message)));
     }
 }
 
-/// Workload-level errors and warnings.
+/// The dry run's rejections, capacity warnings, and the workload's errors and warnings.
 fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
-    let safety = view.preflight.safety.errors(&view.preflight.record, view.spec);
-    let conflicts = view.preflight.conflict_errors(view.spec).into_iter().chain(safety);
-    let conflicts = conflicts.chain(view.preflight.metrics.as_ref().err().cloned());
-    for (at, error) in conflicts.chain(view.preflight.capacity_errors(view.spec)).enumerate() {
-        page.field(if at == 0 { "blocked" } else { "" }, &text::sanitize(&error.to_string()));
-    }
-    for (at, note) in view.preflight.notes(view.spec).iter().enumerate() {
-        page.field(if at == 0 { "note" } else { "" }, &text::sanitize(note));
-    }
-    if let Some(message) = view.preflight.rollback_warning() {
-        page.field("rollback", &text::sanitize(&message));
-    }
+    let PlanView { spec, preflight, .. } = view;
+    let rejections = preflight.dry_run_rejections();
+    let rejections =
+        rejections.map(|(dry_run, reason)| format!("pod {}{}: {reason}", dry_run.pod, and_more(dry_run.pods.len())));
+    sanitized_fields(page, "server", rejections);
+    sanitized_fields(page, "too large", preflight.too_large_warning(spec));
+    let shortages = preflight.shortages().into_iter().map(|shortage| format!("{shortage}: the rest would be Deferred"));
+    sanitized_fields(page, "too full", shortages);
+    let mut errors = preflight.conflict_errors(spec);
+    errors.extend(preflight.safety.errors(&preflight.record, spec));
+    errors.extend(preflight.metrics.as_ref().err().cloned());
+    errors.extend(preflight.capacity_errors(spec));
+    sanitized_fields(page, "blocked", errors);
+    sanitized_fields(page, "note", preflight.notes(spec));
+    sanitized_fields(page, "rollback", preflight.rollback_warning());
+}
+
+/// Prints the values under one label, and nothing if there is none.
+fn sanitized_fields(page: &mut Page, label: &str, values: impl IntoIterator<Item = impl Display>) {
+    let values = values.into_iter().map(|value| text::sanitize(&value.to_string()).into_owned());
+    page.fields(label, &values.collect::<Vec<_>>());
 }
 
 /// `all 11 pods`, or `2 pods, web-1 and …`.
@@ -329,9 +307,8 @@ fn describe_pods(pods: &[&str], total: usize) -> String {
 
 fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     let plan = &view.preflight.plan;
-    let (eligible, refused) = (plan.eligible().count(), plan.ineligible().count());
-    let (to_change, unselected) = (plan.to_change(), plan.unselected());
-    let waiting = plan.waiting();
+    let (to_change, at_target, refused) = (plan.to_change(), plan.at_target(), plan.ineligible().count());
+    let (waiting, unselected) = (plan.waiting(), plan.unselected());
     let mut warnings = Vec::new();
     if too_large > 0 {
         warnings.push(format!("{too_large} too large for the node"));
@@ -342,7 +319,6 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
         warnings.push(format!("{deferred} without node capacity"));
     }
     let warnings = if warnings.is_empty() { String::new() } else { format!(" ({})", warnings.join(", ")) };
-    let at_target = eligible - to_change - unselected - waiting;
     let mut line = format!("{to_change} to change{warnings}, {at_target} at target, {refused} refused");
     if waiting > 0 {
         let _ = write!(line, ", {waiting} with a pending resize");
@@ -375,7 +351,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "target": view.spec.recommendation.containers(),
         "policy": view.preflight.policy(view.spec).for_record(),
         "steps": plan.steps.iter().map(|step| json!({"share": step.share, "pods": step.pods})).collect::<Vec<_>>(),
-        "oneWay": plan.one_way().into_iter().map(|one_way| with_message(json!(one_way), one_way)).collect::<Vec<_>>(),
+        "oneWay": plan.one_way().into_iter().map(with_message).collect::<Vec<_>>(),
         "denied": view.preflight.record.denial(&revision),
         "serverRefused": refused.collect::<Vec<_>>(),
         "tooLarge": view.preflight.too_large_warning(view.spec).into_iter().collect::<Vec<_>>(),
@@ -390,7 +366,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
             "pods": plan.pods.len(),
             "eligible": eligible,
             "toChange": plan.to_change(),
-            "atTarget": eligible - plan.to_change() - plan.unselected() - plan.waiting(),
+            "atTarget": plan.at_target(),
             "waiting": plan.waiting(),
             "inNoStep": plan.unselected(),
             "refused": plan.pods.len() - eligible,
@@ -406,7 +382,7 @@ fn pod_json(pod: &PodPlan) -> Value {
         "node": pod.node,
         "step": pod.step,
         "before": pod.before,
-        "oneWay": pod.one_way.iter().map(|one_way| with_message(json!(one_way), one_way)).collect::<Vec<_>>(),
+        "oneWay": pod.one_way.iter().map(with_message).collect::<Vec<_>>(),
     });
     if let Some(pod_level) = &pod.pod_level {
         out["podResources"] = json!(pod_level);
@@ -421,11 +397,11 @@ fn pod_json(pod: &PodPlan) -> Value {
             .into();
             out["changes"] = json!(eligible.changes);
             out["restarts"] = json!(eligible.restarts);
-            out["concerns"] = eligible.warnings.iter().map(|warning| with_message(json!(warning), warning)).collect();
+            out["concerns"] = eligible.warnings.iter().map(with_message).collect();
         }
         Err(refusal) => {
             out["verdict"] = "refused".into();
-            out["refusal"] = with_message(json!(refusal), refusal);
+            out["refusal"] = with_message(refusal);
         }
     }
     out
@@ -437,8 +413,9 @@ fn runtime_json(heap_check: &runtime::HeapCheck) -> Value {
     value
 }
 
-fn with_message(mut value: Value, message: &impl std::fmt::Display) -> Value {
-    value["message"] = message.to_string().into();
+fn with_message(item: &(impl Serialize + Display)) -> Value {
+    let mut value = json!(item);
+    value["message"] = item.to_string().into();
     value
 }
 
