@@ -108,6 +108,12 @@ const LIST_WATCH: &[&str] = &["list", "watch"];
 const LIST: &[&str] = &["list"];
 const MANAGE: &[&str] = &["get", "list", "create", "update", "patch", "delete"];
 
+const MUTATING_POLICIES: &str = "mutatingadmissionpolicies.admissionregistration.k8s.io";
+const MUTATING_BINDINGS: &str = "mutatingadmissionpolicybindings.admissionregistration.k8s.io";
+const MUTATING_WEBHOOKS: &str = "mutatingwebhookconfigurations.admissionregistration.k8s.io";
+const VALIDATING_POLICIES: &str = "validatingadmissionpolicies.admissionregistration.k8s.io";
+const VALIDATING_BINDINGS: &str = "validatingadmissionpolicybindings.admissionregistration.k8s.io";
+
 const ROLLOUT: &[PermissionRule] = &[
     required("pods", READ, "read pod resources and resize status"),
     required("pods/resize", &["patch"], "resize running pods; the view, edit and admin roles do not include it"),
@@ -142,26 +148,10 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("nodes", LIST_WATCH, "share one node watch across a fleet").cluster_wide(),
     optional("pods", &["watch"], "share one cluster-wide pod watch across a fleet").cluster_wide(),
     optional("events", &["watch"], "share one preemption event watch across a fleet").cluster_wide(),
-    optional(
-        "mutatingadmissionpolicies.admissionregistration.k8s.io",
-        &["get"],
-        "detect a pending persistence policy from an earlier run",
-    )
-    .cluster_wide(),
-    optional("mutatingadmissionpolicies.admissionregistration.k8s.io", LIST, "name the policy that mutates a resize")
-        .cluster_wide(),
-    optional(
-        "mutatingadmissionpolicybindings.admissionregistration.k8s.io",
-        LIST,
-        "check a whole fleet for pending persistence policies",
-    )
-    .cluster_wide(),
-    optional(
-        "mutatingwebhookconfigurations.admissionregistration.k8s.io",
-        LIST,
-        "name the webhook that mutates a resize",
-    )
-    .cluster_wide(),
+    optional(MUTATING_POLICIES, &["get"], "detect a pending persistence policy from an earlier run").cluster_wide(),
+    optional(MUTATING_POLICIES, LIST, "name the policy that mutates a resize").cluster_wide(),
+    optional(MUTATING_BINDINGS, LIST, "check a whole fleet for pending persistence policies").cluster_wide(),
+    optional(MUTATING_WEBHOOKS, LIST, "name the webhook that mutates a resize").cluster_wide(),
 ];
 
 const ANALYZE: &[PermissionRule] = &[
@@ -193,30 +183,10 @@ const EVICT: &[PermissionRule] = &[
 ];
 
 const PERSIST: &[PermissionRule] = &[
-    required(
-        "mutatingadmissionpolicies.admissionregistration.k8s.io",
-        MANAGE,
-        "apply the values at the next template change",
-    )
-    .cluster_wide(),
-    required(
-        "mutatingadmissionpolicybindings.admissionregistration.k8s.io",
-        MANAGE,
-        "apply the values at the next template change",
-    )
-    .cluster_wide(),
-    optional(
-        "validatingadmissionpolicies.admissionregistration.k8s.io",
-        MANAGE,
-        "warn users who change the workload with kubectl",
-    )
-    .cluster_wide(),
-    optional(
-        "validatingadmissionpolicybindings.admissionregistration.k8s.io",
-        MANAGE,
-        "warn users who change the workload with kubectl",
-    )
-    .cluster_wide(),
+    required(MUTATING_POLICIES, MANAGE, "apply the values at the next template change").cluster_wide(),
+    required(MUTATING_BINDINGS, MANAGE, "apply the values at the next template change").cluster_wide(),
+    optional(VALIDATING_POLICIES, MANAGE, "warn users who change the workload with kubectl").cluster_wide(),
+    optional(VALIDATING_BINDINGS, MANAGE, "warn users who change the workload with kubectl").cluster_wide(),
     optional("pods", &["create"], "verify with a dry run that new pods get the values"),
     required("deployments.apps", &["patch"], "verify the admission policy with a dry-run patch of a Deployment"),
     required("statefulsets.apps", &["patch"], "verify the admission policy with a dry-run patch of a StatefulSet"),
