@@ -52,10 +52,18 @@ pub(crate) fn check_containers_fit(
     pod_level: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,
 ) -> Result<(), IneligibleReason> {
-    let check = |container: Option<&str>, resources: Resources, key, own_key| {
-        let values = resources.get(key).zip(pod_level.get(own_key));
-        let Some((wanted, own)) = values.filter(|(wanted, own)| wanted > own) else { return Ok(()) };
-        Err(IneligibleReason::ExceedsPodLevel { container: container.map(str::to_owned), key, wanted, own_key, own })
+    let check = |container: Option<&str>, resources: Resources, key, pod_key| {
+        let values = resources.get(key).zip(pod_level.get(pod_key));
+        let Some((requested, pod_value)) = values.filter(|(requested, pod_value)| requested > pod_value) else {
+            return Ok(());
+        };
+        Err(IneligibleReason::ExceedsPodLevel {
+            container: container.map(str::to_owned),
+            key,
+            requested,
+            pod_key,
+            pod_value,
+        })
     };
     let sum = pod.footprint(&resources_of);
     for (request, limit) in ResourceKey::PAIRS {

@@ -33,11 +33,12 @@ pub enum ResizeState {
 /// sync (10 s).
 pub(crate) const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
 
-pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
+/// The state of the resize to `target`, which has all values of each container that it names.
+pub fn classify(view: &PodView, target: &ContainerResources) -> ResizeState {
     if let Some(reason) = gone_reason(view) {
         return ResizeState::Gone(reason);
     }
-    if let Some(difference) = spec_difference(view, want) {
+    if let Some(difference) = spec_difference(view, target) {
         return ResizeState::Foreign(difference);
     }
     // Before 1.34 the kubelet reports no observedGeneration, so only conditions and values are available.
@@ -60,24 +61,24 @@ pub fn classify(view: &PodView, want: &ContainerResources) -> ResizeState {
             ResizeState::InProgress
         };
     }
-    classify_by_values(view, want)
+    classify_by_values(view, target)
 }
 
 /// Whether the pod runs with these values, ignoring other pending spec changes.
-pub(crate) fn runs_with(view: &PodView, want: &ContainerResources) -> bool {
-    classify_by_values(view, want) == ResizeState::Applied
+pub(crate) fn runs_with(view: &PodView, target: &ContainerResources) -> bool {
+    classify_by_values(view, target) == ResizeState::Applied
 }
 
 /// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next
 /// start.
-pub(crate) fn is_configured(view: &PodView, want: &ContainerResources) -> bool {
+pub(crate) fn is_configured(view: &PodView, target: &ContainerResources) -> bool {
     let reports = |(name, resources): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
         container.is_some_and(|container| {
             is_allocated(container, resources) && actual_difference(name, container, resources).is_none()
         })
     };
-    classify(view, &ContainerResources::new()) == ResizeState::Applied && want.iter().all(reports)
+    classify(view, &ContainerResources::new()) == ResizeState::Applied && target.iter().all(reports)
 }
 
 /// Whether `to` raises a memory limit that `from` has.
@@ -137,9 +138,9 @@ pub(crate) fn gone_reason(view: &PodView) -> Option<&'static str> {
     }
 }
 
-/// Describes the first spec value that differs from `want`.
-pub(crate) fn spec_difference(view: &PodView, want: &ContainerResources) -> Option<String> {
-    for (name, resources) in want {
+/// Describes the first spec value that differs from `target`.
+pub(crate) fn spec_difference(view: &PodView, target: &ContainerResources) -> Option<String> {
+    for (name, resources) in target {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Some(format!("container {name} is not in the pod"));
         };
@@ -155,10 +156,10 @@ pub(crate) fn spec_difference(view: &PodView, want: &ContainerResources) -> Opti
 }
 
 /// Classifies by values alone, when no condition applies.
-fn classify_by_values(view: &PodView, want: &ContainerResources) -> ResizeState {
+fn classify_by_values(view: &PodView, target: &ContainerResources) -> ResizeState {
     let mut all_allocated = true;
     let mut difference = None;
-    for (name, resources) in want {
+    for (name, resources) in target {
         let Some(container) = view.containers.get(name.as_str()) else { return ResizeState::Pending };
         // The status of a stopped container only echoes the allocation, which proves nothing.
         if !matches!(container.state, ContainerState::Running { .. }) {
@@ -175,14 +176,14 @@ fn classify_by_values(view: &PodView, want: &ContainerResources) -> ResizeState 
     }
 }
 
-fn is_allocated(container: &ContainerView, want: &Resources) -> bool {
+fn is_allocated(container: &ContainerView, target: &Resources) -> bool {
     let Some(allocated) = container.allocated else { return true };
-    ResourceKey::REQUESTS.into_iter().all(|key| want.get(key).is_none() || want.get(key) == allocated.get(key))
+    ResourceKey::REQUESTS.into_iter().all(|key| target.get(key).is_none() || target.get(key) == allocated.get(key))
 }
 
-fn actual_difference(name: &str, container: &ContainerView, want: &Resources) -> Option<String> {
+fn actual_difference(name: &str, container: &ContainerView, target: &Resources) -> Option<String> {
     let Some(actual) = container.actual else { return Some(format!("container {name} reports no resources")) };
-    let (key, desired) = want.present().find(|(key, desired)| !equal_for_kernel(*key, *desired, actual.get(*key)))?;
+    let (key, desired) = target.present().find(|(key, desired)| !equal_for_kernel(*key, *desired, actual.get(*key)))?;
     Some(format!(
         "container {name} {key} is {}, expected {}",
         exact_or_absent(key, actual.get(key)),

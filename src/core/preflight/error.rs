@@ -17,132 +17,81 @@ use crate::core::startup::preflight::TrialBlocker;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum PreflightError {
+    /// Reported instead of `WorkloadNotFound` if the user can read namespaces.
     NamespaceNotFound(String),
+    /// Also reported for a missing namespace that the user cannot read.
     WorkloadNotFound(WorkloadRef),
+    /// Access reviews denied permissions that the command requires.
     MissingPermissions(Box<MissingPermissions>),
     /// RBAC rejected the dry run, with this message.
     ResizeForbidden(String),
-    Denied {
-        workload: WorkloadRef,
-        revision: Revision,
-        denial: Box<Denial>,
-    },
-    /// `reasons` has the first pod and the number of pods for each distinct reason.
-    NoEligiblePods {
-        workload: WorkloadRef,
-        reasons: Vec<(Box<str>, usize, IneligibleReason)>,
-    },
+    /// The revision failed on this workload before, and `allow` has not lifted the denial.
+    Denied { workload: WorkloadRef, revision: Revision, denial: Box<Denial> },
+    /// Every pod is ineligible. `reasons` has the first pod and the number of pods for each distinct reason.
+    NoEligiblePods { workload: WorkloadRef, reasons: Vec<(Box<str>, usize, IneligibleReason)> },
+    /// A change cannot be rolled back in place, and `--allow-one-way` is not set.
     Irreversible(IrreversibleChange),
-    DryRunRejected {
-        workload: WorkloadRef,
-        target: ContainerResources,
-        pod: Box<str>,
-        reason: Box<IneligibleReason>,
-    },
-    QuotaExceeded {
-        workload: WorkloadRef,
-        shortage: Box<Shortage>,
-    },
-    WouldPreempt {
-        workload: WorkloadRef,
-        victims: Preemption,
-    },
+    /// Admission rejected or mutated the server-side dry run of this pod's resize.
+    DryRunRejected { workload: WorkloadRef, target: ContainerResources, pod: Box<str>, reason: Box<IneligibleReason> },
+    /// Resizing all selected pods would exceed a `ResourceQuota`.
+    QuotaExceeded { workload: WorkloadRef, shortage: Box<Shortage> },
+    /// The scheduler would preempt other pods, and `--allow-preemption` is not set.
+    WouldPreempt { workload: WorkloadRef, victims: Preemption },
     /// A container would restart, and a PodDisruptionBudget never allows that.
-    RestartBlocked {
-        pod: Box<str>,
-        reason: String,
-    },
-    HeapExceedsLimit {
-        workload: WorkloadRef,
-        runtime: Box<runtime::HeapCheck>,
-    },
+    RestartBlocked { pod: Box<str>, reason: String },
+    /// A memory limit would be lowered below an explicit heap size.
+    HeapExceedsLimit { workload: WorkloadRef, runtime: Box<runtime::HeapCheck> },
     /// `--require-history` found usage above the memory limit, or too little data.
-    HistoryRisk {
-        workload: WorkloadRef,
-        container: String,
-        finding: String,
-        exceeds_memory_limit: bool,
-    },
+    HistoryRisk { workload: WorkloadRef, container: String, finding: String, exceeds_memory_limit: bool },
     /// No Prometheus is configured, and discovery found none to use, for `reason`. `candidates` has the flags for each
     /// Service.
-    PrometheusNotConfigured {
-        needed_by: String,
-        reason: String,
-        candidates: Vec<String>,
-    },
+    PrometheusNotConfigured { needed_by: String, reason: String, candidates: Vec<String> },
     /// Prometheus cannot be reached or queried, for this reason.
     MetricsUnavailable(String),
     /// The analysis could not reach a verdict, for this reason.
     AnalysisUnusable(String),
 
     /// The API server, at `version`, does not serve `MutatingAdmissionPolicy`.
-    PersistUnsupported {
-        workload: WorkloadRef,
-        version: String,
-    },
-    NotPersistable {
-        workload: WorkloadRef,
-        reason: String,
-    },
-    NewPodsRejected {
-        workload: WorkloadRef,
-        message: String,
-    },
+    PersistUnsupported { workload: WorkloadRef, version: String },
+    /// The workload's kind or template does not support `--persist`.
+    NotPersistable { workload: WorkloadRef, reason: String },
+    /// Admission would reject a new pod with the values. `message` is the API server's.
+    NewPodsRejected { workload: WorkloadRef, message: String },
     /// `--persist=adopt` cannot work, for the reason that `adopt` would give.
     NotAdoptable(Box<Self>),
     /// `--persist=adopt` with steps that do not select every pod.
-    LastStepIncomplete {
-        selected: usize,
-        eligible: usize,
-    },
+    LastStepIncomplete { selected: usize, eligible: usize },
     /// Pods have crashed at the validated values.
-    UnhealthyPods {
-        workload: WorkloadRef,
-        pods: Vec<UnhealthyPod>,
-        can_roll_back: bool,
-    },
+    UnhealthyPods { workload: WorkloadRef, pods: Vec<UnhealthyPod>, can_roll_back: bool },
 
     /// An operator sets the workload's resources. `reason` continues a sentence that starts with the workload.
-    OperatorManaged {
-        workload: WorkloadRef,
-        reason: String,
-    },
+    OperatorManaged { workload: WorkloadRef, reason: String },
     /// The resource type on the command line is an operator's custom resource.
-    OperatorManagedType {
-        kind: &'static str,
-        name: String,
-        source: ResourceSource,
-    },
+    OperatorManagedType { kind: &'static str, name: String, source: ResourceSource },
+    /// The stable pods of an Argo Rollout are about to be replaced.
     ArgoUpdateInProgress(WorkloadRef),
-    ArgoPersistUnsupported {
-        workload: WorkloadRef,
-        mode: Persist,
-    },
+    /// The mode uses admission policies, which match only built-in kinds.
+    ArgoPersistUnsupported { workload: WorkloadRef, mode: Persist },
 
+    /// From `adopt` or `--persist=adopt`.
     Adoption(AdoptionError),
+    /// From `--on-deferred=evict` or `--on-infeasible=evict`.
     EvictionFallback(EvictionFallbackError),
+    /// From `--verify-startup`.
     StartupCheck(StartupCheckError),
 }
 
 /// Why the values cannot be adopted into the pod template.
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionError {
+    /// The record has no run to take the values from.
     NoValidatedRun(WorkloadRef),
-    RunUnfinished {
-        workload: WorkloadRef,
-        run: u32,
-    },
-    RunNotValidated {
-        workload: WorkloadRef,
-        run: u32,
-        outcome: &'static str,
-    },
+    /// The run is still active.
+    RunUnfinished { workload: WorkloadRef, run: u32 },
+    /// The run ended with `outcome` instead of passing every step.
+    RunNotValidated { workload: WorkloadRef, run: u32, outcome: &'static str },
     /// A rollback restored the values of this earlier, aborted run.
-    RestoredValuesNotValidated {
-        workload: WorkloadRef,
-        run: u32,
-        values: ContainerResources,
-    },
+    RestoredValuesNotValidated { workload: WorkloadRef, run: u32, values: ContainerResources },
     /// `count` pods lack the values. `pod` is the first, with its reason if it is ineligible.
     PodsLackValues {
         workload: WorkloadRef,
@@ -152,19 +101,11 @@ pub enum AdoptionError {
         count: usize,
     },
     /// The next sync or upgrade would revert an adoption.
-    ManagedByTool {
-        workload: WorkloadRef,
-        managed_by: ManagedBy,
-    },
-    ManifestSetsHoldField {
-        workload: WorkloadRef,
-        field: &'static str,
-    },
+    ManagedByTool { workload: WorkloadRef, managed_by: ManagedBy },
+    /// Applying the manifest would overwrite `field`, which keeps pods from being replaced.
+    ManifestSetsHoldField { workload: WorkloadRef, field: &'static str },
     /// `reason` continues a sentence that starts with the workload.
-    AdoptionRefused {
-        workload: WorkloadRef,
-        reason: String,
-    },
+    AdoptionRefused { workload: WorkloadRef, reason: String },
 }
 
 /// Why evicting a pod would not give its replacement the values.
@@ -182,19 +123,12 @@ pub enum EvictionFallbackError {
 /// Why `--verify-startup` cannot run.
 #[derive(Clone, PartialEq, Debug)]
 pub enum StartupCheckError {
-    TrialPodUnsafe {
-        workload: WorkloadRef,
-        reason: TrialBlocker,
-    },
+    /// `--verify-startup=pod` cannot safely create a trial pod.
+    TrialPodUnsafe { workload: WorkloadRef, reason: TrialBlocker },
+    /// The replacement pod is created from the template, so the template must get the values.
     ReplaceRequiresAdopt,
     /// `--verify-startup` was added to the command that resumes a run, which keeps its recorded settings.
-    StartupCheckNotRecorded {
-        workload: WorkloadRef,
-        run: u32,
-    },
+    StartupCheckNotRecorded { workload: WorkloadRef, run: u32 },
     /// The PodDisruptionBudget allows no eviction for `--verify-startup=replace`.
-    ReplaceBlocked {
-        workload: WorkloadRef,
-        budget: String,
-    },
+    ReplaceBlocked { workload: WorkloadRef, budget: String },
 }

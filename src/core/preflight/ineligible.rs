@@ -10,12 +10,14 @@ use crate::core::model::resize::POD_LIMIT_ADVICE;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 
 /// Why a run may not resize a pod. This is a result, not an error.
+///
+/// The field names are those of the JSON output, where `words` is the API server's message.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case", rename_all_fields = "camelCase", tag = "code")]
 pub enum IneligibleReason {
-    NotRunning {
-        phase: &'static str,
-    },
+    /// `phase` is `status.phase`.
+    NotRunning { phase: &'static str },
+    /// The pod has a `deletionTimestamp`.
     Terminating,
     /// A pod that is already unready cannot validate the change.
     NotReady,
@@ -23,33 +25,24 @@ pub enum IneligibleReason {
     OlderTemplate,
     /// Only with `--only-current`: the current template is unknown.
     TemplateUnknown,
+    /// The API server rejects a resize of a static pod.
     MirrorPod,
+    /// The API server rejects a resize of a Windows pod.
     Windows,
     /// Before Kubernetes 1.35.
     PodLevelResources,
-    ContainerMissing {
-        container: String,
-        nearest: Option<String>,
-        /// The pod's containers.
-        known: Vec<String>,
-    },
-    InitContainer {
-        container: String,
-    },
+    /// `known` has the pod's containers, and `nearest` the one with a similar name.
+    ContainerMissing { container: String, nearest: Option<String>, known: Vec<String> },
+    /// The target names an init container that is not a sidecar.
+    InitContainer { container: String },
     /// `state` is the waiting reason, `terminated` or `no status yet`.
-    ContainerNotRunning {
-        container: String,
-        state: String,
-    },
+    ContainerNotRunning { container: String, state: String },
     /// A startup CPU boost is active, so the container's regular values are not set yet.
     #[serde(rename = "boosted")]
-    StartupBoost {
-        container: String,
-    },
-    QosWouldChange {
-        from: &'static str,
-        to: &'static str,
-    },
+    StartupBoost { container: String },
+    /// The API server rejects a resize that changes the quality of service class.
+    QosWouldChange { from: &'static str, to: &'static str },
+    /// The target conflicts with one of the container's unchanged values.
     RequestAboveLimit {
         container: String,
         request: ResourceKey,
@@ -62,86 +55,54 @@ pub enum IneligibleReason {
     ExceedsPodLevel {
         container: Option<String>,
         key: ResourceKey,
-        wanted: u64,
-        own_key: ResourceKey,
-        own: u64,
+        #[serde(rename = "wanted")]
+        requested: u64,
+        #[serde(rename = "ownKey")]
+        pod_key: ResourceKey,
+        #[serde(rename = "own")]
+        pod_value: u64,
     },
     /// Kubernetes 1.33 cannot lower a memory limit without `resizePolicy: RestartContainer`.
-    MemoryLimitDecrease {
-        container: String,
-        from: u64,
-        to: u64,
-    },
+    MemoryLimitDecrease { container: String, from: u64, to: u64 },
     /// Kubernetes 1.33 cannot add a memory limit without `resizePolicy: RestartContainer`.
-    MemoryLimitAdded {
-        container: String,
-    },
+    MemoryLimitAdded { container: String },
     /// The kubelet never completes a resize while the pod has fractional bytes of memory. `whole` has the rounded-up
     /// values.
-    FractionOfByte {
-        whole: ContainerResources,
-    },
+    FractionOfByte { whole: ContainerResources },
     /// A limit of 0 means no limit, and the kubelet keeps the existing one.
-    LimitRemoved {
-        container: String,
-        key: ResourceKey,
-    },
+    LimitRemoved { container: String, key: ResourceKey },
     /// A VerticalPodAutoscaler would revert the resize.
-    ManagedByVpa {
-        name: String,
-        mode: String,
-    },
-    /// This and the next three variants come from the server-side dry run and hold its message.
-    LimitRange {
-        words: String,
-    },
-    ResourceQuota {
-        words: String,
-    },
+    ManagedByVpa { name: String, mode: String },
+    /// A `LimitRange` rejected the server-side dry run.
+    LimitRange { words: String },
+    /// A `ResourceQuota` rejected the dry run.
+    ResourceQuota { words: String },
+    /// The dry run was rejected for any other reason.
     #[serde(rename = "server-refuses")]
-    ServerRejected {
-        words: String,
-    },
+    ServerRejected { words: String },
     /// Admission accepted the resize but mutated the values.
     #[serde(rename = "altered")]
-    Mutated {
-        words: String,
-    },
+    Mutated { words: String },
 
     // No check produces the remaining variants. They stay because serialized names are never removed
     // (`tests/fixtures/wire-names.txt`).
     /// Unused: the kubelet reports a limit below current usage as a failed resize.
-    MemoryInUse {
-        container: String,
-        limit: u64,
-        in_use: u64,
-    },
+    MemoryInUse { container: String, limit: u64, in_use: u64 },
     /// Unused: such a pod stays eligible, and the plan marks it `too large`.
-    NodeAllocatable {
-        node: String,
-        key: ResourceKey,
-        requested: u64,
-        allocatable: u64,
-    },
+    NodeAllocatable { node: String, key: ResourceKey, requested: u64, allocatable: u64 },
     /// Unused, like [`Self::NodeAllocatable`].
-    NodeCapacity {
-        words: String,
-    },
+    NodeCapacity { words: String },
     /// Unused: the kubelet reports the resize as Infeasible.
-    StaticCpuManager {
-        node: String,
-    },
+    StaticCpuManager { node: String },
     /// Unused: a run does not start while another one is active on the same pods.
     #[serde(rename = "touched-by-other-run")]
-    SelectedByOtherRun {
-        run: String,
-    },
+    SelectedByOtherRun { run: String },
 }
 
 impl IneligibleReason {
     /// Identifies the admission plugin from its message, because quota and `LimitRange` errors have no structured
     /// cause.
-    pub(crate) fn from_admission_message(words: &str) -> Self {
+    pub(crate) fn from_admission_message(message: &str) -> Self {
         const QUOTA: [&str; 2] = ["exceeded quota", "failed quota"];
         const RANGE: [&str; 5] = [
             "maximum cpu usage per",
@@ -150,8 +111,8 @@ impl IneligibleReason {
             "minimum memory usage per",
             "max limit to request ratio per",
         ];
-        let matches_any = |plugin: &[&str]| plugin.iter().any(|part| words.contains(part));
-        let words = words.to_owned();
+        let matches_any = |plugin: &[&str]| plugin.iter().any(|part| message.contains(part));
+        let words = message.to_owned();
         if matches_any(&QUOTA) {
             Self::ResourceQuota { words }
         } else if matches_any(&RANGE) {
@@ -236,8 +197,8 @@ impl fmt::Display for IneligibleReason {
                 let (value, max) = request.display_pair(*request_value, *limit_value);
                 write!(f, "container {container:?} would have {request} {value} above {limit} {max}: {CHANGE_BOTH}")
             }
-            Self::ExceedsPodLevel { container, key, wanted, own_key, own } => {
-                write_exceeds_pod_level(f, container.as_deref(), (*key, *wanted), (*own_key, *own))
+            Self::ExceedsPodLevel { container, key, requested, pod_key, pod_value } => {
+                write_exceeds_pod_level(f, container.as_deref(), (*key, *requested), (*pod_key, *pod_value))
             }
             Self::ManagedByVpa { name, mode } => {
                 write!(f, "VerticalPodAutoscaler {name:?} in mode {mode} {VPA_ADVICE}")
@@ -325,7 +286,7 @@ pub enum PodWarning {
         #[serde(skip_serializing_if = "Option::is_none")]
         container: Option<String>,
         #[serde(flatten)]
-        moved: TargetShift,
+        shift: TargetShift,
     },
     /// A VerticalPodAutoscaler in mode Initial overrides the values in new pods.
     VpaInitial { name: String },
@@ -346,9 +307,9 @@ pub enum PodWarning {
 }
 
 impl PodWarning {
-    pub fn hpa(hpa: &Hpa, target: &UtilizationTarget, moved: TargetShift) -> Self {
+    pub fn hpa(hpa: &Hpa, target: &UtilizationTarget, shift: TargetShift) -> Self {
         let UtilizationTarget { key, container, .. } = target.clone();
-        Self::Hpa { name: hpa.name.clone(), key, by: hpa.to_string(), container, moved }
+        Self::Hpa { name: hpa.name.clone(), key, by: hpa.to_string(), container, shift }
     }
 
     /// The stable code, for JSON and grouping.
@@ -369,13 +330,13 @@ impl PodWarning {
 impl fmt::Display for PodWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Hpa { by, key, container, moved, .. } => {
+            Self::Hpa { by, key, container, shift, .. } => {
                 let of = container.as_ref().map(|name| format!(" of container {name:?}")).unwrap_or_default();
-                let (before, after) = key.display_pair(moved.before, moved.after);
+                let (before, after) = key.display_pair(shift.before, shift.after);
                 write!(
                     f,
-                    "{by} targets {}% of {key}{of}: {before} per pod now, {after} after the resize; {moved}",
-                    moved.percent
+                    "{by} targets {}% of {key}{of}: {before} per pod now, {after} after the resize; {shift}",
+                    shift.percent
                 )
             }
             Self::VpaInitial { name } => {

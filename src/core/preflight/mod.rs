@@ -276,7 +276,7 @@ impl PreflightReport {
         self.server_minor >= preemption::RESIZE_PREEMPTION_SINCE
     }
 
-    /// Warnings about the run's consequences.
+    /// Warnings about the run's consequences. Some apply only when a run starts, not when it is resumed.
     pub fn notes(&self, spec: &RunSpec) -> Vec<String> {
         let (workload, target, mode) = (&self.workload, spec.recommendation.containers(), spec.policy.persist);
         let is_new_run = self.starts_new_run(spec);

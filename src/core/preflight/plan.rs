@@ -29,7 +29,7 @@ pub struct Plan {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PlannedStep {
     pub share: Share,
-    /// Pods at target at the end of the step.
+    /// The number of pods at target at the end of the step.
     pub pods: usize,
 }
 
@@ -129,7 +129,7 @@ pub(super) fn effective_resources(
     (BeforeAfter { before, after: pod_level::effective(pod, template, after) }, pod_level_change.map(Box::new))
 }
 
-/// Interner for container resources.
+/// Deduplicates container resources, so that pods with the same values share one allocation.
 #[derive(Default)]
 struct ResourcesInterner {
     interned: BTreeSet<Arc<ContainerResources>>,
@@ -204,18 +204,18 @@ impl Plan {
     }
 
     /// Selected pods that have the target in their spec but not in their status.
-    pub fn waiting(&self) -> usize {
+    pub fn pending(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| eligible.is_pending && pod.step.is_some()).count()
     }
 
     /// Whether a selected pod lacks the target in its spec or its status.
     pub(crate) fn has_changes(&self) -> bool {
-        self.to_change() + self.waiting() > 0
+        self.to_change() + self.pending() > 0
     }
 
     /// Eligible pods that need no change.
     pub(crate) fn at_target(&self) -> usize {
-        self.eligible().count() - self.to_change() - self.waiting() - self.unselected()
+        self.eligible().count() - self.to_change() - self.pending() - self.unselected()
     }
 
     /// Eligible pods that are not at target and that no step selects.

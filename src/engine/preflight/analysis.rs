@@ -86,17 +86,17 @@ impl PreflightRunner<'_> {
         if !spec.policy.analysis.needs_prometheus() {
             return Ok(spec.policy.analysis.is_enabled().then_some(server));
         }
-        let refused = PreflightError::AnalysisUnusable;
-        let query_failed = |error: MetricsError| refused(error.to_string());
+        let unusable = PreflightError::AnalysisUnusable;
+        let query_failed = |error: MetricsError| unusable(error.to_string());
         let mut policy = self.with_prometheus(spec, "the analysis", &mut report.notices).await?.policy.analysis;
         let metrics = connect(&policy.prometheus, self.connection, &spec.recommendation.workload.namespace);
         let metrics = metrics.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))?;
-        check_lookback(&policy, Duration::ZERO).map_err(refused)?;
+        check_lookback(&policy, Duration::ZERO).map_err(unusable)?;
         let sent_at = self.clock.now();
         let reported = metrics.time().await.map_err(query_failed)?;
         let now = self.clock.now();
         server.skew = skew(reported, sent_at, now);
-        check_skew(server.skew).map_err(refused)?;
+        check_skew(server.skew).map_err(unusable)?;
         let probe =
             SeriesProbe { metrics: &metrics, expected: &expected_pods(report, spec, pods), now, skew: server.skew };
         policy.http_metrics = None;
@@ -111,7 +111,7 @@ impl PreflightRunner<'_> {
         };
         for named in &policy.evaluators {
             for checked in probe.check(&policy, named).await.map_err(query_failed)? {
-                let checked = checked.map_err(refused)?;
+                let checked = checked.map_err(unusable)?;
                 accept(&checked, &mut report.warnings);
                 report.warnings.extend(checked.availability_warning(&named.name));
             }
@@ -125,7 +125,7 @@ impl PreflightRunner<'_> {
                     results.push((candidate.clone(), availability));
                 }
             }
-            let selection = auto::select(&policy, results).map_err(refused)?;
+            let selection = auto::select(&policy, results).map_err(unusable)?;
             policy.evaluators = selection.evaluators;
             report.notices.push(selection.summary);
             report.warnings.extend(selection.warnings);

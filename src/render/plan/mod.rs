@@ -56,8 +56,8 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     let (shown, hidden) = rows(&view.preflight.plan, wide);
     let mut table = Table::new(COLUMNS, wide);
     let too_large = view.preflight.too_large();
-    for (at, pod) in &shown {
-        let verdict = if too_large.contains(at) { "too large" } else { verdict(pod) };
+    for (index, pod) in &shown {
+        let verdict = if too_large.contains(index) { "too large" } else { verdict(pod) };
         table.row(row(view, pod, verdict, wide));
     }
     table.fit(page.columns(), &[(CHANGE, TruncateAt::End), (NOTE, TruncateAt::End), (NAME, TruncateAt::Middle)]);
@@ -172,8 +172,8 @@ fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String
     };
     let node = pod.node.as_deref().unwrap_or_default().to_owned();
     let dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell };
-    let (share, remark) = (share.unwrap_or_default(), note(pod, wide));
-    [pod.name.to_string(), node, dash(share), verdict.into(), dash(change), dash(restarts), dash(remark)]
+    let (share, note) = (share.unwrap_or_default(), note(pod, wide));
+    [pod.name.to_string(), node, dash(share), verdict.into(), dash(change), dash(restarts), dash(note)]
 }
 
 const fn verdict(pod: &PodPlan) -> &'static str {
@@ -308,7 +308,7 @@ fn describe_pods(pods: &[&str], total: usize) -> String {
 fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     let plan = &view.preflight.plan;
     let (to_change, at_target, refused) = (plan.to_change(), plan.at_target(), plan.ineligible().count());
-    let (waiting, unselected) = (plan.waiting(), plan.unselected());
+    let (pending, unselected) = (plan.pending(), plan.unselected());
     let mut warnings = Vec::new();
     if too_large > 0 {
         warnings.push(format!("{too_large} too large for the node"));
@@ -320,8 +320,8 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     }
     let warnings = if warnings.is_empty() { String::new() } else { format!(" ({})", warnings.join(", ")) };
     let mut line = format!("{to_change} to change{warnings}, {at_target} at target, {refused} refused");
-    if waiting > 0 {
-        let _ = write!(line, ", {waiting} with a pending resize");
+    if pending > 0 {
+        let _ = write!(line, ", {pending} with a pending resize");
     }
     if unselected > 0 {
         let _ = write!(line, ", {unselected} in no step");
@@ -367,7 +367,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
             "eligible": eligible,
             "toChange": plan.to_change(),
             "atTarget": plan.at_target(),
-            "waiting": plan.waiting(),
+            "waiting": plan.pending(),
             "inNoStep": plan.unselected(),
             "refused": plan.pods.len() - eligible,
         },

@@ -274,6 +274,7 @@ pub(crate) fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool
     })
 }
 
+/// The shortage of the resource for which the fewest pods fit, if any pod does not fit.
 fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: Resources) -> Option<Shortage> {
     let shortage_of = |key: ResourceKey| {
         let sums = pods
