@@ -233,14 +233,9 @@ fn scale(unit: &str) -> Option<(i32, u32)> {
     })
 }
 
-macro_rules! quantity_text {
+/// Serializes the type as a quantity string.
+macro_rules! serde_as_quantity {
     ($type:ident) => {
-        impl std::str::FromStr for $type {
-            type Err = QuantityError;
-            fn from_str(text: &str) -> Result<Self, QuantityError> {
-                Self::parse(text)
-            }
-        }
         impl Serialize for $type {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_str(self)
@@ -254,8 +249,8 @@ macro_rules! quantity_text {
         }
     };
 }
-quantity_text!(Millicores);
-quantity_text!(Bytes);
+serde_as_quantity!(Millicores);
+serde_as_quantity!(Bytes);
 
 #[cfg(test)]
 mod tests {
