@@ -114,7 +114,7 @@ impl From<ClusterError> for CommandError {
     fn from(error: ClusterError) -> Self {
         match error {
             ClusterError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(CHECK_HINT),
-            _ => Self::new(Exit::Unexpected, error),
+            ClusterError::Unknown { .. } => Self::new(Exit::Unexpected, error),
         }
     }
 }
