@@ -13,15 +13,17 @@ use crate::commands::session::{Session, print, write_stderr};
 use crate::commands::ui::printer;
 use crate::commands::ui::screen::Screen;
 use crate::core::exit::Exit;
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::Status;
 use crate::core::status::watch::{RunWatcher, WatchedWorkload};
 use crate::engine::StatusReader;
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
+use crate::render::format::document::Document;
 use crate::render::status::json;
 use crate::render::status::list;
 use crate::render::status::workload::StatusView;
 use crate::render::term::mode::Progress;
+use crate::render::term::text::{sanitize, sanitize_json};
 use crate::render::{Streams, reporter};
 use crate::store::KubeStore;
 
@@ -37,15 +39,24 @@ pub(crate) async fn watch_workload(
     workload: WorkloadView,
 ) -> CommandResult {
     match session.output.output {
-        OutputFormat::Json | OutputFormat::Yaml => watch_as_documents(session, reader, workload).await,
         OutputFormat::Table | OutputFormat::Wide => watch_as_events(session, reader, workload).await,
-        _ => Err(CommandError::usage("-w requires -o table, json or yaml")),
+        _ => watch_as_documents(session, reader, workload).await,
     }
+}
+
+/// One change of a workload, in any format other than a table.
+fn format_change(format: &OutputFormat, workload: &WorkloadRef, document: Document<'_>) -> CommandResult<String> {
+    Ok(match format {
+        OutputFormat::Name => super::name_line(workload),
+        OutputFormat::Json => sanitize_json(&document.to_compact_json()).into_owned(),
+        OutputFormat::Yaml => format!("---\n{}", printer::yaml(&document)?),
+        _ => printer::document(format, || document)?.unwrap_or_default(),
+    })
 }
 
 /// One document for each change.
 async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
-    let (context, yaml) = (session.connection.context.as_deref(), session.output.output == OutputFormat::Yaml);
+    let context = session.connection.context.as_deref();
     let mut printed = None;
     let mut print_error = None;
     let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
@@ -55,12 +66,7 @@ async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload
         compared.fields["holder"]["renewedAt"] = Value::Null;
         let compared = Sha256::digest(compared.to_compact_json());
         if printed.replace(compared) != Some(compared) {
-            let value = json::json(&view);
-            let text = if yaml {
-                printer::yaml(&value).map(|text| format!("---\n{text}"))
-            } else {
-                Ok(value.to_compact_json())
-            };
+            let text = format_change(&session.output.output, &status.workload, json::json(&view));
             if let Err(error) = text.and_then(|text| print(&text)) {
                 print_error = Some(error);
                 return ControlFlow::Break(());
@@ -98,7 +104,7 @@ async fn watch_as_events(session: &Session, reader: &KubeReader<'_>, workload: W
     let ended = screen.during(until_interrupt(Box::pin(reader.watch(workload, &mut show)))).await;
     let finished = screen.finish();
     if let Some(reason) = gone_reason {
-        write_stderr(&format!("{}\n", crate::render::term::text::sanitize(&reason)));
+        write_stderr(&format!("{}\n", sanitize(&reason)));
     }
     let exit = ended?;
     finished?;
@@ -158,21 +164,10 @@ fn rows(
     all_namespaces: bool,
     needs_header: bool,
 ) -> CommandResult<String> {
-    match session.output.output {
-        OutputFormat::Json => Ok(records.iter().flat_map(|row| [list::item(row).to_string(), "\n".into()]).collect()),
-        OutputFormat::Yaml => Err(CommandError::usage("-w without a workload requires -o table, wide or json")),
-        OutputFormat::Table
-        | OutputFormat::Wide
-        | OutputFormat::Name
-        | OutputFormat::JsonPath(_)
-        | OutputFormat::Html
-        | OutputFormat::Markdown => {
-            let table = super::table(session, records, all_namespaces);
-            Ok(if needs_header || session.output.no_headers {
-                table
-            } else {
-                table.split_inclusive('\n').skip(1).collect()
-            })
-        }
+    let format = &session.output.output;
+    if !matches!(format, OutputFormat::Table | OutputFormat::Wide) {
+        return records.iter().map(|row| format_change(format, &row.workload, list::item(row).into())).collect();
     }
+    let table = super::table(session, records, all_namespaces);
+    Ok(if needs_header || session.output.no_headers { table } else { table.split_inclusive('\n').skip(1).collect() })
 }
