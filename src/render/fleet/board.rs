@@ -28,7 +28,10 @@ struct Row {
     /// Pods selected by the steps so far.
     selected: usize,
     pods: usize,
+    /// The phase of the current step, or the cause of the rollback.
     status: String,
+    /// The current wait, which is shown instead of `status`.
+    wait: Option<String>,
     is_rolling_back: bool,
     ended: Option<(Timestamp, WorkloadOutcome)>,
 }
@@ -46,15 +49,16 @@ impl Row {
             }
             RunEvent::StepStarted { step, wanted: desired, eligible, .. } => {
                 (self.step, self.selected, self.pods) = (step + 1, *desired, *eligible);
-                self.status.clear();
+                self.set_status("");
             }
-            RunEvent::StepAtTarget { .. } => "pausing".clone_into(&mut self.status),
-            RunEvent::AnalysisStarted { .. } => "analyzing".clone_into(&mut self.status),
+            RunEvent::StepAtTarget { .. } => self.set_status("pausing"),
+            RunEvent::AnalysisStarted { .. } => self.set_status("analyzing"),
             RunEvent::RollbackStarted { cause, .. } => {
-                (self.is_rolling_back, self.status) = (true, text::sanitize(&cause.to_string()).into_owned());
+                self.is_rolling_back = true;
+                self.set_status(&text::sanitize(&cause.to_string()));
             }
-            RunEvent::Waiting { on: Some(on) } if !self.is_rolling_back => {
-                self.status = format!("waiting {}", wording::waiting_for(on));
+            RunEvent::Waiting { on } if !self.is_rolling_back => {
+                self.wait = on.as_ref().map(|on| format!("waiting {}", wording::waiting_for(on)));
             }
             RunEvent::Waiting { .. }
             | RunEvent::Pod(_)
@@ -63,6 +67,10 @@ impl Row {
             | RunEvent::Notice { .. }
             | RunEvent::Result(_) => {}
         }
+    }
+
+    fn set_status(&mut self, status: &str) {
+        (self.status, self.wait) = (status.to_owned(), None);
     }
 
     const fn is_running(&self) -> bool {
@@ -129,8 +137,9 @@ impl Board {
             .into_owned();
         let step = format!("step {}/{}", row.step, row.steps);
         let (selected, pods) = (row.selected, row.pods);
+        let status = row.wait.as_ref().unwrap_or(&row.status);
         let details =
-            format!(" {}  {age:>5}  {step:<8}  {selected}/{pods} pods  {}", text::pad(&name, name_width), row.status);
+            format!(" {}  {age:>5}  {step:<8}  {selected}/{pods} pods  {status}", text::pad(&name, name_width));
         Line::new().with(style, symbol).with(TextStyle::Plain, details)
     }
 }

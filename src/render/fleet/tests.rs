@@ -83,6 +83,27 @@ fn the_board_shows_running_and_failed_workloads() {
 }
 
 #[test]
+fn the_board_shows_a_wait_only_until_it_ends() {
+    let now = Timestamp::from_second(70).unwrap();
+    let mut board = Board::default();
+    for (_, event) in fleet_events(6) {
+        board.apply(now, &event);
+    }
+    let mut line_after = |event: RunEvent| {
+        board.apply(now, &FleetEvent::Run { member: 3, event });
+        board.lines(120, 23, now, false).into_iter().find(|line| line.contains("web-3")).unwrap()
+    };
+    let outage = WaitingOn { reason: WaitReason::ApiServer { message: String::new() }, since: now, until: None };
+    let wait = RunEvent::Waiting { on: Some(outage) };
+    assert!(line_after(wait.clone()).contains("waiting for the API server"));
+    assert!(line_after(RunEvent::Waiting { on: None }).ends_with("2/4 pods"));
+
+    line_after(RunEvent::StepAtTarget { step: 1, pods: 2 });
+    assert!(line_after(wait).contains("waiting for the API server"));
+    assert!(line_after(RunEvent::Waiting { on: None }).ends_with("2/4 pods  pausing"));
+}
+
+#[test]
 fn five_hundred_workloads_fit_a_screen() {
     let mut board = Board::default();
     for (at, event) in fleet_events(500) {
