@@ -288,6 +288,44 @@ fn write_kubeconfig(
     file
 }
 
+/// Serves one connection as a SOCKS5 proxy that requires a password (RFC 1929), and relays it to `server` whatever
+/// destination it requests. Returns the user and the password that it received.
+async fn socks_proxy(listener: tokio::net::TcpListener, server: std::net::SocketAddr) -> [String; 2] {
+    async fn read_length_prefixed(stream: &mut tokio::net::TcpStream) -> Vec<u8> {
+        let mut bytes = vec![0; stream.read_u8().await.unwrap().into()];
+        stream.read_exact(&mut bytes).await.unwrap();
+        bytes
+    }
+    const PASSWORD_METHOD: u8 = 2;
+    let (mut client, _) = listener.accept().await.unwrap();
+    assert_eq!(client.read_u8().await.unwrap(), 5, "the SOCKS version");
+    assert!(read_length_prefixed(&mut client).await.contains(&PASSWORD_METHOD), "no password was offered");
+    client.write_all(&[5, PASSWORD_METHOD]).await.unwrap();
+    assert_eq!(client.read_u8().await.unwrap(), 1, "the version of the password exchange");
+    let credentials = [read_length_prefixed(&mut client).await, read_length_prefixed(&mut client).await];
+    client.write_all(&[1, 0]).await.unwrap();
+    // The CONNECT request for an IPv4 address, and its success reply.
+    client.read_exact(&mut [0; 10]).await.unwrap();
+    client.write_all(&[5, 0, 0, 1, 0, 0, 0, 0, 0, 0]).await.unwrap();
+    let mut upstream = tokio::net::TcpStream::connect(server).await.unwrap();
+    tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut upstream).await });
+    credentials.map(|bytes| String::from_utf8(bytes).unwrap())
+}
+
+#[tokio::test]
+async fn a_socks_proxy_receives_the_credentials_of_its_url() {
+    let server = mock_server(ResponseTemplate::new(200).set_body_json(pod())).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let proxy_url = format!("socks5://corp%3Aann:p%40ss:word@{}", listener.local_addr().unwrap());
+    let proxy = tokio::spawn(socks_proxy(listener, *server.address()));
+    let dir = tempfile::tempdir().unwrap();
+    let file = write_kubeconfig(dir.path(), &json!({"server": server.uri(), "proxy-url": proxy_url}), &json!({}));
+    let connection =
+        open(ConnectOptions { kubeconfig: Some(file), ..ConnectOptions::default() }, Invocation::default()).await;
+    pods(&connection.write).get("web-0").await.unwrap();
+    assert_eq!(proxy.await.unwrap(), ["corp:ann", "p@ss:word"]);
+}
+
 async fn server_accepting(token: &str) -> (MockServer, TlsTerminator) {
     let server = MockServer::start().await;
     Mock::given(header("authorization", format!("Bearer {token}").as_str()))

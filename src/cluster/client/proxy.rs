@@ -56,6 +56,14 @@ pub(crate) fn credentials(proxy: &Uri) -> Option<Vec<u8>> {
     Some(percent_decode_str(user).collect())
 }
 
+/// The decoded user and password of a proxy address. SOCKS sends them separately, so either may contain a colon.
+pub(crate) fn socks_credentials(proxy: &Uri) -> Option<(String, String)> {
+    let (user_info, _) = proxy.authority()?.as_str().rsplit_once('@')?;
+    let (user, password) = user_info.split_once(':').unwrap_or((user_info, ""));
+    let decode = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
+    Some((decode(user), decode(password)))
+}
+
 fn bare_host(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']').trim_end_matches('.')
 }

@@ -40,7 +40,7 @@ pub(crate) fn client(config: &Config, http2: bool) -> kube::Result<Client> {
     match &config.proxy_url {
         None => client_with_connector(direct, config, http2),
         Some(proxy) => match proxy.scheme_str() {
-            Some("socks5") => client_with_connector(SocksV5::new(proxy.clone(), direct), config, http2),
+            Some("socks5") => client_with_connector(socks(proxy, direct), config, http2),
             Some("http") => client_with_connector(tunnel(proxy, direct), config, http2),
             Some("https") => {
                 let https = HttpsConnectorBuilder::new().with_tls_config(tls_config_for(config)?).https_or_http();
@@ -48,6 +48,14 @@ pub(crate) fn client(config: &Config, http2: bool) -> kube::Result<Client> {
             }
             _ => Err(kube::Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy.clone()) }),
         },
+    }
+}
+
+fn socks<C>(proxy: &Uri, connector: C) -> SocksV5<C> {
+    let socks = SocksV5::new(proxy.clone(), connector);
+    match proxy::socks_credentials(proxy) {
+        Some((user, password)) => socks.with_auth(user, password),
+        None => socks,
     }
 }
 
