@@ -22,6 +22,7 @@ use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
+use crate::render::term::text::plural;
 
 /// The image that the release workflow pushes. A build from source uses the name that `release/image` tags.
 const DEFAULT_IMAGE: &str = match option_env!("KAPR_RELEASE_IMAGE") {
@@ -102,9 +103,9 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         reason: args.reason.as_deref(),
         recommendations,
     };
-    let (count, namespace) = (specs.len(), job.namespace);
+    let (count, namespace) = (plural(specs.len(), "recommendation"), job.namespace);
     let header = format!(
-        "# Rolls out {count} recommendations. To watch: kubectl get job {name} -n {namespace}\n# To remove it: kubectl delete -f with this \
+        "# Rolls out {count}. To watch: kubectl get job {name} -n {namespace}\n# To remove it: kubectl delete -f with this \
          file. Its image: {}\n",
         args.image
     );

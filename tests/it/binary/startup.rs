@@ -32,7 +32,7 @@ async fn unsafe_modes_are_refused_before_any_write() {
         assert_contains(&plan.stdout, &["Recreate"]);
     }
     let job = kapr(&workdir, &format!("job {LOWER_LIMIT} --verify-startup=replace --persist=adopt"));
-    assert_contains(&job.stdout, &["verifyStartup", "pods/eviction"]);
+    assert_contains(&job.stdout, &["# Rolls out 1 recommendation. ", "verifyStartup", "pods/eviction"]);
     cluster.assert_untouched();
 }
 
