@@ -7,6 +7,7 @@ use std::time::Duration;
 use kube::client::AuthError;
 
 /// A request that got no usable response. Wrapped in [`kube::Error::Service`]; see [`request_error`].
+/// `request` is the method and path, such as `GET /version`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     /// No connection: the request was not sent.
@@ -16,21 +17,21 @@ pub enum RequestError {
     #[error("the API server {server} has just restarted and is not authorizing requests yet")]
     Restarting { server: String },
     /// No response in time: the request may have been applied.
-    #[error("the API server {server} did not answer {method} {path} within {}", humantime::format_duration(*after))]
-    Timeout { server: String, method: String, path: String, after: Duration },
+    #[error("the API server {server} did not answer {request} within {}", humantime::format_duration(*after))]
+    Timeout { server: String, request: String, after: Duration },
     /// The connection broke: the request may have been applied.
-    #[error("the connection to the API server {server} broke during {method} {path}: {reason}")]
-    ConnectionLost { server: String, method: String, path: String, reason: String },
+    #[error("the connection to the API server {server} broke during {request}: {reason}")]
+    ConnectionLost { server: String, request: String, reason: String },
     /// An intermediary responded instead of the API server.
     #[error(
-        "{server} answered {method} {path} with a web page (HTTP {status}{title}): a proxy or login page intercepted the request"
+        "{server} answered {request} with a web page (HTTP {status}{title}): a proxy or login page intercepted the request"
     )]
-    WebPage { server: String, method: String, path: String, status: u16, title: String },
+    WebPage { server: String, request: String, status: u16, title: String },
     /// An intermediary responded, or the address is not an API server.
     #[error(
-        "{server} answered {method} {path} with a redirect (HTTP {status}): a login page intercepted the request, or this is not an API server"
+        "{server} answered {request} with a redirect (HTTP {status}): a login page intercepted the request, or this is not an API server"
     )]
-    Redirect { server: String, method: String, path: String, status: u16 },
+    Redirect { server: String, request: String, status: u16 },
     /// The credential refresh failed: the request was not sent.
     #[error("cannot refresh credentials: {reason}")]
     Credentials { reason: String },
@@ -74,14 +75,16 @@ pub fn request_error(error: &kube::Error) -> Option<&RequestError> {
     }
 }
 
+/// Whether the server responded with a 401 or a 403.
+pub(super) fn is_auth_error(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401)
+}
+
 /// Formats a client error as one line. An API error keeps the server's message.
 pub fn explain(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status_message(status),
-        kube::Error::Service(inner) => match inner.downcast_ref::<RequestError>() {
-            Some(known) => one_line(&known.to_string()),
-            None => chain(inner.as_ref()),
-        },
+        kube::Error::Service(inner) => chain(inner.as_ref()),
         kube::Error::SerdeError(inner) => {
             format!("cannot decode the API server's response ({})", one_line(&inner.to_string()))
         }
@@ -154,18 +157,14 @@ const MAX_MESSAGE_LEN: usize = 400;
 /// Sanitizes server text for the terminal: one truncated line, without control characters.
 pub fn one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len().min(MAX_MESSAGE_LEN));
-    for word in text.split(|character: char| character.is_whitespace() || character.is_control()) {
-        if word.is_empty() {
-            continue;
-        }
+    let words = text.split(|character: char| character.is_whitespace() || character.is_control());
+    for word in words.filter(|word| !word.is_empty()) {
         if !line.is_empty() {
             line.push(' ');
         }
         line.push_str(word);
         if line.len() > MAX_MESSAGE_LEN {
-            while line.len() > MAX_MESSAGE_LEN {
-                line.pop();
-            }
+            line.truncate(line.floor_char_boundary(MAX_MESSAGE_LEN));
             line.push('…');
             break;
         }

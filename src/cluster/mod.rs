@@ -2,7 +2,6 @@
 //! decision is made here.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
@@ -136,13 +135,12 @@ pub enum ClusterError {
 
 impl ClusterError {
     /// Wraps a client error with the operation that failed.
-    pub fn of(operation: impl Into<String>, error: &::kube::Error) -> Self {
+    pub fn of(operation: impl Into<String>, error: &kube::Error) -> Self {
         let (operation, reason) = (operation.into(), errors::explain(error));
-        match error {
-            ::kube::Error::Api(status) if status.is_forbidden() || status.code == 401 => {
-                Self::Forbidden { operation, reason }
-            }
-            _ => Self::Unknown { operation, reason },
+        if errors::is_auth_error(error) {
+            Self::Forbidden { operation, reason }
+        } else {
+            Self::Unknown { operation, reason }
         }
     }
 }

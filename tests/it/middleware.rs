@@ -67,7 +67,6 @@ async fn requests_carry_identity_and_audit_headers() {
     };
     let connection = open(options, invocation).await;
     pods(&connection.read).get("web-0").await.unwrap();
-    connection.set_session("run-4");
     pods(&connection.write).get("web-0").await.unwrap();
 
     let received = server.received_requests().await.unwrap();
@@ -77,7 +76,7 @@ async fn requests_carry_identity_and_audit_headers() {
     assert_eq!(values(0, "user-agent"), [concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"))]);
     assert_eq!(values(0, "kubectl-command"), ["kubectl kapr rollout"]);
     assert_eq!(values(0, "kubectl-session"), ["first"]);
-    assert_eq!(values(1, "kubectl-session"), ["run-4"]);
+    assert_eq!(values(1, "kubectl-session"), ["first"]);
     assert_eq!(values(0, "authorization"), ["Bearer s3cret"]);
     assert_eq!(values(0, "impersonate-user"), ["bob"]);
     assert_eq!(values(0, "impersonate-group"), ["a", "b"]);

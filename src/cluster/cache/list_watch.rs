@@ -11,7 +11,7 @@ use kube::runtime::watcher::{self, watcher};
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 
-use super::pod_watch::{WATCH_BACKOFF, is_auth_error};
+use super::pod_watch::WATCH_BACKOFF;
 use crate::cluster::{ClusterError, WatchEvent, errors};
 
 /// Lists all objects of a kind, with pagination.
@@ -91,7 +91,7 @@ fn disconnected<T>(error: &watcher::Error) -> WatchEvent<T> {
         | watcher::Error::WatchStartFailed(error)
         | watcher::Error::WatchFailed(error) => {
             let reason = errors::explain(error);
-            if is_auth_error(error) { WatchEvent::Forbidden(reason) } else { WatchEvent::Disconnected(reason) }
+            if errors::is_auth_error(error) { WatchEvent::Forbidden(reason) } else { WatchEvent::Disconnected(reason) }
         }
         watcher::Error::WatchError(status) => WatchEvent::Disconnected(errors::one_line(&status.message)),
         watcher::Error::NoResourceVersion => {

@@ -11,6 +11,7 @@ use kube::api::{ListParams, WatchParams};
 use tokio::time::Instant;
 
 use crate::cluster::client::auth_grace::AUTH_GRACE_PERIOD;
+use crate::cluster::errors::{explain, is_auth_error, one_line};
 use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::wire::watch_events::{Event, Events};
@@ -109,11 +110,7 @@ impl<P: Send + 'static> Watch<P> {
         match list_pods(&self.api, &self.selector, &self.names, self.view).await {
             Ok(listing) => self.emit_list(listing),
             Err(error @ ClusterError::Forbidden { .. }) => self.on_forbidden(error.to_string(), State::List),
-            Err(error @ ClusterError::Unknown { .. }) => {
-                self.queue.push_back(WatchEvent::Disconnected(error.to_string()));
-                self.back_off();
-                State::List
-            }
+            Err(error @ ClusterError::Unknown { .. }) => self.on_disconnected(error.to_string(), State::List),
         }
     }
 
@@ -129,9 +126,7 @@ impl<P: Send + 'static> Watch<P> {
         let params = WatchParams::default().labels(&self.selector).timeout(WATCH_SECONDS);
         let opened = tokio::time::timeout(OPEN_TIMEOUT, self.api.watch(&params, &version)).await;
         let Ok(opened) = opened else {
-            self.queue.push_back(WatchEvent::Disconnected("timed out opening the pod watch".to_owned()));
-            self.back_off();
-            return State::Open { version };
+            return self.on_disconnected("timed out opening the pod watch".to_owned(), State::Open { version });
         };
         match opened {
             Ok(events) => {
@@ -142,78 +137,56 @@ impl<P: Send + 'static> Watch<P> {
                 State::Watching { version, events, opened: Instant::now() }
             }
             Err(kube::Error::Api(status)) if status.code == 410 => self.on_expired(),
-            Err(error) if is_auth_error(&error) => {
-                self.on_forbidden(crate::cluster::errors::explain(&error), State::Open { version })
-            }
-            Err(error) => {
-                self.queue.push_back(WatchEvent::Disconnected(crate::cluster::errors::explain(&error)));
-                self.back_off();
-                State::Open { version }
-            }
+            Err(error) if is_auth_error(&error) => self.on_forbidden(explain(&error), State::Open { version }),
+            Err(error) => self.on_disconnected(explain(&error), State::Open { version }),
         }
     }
 
     async fn next(&mut self, mut version: String, mut events: Events, opened: Instant) -> State {
         let idle_timeout = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
-        let next = tokio::time::timeout(idle_timeout, events.next());
-        let event = next.await.unwrap_or_default();
-        if matches!(event, Some(Ok(Event::Applied(_) | Event::Deleted(_)))) {
-            self.empty_watches = 0;
-        }
-        match event {
-            None | Some(Err(_)) => self.on_closed(version, opened),
-            Some(Ok(Event::Applied(pod))) => {
-                update_version(&mut version, &pod);
+        let Ok(Some(Ok(event))) = tokio::time::timeout(idle_timeout, events.next()).await else {
+            return self.on_closed(version, opened);
+        };
+        let pod = match event {
+            Event::Applied(pod) => {
+                self.empty_watches = 0;
                 self.queue.extend((self.view)(&pod, &self.names).map(WatchEvent::Applied));
-                State::Watching { version, events, opened }
+                pod
             }
-            Some(Ok(Event::Deleted(pod))) => {
-                update_version(&mut version, &pod);
+            Event::Deleted(pod) => {
+                self.empty_watches = 0;
                 self.queue.extend(pod.metadata.uid.as_deref().map(|uid| WatchEvent::Deleted(uid.into())));
-                State::Watching { version, events, opened }
+                pod
             }
-            Some(Ok(Event::Bookmark(bookmark))) => {
-                update_version(&mut version, &bookmark);
-                State::Watching { version, events, opened }
-            }
+            Event::Bookmark(bookmark) => bookmark,
             // Any error event, including 410 Expired, requires a relist.
-            Some(Ok(Event::Failed(status))) => {
-                if status.code == 410 {
-                    return self.on_expired();
-                }
-                self.queue.push_back(WatchEvent::Disconnected(crate::cluster::errors::one_line(&status.message)));
-                self.back_off();
-                State::List
-            }
+            Event::Failed(status) if status.code == 410 => return self.on_expired(),
+            Event::Failed(status) => return self.on_disconnected(one_line(&status.message), State::List),
+        };
+        if let Some(latest) = pod.metadata.resource_version.as_deref() {
+            latest.clone_into(&mut version);
         }
+        State::Watching { version, events, opened }
     }
 
     /// Resumes from the last seen version after a server timeout or a broken connection.
     fn on_closed(&mut self, version: String, opened: Instant) -> State {
-        if opened.elapsed() < WATCH_BACKOFF.max {
-            self.empty_watches += 1;
-        } else {
-            self.empty_watches = 0;
-        }
-        if self.empty_watches < MAX_EMPTY_WATCHES {
-            self.pause = Some(REOPEN_DELAY);
-            return State::Open { version };
-        }
-        self.poll_fallback()
+        self.empty_watches = if opened.elapsed() < WATCH_BACKOFF.max { self.empty_watches + 1 } else { 0 };
+        self.reopen_or_poll(State::Open { version })
     }
 
     /// Relists after a 410.
     fn on_expired(&mut self) -> State {
         self.empty_watches += 1;
-        if self.empty_watches < MAX_EMPTY_WATCHES {
-            self.pause = Some(REOPEN_DELAY);
-            return State::List;
-        }
-        self.poll_fallback()
+        self.reopen_or_poll(State::List)
     }
 
-    /// Falls back to polling when watches keep failing.
-    fn poll_fallback(&mut self) -> State {
+    /// Continues with `next`, or falls back to polling when watches keep failing.
+    fn reopen_or_poll(&mut self, next: State) -> State {
+        if self.empty_watches < MAX_EMPTY_WATCHES {
+            self.pause = Some(REOPEN_DELAY);
+            return next;
+        }
         self.pause = Some(WATCH_BACKOFF.delay(self.empty_watches.saturating_sub(MAX_EMPTY_WATCHES).min(2)));
         State::List
     }
@@ -225,26 +198,15 @@ impl<P: Send + 'static> Watch<P> {
             self.queue.push_back(WatchEvent::Forbidden(reason));
             return State::Done;
         }
-        self.queue.push_back(WatchEvent::Disconnected(reason));
-        self.back_off();
-        retry
+        self.on_disconnected(reason, retry)
     }
 
-    /// Delays the next step with exponential backoff. Queued events are emitted first.
-    fn back_off(&mut self) {
+    /// Reports a disconnection, and delays `retry` with exponential backoff. Queued events are emitted first.
+    fn on_disconnected(&mut self, reason: String, retry: State) -> State {
+        self.queue.push_back(WatchEvent::Disconnected(reason));
         self.pause = Some(WATCH_BACKOFF.delay(self.failures));
         self.failures += 1;
-    }
-}
-
-pub(crate) fn is_auth_error(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.code == 401)
-}
-
-fn update_version(version: &mut String, pod: &PartialPod) {
-    if let Some(latest) = &pod.metadata.resource_version {
-        version.clear();
-        version.push_str(latest);
+        retry
     }
 }
 

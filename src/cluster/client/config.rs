@@ -21,7 +21,6 @@ use crate::core::url;
 pub(crate) struct ResolvedConfig {
     pub config: kube::Config,
     pub context: Option<String>,
-    pub cluster_name: Option<String>,
     /// The API server URL, without credentials.
     pub server_url: String,
     /// The proxy URL, without credentials.
@@ -54,11 +53,11 @@ pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Re
     config.default_namespace = selected.namespace.unwrap_or_else(|| "default".to_owned());
     config.disable_compression = selected.cluster.disable_compression.unwrap_or(false);
     if uri.scheme_str() == Some("https") {
-        configure_tls(&mut config, &selected.cluster, &describe("cluster", selected.cluster_name.as_ref()))?;
+        let owner = describe("cluster", selected.cluster_name.as_ref());
+        configure_tls(&mut config, &selected.cluster, &owner)?;
         credentials::select_credentials(&mut selected.user)?;
         if let Some(exec) = selected.user.exec.as_mut().filter(|exec| exec.provide_cluster_info) {
             let info = (&selected.cluster).try_into();
-            let owner = describe("cluster", selected.cluster_name.as_ref());
             exec.cluster = Some(info.map_err(|error| kubeconfig_error(&error, &owner))?);
         }
         config.auth_info = selected.user;
@@ -72,7 +71,6 @@ pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Re
         config,
         login: login(options, selected.user_name.as_deref()),
         context: selected.context,
-        cluster_name: selected.cluster_name,
         server_url: redacted_url(&uri),
     })
 }
@@ -117,7 +115,6 @@ fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Res
         proxy: config.proxy_url.as_ref().map(redacted_url),
         config,
         context: None,
-        cluster_name: None,
         server_url,
         login: service_account.to_owned(),
         user,
@@ -219,7 +216,7 @@ fn login(options: &ConnectOptions, user_name: Option<&str>) -> String {
 
 /// The user for display. The server prefers a client certificate to a token.
 fn user_label(auth_info: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>) -> String {
-    let has_certificate = auth_info.client_certificate.is_some() || auth_info.client_certificate_data.is_some();
+    let has_certificate = credentials::has_certificate(auth_info);
     let login = if has_certificate && options.client_certificate.is_some() {
         "the holder of --client-certificate"
     } else if auth_info.token.is_some() && options.token.is_some() && !has_certificate {

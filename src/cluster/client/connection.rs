@@ -30,7 +30,6 @@ pub struct Connection {
     pub watch: kube::Client,
     /// The kubeconfig context, if one was used.
     pub context: Option<String>,
-    pub cluster_name: Option<String>,
     /// The API server URL, without credentials.
     pub server_url: String,
     /// `--namespace`, else the context's, else `default`.
@@ -44,7 +43,6 @@ impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connection")
             .field("context", &self.context)
-            .field("cluster_name", &self.cluster_name)
             .field("server_url", &self.server_url)
             .field("namespace", &self.namespace)
             .field("user", &self.user)
@@ -68,36 +66,26 @@ impl Connection {
         }
         let client = make_client(&initial, &environment, &invocation.hooks).await?;
         let rebuild = client_rebuilder(&options, &environment, &initial, &invocation.hooks);
-        let middleware = Middleware::new(
-            (initial.server_url.clone(), initial.proxy.clone()),
-            client,
-            options.request_timeout,
-            invocation,
-            Some(rebuild),
-        );
-        Ok(Self {
-            context: initial.context,
-            cluster_name: initial.cluster_name,
-            user: initial.user,
-            ..Self::with_middleware(middleware, initial.server_url, namespace)
-        })
+        let ResolvedConfig { server_url, proxy, context, user, .. } = initial;
+        let middleware =
+            Middleware::new(server_url.clone(), proxy, client, options.request_timeout, invocation, Some(rebuild));
+        Ok(Self { context, user, ..Self::with_middleware(middleware, server_url, namespace) })
     }
 
     /// Wraps an existing client, for tests and the embedded sandbox. Uses the default deadline and cannot reconnect.
     pub fn from_client(client: kube::Client, namespace: impl Into<String>) -> Self {
         let server = "the embedded cluster".to_owned();
         let timeout = Some(ConnectOptions::DEFAULT_REQUEST_TIMEOUT);
-        let middleware = Middleware::new((server.clone(), None), client, timeout, Invocation::default(), None);
+        let middleware = Middleware::new(server.clone(), None, client, timeout, Invocation::default(), None);
         Self::with_middleware(middleware, server, namespace.into())
     }
 
     fn with_middleware(middleware: Arc<Middleware>, server_url: String, namespace: String) -> Self {
         Self {
-            read: Middleware::client(&middleware, ClientMode::Read, &namespace),
-            write: Middleware::client(&middleware, ClientMode::Write, &namespace),
-            watch: Middleware::client(&middleware, ClientMode::Watch, &namespace),
+            read: middleware.client(ClientMode::Read, &namespace),
+            write: middleware.client(ClientMode::Write, &namespace),
+            watch: middleware.client(ClientMode::Watch, &namespace),
             context: None,
-            cluster_name: None,
             server_url,
             namespace,
             user: "unknown".to_owned(),
@@ -126,11 +114,6 @@ impl Connection {
     pub(crate) fn enable_response_cache(&self) {
         self.middleware.enable_response_cache();
     }
-
-    /// Sets the `Kubectl-Session` header of later requests, once the run ID is known.
-    pub fn set_session(&self, session: &str) {
-        self.middleware.set_session(session);
-    }
 }
 
 async fn make_client(
@@ -144,13 +127,9 @@ async fn make_client(
     // kube blocks on file reads and on the command of a legacy auth provider.
     let http2 = !environment.disable_http2;
     let built = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
-    match built {
-        Ok(Ok(client)) => Ok(client.with_valid_until(expires_at)),
-        Ok(Err(error)) => Err(config::connect_error(&error, resolved)),
-        Err(join_error) => {
-            Err(ConnectError::Client { server: resolved.server_url.clone(), reason: join_error.to_string() })
-        }
-    }
+    let built = built
+        .map_err(|error| ConnectError::Client { server: resolved.server_url.clone(), reason: error.to_string() })?;
+    Ok(built.map_err(|error| config::connect_error(&error, resolved))?.with_valid_until(expires_at))
 }
 
 /// The callback that builds a client with fresh credentials. It pins the initial context, so that

@@ -42,10 +42,14 @@ fn impersonate(user: &mut AuthInfo, impersonation: &Impersonation) {
     }
 }
 
+pub(super) fn has_certificate(user: &AuthInfo) -> bool {
+    user.client_certificate.is_some() || user.client_certificate_data.is_some()
+}
+
 /// Rejects conflicting credentials and incomplete impersonation.
 pub(crate) fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectError> {
     let has_basic_auth = user.username.is_some() || user.password.is_some();
-    let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+    let has_certificate = has_certificate(user);
     let conflicts = [
         (user.token.is_some(), "a token", has_basic_auth, "a user name with a password"),
         (user.exec.is_some(), "a credential plugin", user.auth_provider.is_some(), "an auth provider"),
@@ -101,7 +105,7 @@ pub(crate) fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError
     if user.username.is_some() {
         user.password.get_or_insert_default();
     }
-    let has_certificate = user.client_certificate.is_some() || user.client_certificate_data.is_some();
+    let has_certificate = has_certificate(user);
     if !has_certificate {
         (user.client_key, user.client_key_data) = (None, None);
     }

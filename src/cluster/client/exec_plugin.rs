@@ -33,11 +33,11 @@ pub(crate) async fn run_exec_plugin(
             user.client_key_data = Some(encode(key).into());
         }
         (None, None) if status.token.is_some() => {}
-        _ => return Err(format!("credential plugin \"{}\" returned neither a token nor a certificate", name(&exec))),
+        _ => return Err(failure(&exec, "returned neither a token nor a certificate")),
     }
     user.token = status.token.map(Into::into);
     let expires_at = status.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
-    expires_at.map_err(|_| format!("credential plugin \"{}\" returned an invalid expirationTimestamp", name(&exec)))
+    expires_at.map_err(|_| failure(&exec, "returned an invalid expirationTimestamp"))
 }
 
 /// A guard that reserves the terminal for the plugin, and releases it even if the caller is cancelled.
@@ -75,8 +75,9 @@ struct Status {
     expiration_timestamp: Option<String>,
 }
 
-fn name(exec: &ExecConfig) -> &str {
-    exec.command.as_deref().unwrap_or_default()
+/// An error message that names the plugin.
+fn failure(exec: &ExecConfig, problem: &str) -> String {
+    format!("credential plugin \"{}\" {problem}", exec.command.as_deref().unwrap_or_default())
 }
 
 async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<bool>>) -> Result<Status, String> {
@@ -84,30 +85,25 @@ async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<
     let interactive = match exec.interactive_mode {
         Some(ExecInteractiveMode::Never) => false,
         Some(ExecInteractiveMode::Always) if !has_terminal => {
-            return Err(format!("credential plugin \"{}\" is interactive, but stdin is not a terminal", name(exec)));
+            return Err(failure(exec, "is interactive, but stdin is not a terminal"));
         }
         _ => has_terminal,
     };
     let mut command = command(exec, interactive)?;
-    command.stderr(if environment.plugin_terminal == PluginTerminal::Silent {
-        Stdio::null()
-    } else {
-        Stdio::inherit()
-    });
+    let is_silent = environment.plugin_terminal == PluginTerminal::Silent;
+    command.stderr(if is_silent { Stdio::null() } else { Stdio::inherit() });
     let guard = TerminalGuard::begin(on_run);
     let child = command.spawn().map_err(|error| spawn_error(exec, &error))?;
     let output = child.wait_with_output().await;
     drop(guard);
-    let output = output.map_err(|error| format!("credential plugin \"{}\" cannot be read: {error}", name(exec)))?;
+    let output = output.map_err(|error| failure(exec, &format!("cannot be read: {error}")))?;
     if !output.status.success() {
-        return Err(format!("credential plugin \"{}\" failed ({})", name(exec), output.status));
+        return Err(failure(exec, &format!("failed ({})", output.status)));
     }
     // client-go also accepts YAML, and some plugins rely on that. The output is secret and never appears in errors.
-    let credential: Result<ExecCredential, _> = serde_saphyr::from_slice(&output.stdout);
-    credential
-        .ok()
-        .and_then(|credential| credential.status)
-        .ok_or_else(|| format!("credential plugin \"{}\" did not print an ExecCredential with a status", name(exec)))
+    let status =
+        serde_saphyr::from_slice::<ExecCredential>(&output.stdout).ok().and_then(|credential| credential.status);
+    status.ok_or_else(|| failure(exec, "did not print an ExecCredential with a status"))
 }
 
 fn command(exec: &ExecConfig, interactive: bool) -> Result<Command, String> {
@@ -134,8 +130,8 @@ fn spawn_error(exec: &ExecConfig, error: &std::io::Error) -> String {
     let hint = exec.install_hint.as_deref().map(errors::one_line).filter(|hint| !hint.is_empty());
     let hint = hint.map_or_else(String::new, |hint| format!(" ({hint})"));
     match error.kind() {
-        ErrorKind::NotFound => format!("credential plugin \"{}\" is not installed{hint}", name(exec)),
-        _ => format!("credential plugin \"{}\" cannot be started: {error}{hint}", name(exec)),
+        ErrorKind::NotFound => failure(exec, &format!("is not installed{hint}")),
+        _ => failure(exec, &format!("cannot be started: {error}{hint}")),
     }
 }
 

@@ -118,11 +118,8 @@ fn uses_tls(server: &str) -> bool {
 
 fn no_cluster(loaded: &MergedKubeconfig, context: Option<String>) -> ConnectError {
     if let Some(context) = context {
-        return ConnectError::BadData {
-            field: "cluster",
-            owner: format!("context \"{context}\""),
-            reason: "is not set".to_owned(),
-        };
+        let owner = format!("context \"{context}\"");
+        return ConnectError::BadData { field: "cluster", owner, reason: "is not set".to_owned() };
     }
     if loaded.files.is_empty() {
         return ConnectError::NoKubeconfig;
@@ -133,23 +130,25 @@ fn no_cluster(loaded: &MergedKubeconfig, context: Option<String>) -> ConnectErro
 
 /// Reads the YAML documents of a file, usually one.
 fn read(path: &Path) -> Result<Vec<Document>, ConnectError> {
-    let path_owned = path.to_owned();
     let bytes = std::fs::read(path).map_err(|source| match source.kind() {
-        ErrorKind::NotFound => ConnectError::KubeconfigMissing { path: path_owned.clone() },
+        ErrorKind::NotFound => ConnectError::KubeconfigMissing { path: path.to_owned() },
         // Windows reports a directory as "access denied".
-        _ if path.is_dir() => ConnectError::KubeconfigIsDirectory { path: path_owned.clone() },
-        _ => ConnectError::KubeconfigUnreadable { path: path_owned.clone(), source },
+        _ if path.is_dir() => ConnectError::KubeconfigIsDirectory { path: path.to_owned() },
+        _ => ConnectError::KubeconfigUnreadable { path: path.to_owned(), source },
     })?;
     // PowerShell writes UTF-16 with a byte order mark.
     let has_utf16_bom = bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]);
     if !has_utf16_bom && std::str::from_utf8(&bytes).is_err() {
-        return Err(ConnectError::KubeconfigUnreadable { path: path_owned, source: ErrorKind::InvalidData.into() });
+        return Err(ConnectError::KubeconfigUnreadable {
+            path: path.to_owned(),
+            source: ErrorKind::InvalidData.into(),
+        });
     }
     serde_saphyr::read(&mut bytes.as_slice()).collect::<Result<_, _>>().map_err(|error| {
         // Later lines quote the source, which may contain a token.
         let text = error.to_string();
         let reason = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
-        ConnectError::KubeconfigInvalid { path: path_owned, reason }
+        ConnectError::KubeconfigInvalid { path: path.to_owned(), reason }
     })
 }
 

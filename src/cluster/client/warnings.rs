@@ -10,7 +10,8 @@ pub(crate) fn parse_warnings(header: &str) -> Vec<String> {
         if is_warning && !text.is_empty() {
             warnings.push(text);
         }
-        rest = skip_date(after);
+        // A warning may carry its date as a second quoted string.
+        rest = after.strip_prefix(" \"").map_or(after, |date| quoted(date).1);
     }
     warnings
 }
@@ -27,14 +28,6 @@ fn quoted(text: &str) -> (String, &str) {
         }
     }
     (content, "")
-}
-
-/// A warning may carry its date as a second quoted string.
-fn skip_date(text: &str) -> &str {
-    match text.strip_prefix(" \"") {
-        Some(date) => quoted(date).1,
-        None => text,
-    }
 }
 
 #[cfg(test)]

@@ -1,17 +1,19 @@
 //! Inspection and copying of HTTP requests and responses.
 
-use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
+use http::header::{CONTENT_TYPE, HeaderMap};
 use http::{Method, Request};
 use kube::client::Body;
 
 use crate::cluster::wire::protobuf::{self, PROTOBUF};
 
-/// Sets a header, or removes it if the value is empty or invalid.
-pub(super) fn set_header(headers: &mut HeaderMap, name: HeaderName, text: &str) {
-    match HeaderValue::from_str(text) {
-        Ok(value) if !text.is_empty() => headers.insert(name, value),
-        _ => headers.remove(name),
-    };
+/// The method and path, for error messages.
+pub(super) fn describe(request: &Request<Body>) -> String {
+    format!("{} {}", request.method(), request.uri().path())
+}
+
+/// The `Content-Type` header; empty if it is missing or invalid.
+pub(super) fn content_type(headers: &HeaderMap) -> &str {
+    headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 /// Clones a request, unless its body is a stream.
@@ -27,12 +29,8 @@ pub(super) fn clone_request(request: &Request<Body>) -> Option<Request<Body>> {
 /// Whether the response is a stream. Streams have no deadline on any client.
 pub(crate) fn is_stream(request: &Request<Body>) -> bool {
     let query = request.uri().query().unwrap_or_default();
-    let is_set = |name: &str| {
-        query.split('&').any(|pair| {
-            pair.split_once('=').is_some_and(|(key, value)| key == name && (value == "true" || value == "1"))
-        })
-    };
-    is_set("watch") || is_set("follow") || request.headers().contains_key(http::header::UPGRADE)
+    query.split('&').any(|pair| matches!(pair.split_once('='), Some(("watch" | "follow", "true" | "1"))))
+        || request.headers().contains_key(http::header::UPGRADE)
 }
 
 /// Whether the request is an authentication or authorization review. These are not persisted, so they can be retried.
@@ -44,8 +42,7 @@ pub(super) fn is_review(request: &Request<Body>) -> bool {
 
 /// Whether a JSON or protobuf body is complete rather than truncated.
 pub(super) fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
-    let content_type = parts.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let is_framed = match content_type {
+    let is_framed = match content_type(&parts.headers) {
         content_type if content_type.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
         content_type if content_type.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
         _ => true,

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use http::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderName, HeaderValue, USER_AGENT, WARNING};
+use http::header::{DATE, HeaderMap, HeaderValue, USER_AGENT, WARNING};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use jiff::{SignedDuration, Timestamp};
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use tower::BoxError;
 
 pub(crate) use self::messages::is_stream;
-use self::messages::{clone_request, is_complete, is_review, set_header};
+use self::messages::{clone_request, content_type, describe, is_complete, is_review};
 use super::auth_grace::AuthGrace;
 use super::error::ConnectError;
 use super::limiter::{ConcurrencyLimiter, bypasses_limiter, is_retryable, retry_delay};
@@ -39,7 +39,7 @@ pub type Hook<T> = Arc<dyn Fn(&T) + Send + Sync>;
 pub struct Invocation {
     /// The `Kubectl-Command` header, such as `kubectl kapr rollout`.
     pub command: String,
-    /// The `Kubectl-Session` header: the run ID, or a unique ID for commands without a run.
+    /// The `Kubectl-Session` header, which is unique to this process.
     pub session: String,
     pub hooks: Hooks,
 }
@@ -98,7 +98,7 @@ pub struct Middleware {
     /// Locked during a credential refresh. Holds the time of the last unsuccessful one.
     refresh_lock: tokio::sync::Mutex<Option<Instant>>,
     request_timeout: Option<Duration>,
-    headers: RwLock<HeaderMap>,
+    headers: HeaderMap,
     hooks: Hooks,
     seen_warnings: Mutex<BTreeSet<String>>,
     clock_skew: Mutex<Option<SignedDuration>>,
@@ -114,12 +114,10 @@ const REFRESH_COOLDOWN: Duration = Duration::from_secs(30);
 /// Maximum number of attempts for a read.
 const READ_ATTEMPTS: u32 = 6;
 
-const KUBECTL_COMMAND: HeaderName = HeaderName::from_static("kubectl-command");
-const KUBECTL_SESSION: HeaderName = HeaderName::from_static("kubectl-session");
-
 impl Middleware {
     pub(crate) fn new(
-        (server, proxy): (String, Option<String>),
+        server: String,
+        proxy: Option<String>,
         client: kube::Client,
         request_timeout: Option<Duration>,
         invocation: Invocation,
@@ -128,8 +126,11 @@ impl Middleware {
         let mut headers = HeaderMap::new();
         let agent = concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION"));
         headers.insert(USER_AGENT, HeaderValue::from_static(agent));
-        set_header(&mut headers, KUBECTL_COMMAND, &invocation.command);
-        set_header(&mut headers, KUBECTL_SESSION, &invocation.session);
+        for (name, value) in [("kubectl-command", &invocation.command), ("kubectl-session", &invocation.session)] {
+            if let Some(value) = HeaderValue::from_str(value).ok().filter(|value| !value.is_empty()) {
+                headers.insert(name, value);
+            }
+        }
         Arc::new(Self {
             server,
             proxy,
@@ -137,7 +138,7 @@ impl Middleware {
             rebuild,
             refresh_lock: tokio::sync::Mutex::new(None),
             request_timeout,
-            headers: RwLock::new(headers),
+            headers,
             hooks: invocation.hooks,
             seen_warnings: Mutex::default(),
             clock_skew: Mutex::default(),
@@ -165,11 +166,6 @@ impl Middleware {
         *self.clock_skew.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_session(&self, session: &str) {
-        let mut headers = self.headers.write().unwrap_or_else(PoisonError::into_inner);
-        set_header(&mut headers, KUBECTL_SESSION, session);
-    }
-
     /// Refreshes the credentials of all clients.
     pub(crate) async fn rebuild(&self) -> Result<(), ConnectError> {
         let _one_at_a_time = self.refresh_lock.lock().await;
@@ -195,19 +191,11 @@ impl Middleware {
     /// Serves a request from the response cache, or sends it.
     async fn call(self: &Arc<Self>, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let cache = self.response_cache.get().filter(|_| mode == ClientMode::Read);
-        match cache.and_then(|cache| Some((cache, response_cache::cache_key(&request)?))) {
-            Some((cache, key)) => {
-                cache
-                    .get_or_load(
-                        key,
-                        response_cache::ttl(&request),
-                        response_cache::clone_cacheable,
-                        self.send_authenticated(mode, request),
-                    )
-                    .await
-            }
-            None => self.send_authenticated(mode, request).await,
-        }
+        let Some((cache, key)) = cache.and_then(|cache| Some((cache, response_cache::cache_key(&request)?))) else {
+            return self.send_authenticated(mode, request).await;
+        };
+        let ttl = response_cache::ttl(&request);
+        cache.get_or_load(key, ttl, response_cache::clone_cacheable, self.send_authenticated(mode, request)).await
     }
 
     /// Sends a request, refreshing credentials if they have expired or are rejected.
@@ -216,10 +204,7 @@ impl Middleware {
         mode: ClientMode,
         mut request: Request<Body>,
     ) -> Result<Response<Body>, BoxError> {
-        {
-            let headers = self.headers.read().unwrap_or_else(PoisonError::into_inner);
-            request.headers_mut().extend(headers.clone());
-        }
+        request.headers_mut().extend(self.headers.clone());
         if self.is_expired() {
             run_as_task(Arc::clone(self).refresh_if_expired()).await?;
         }
@@ -280,10 +265,9 @@ impl Middleware {
 
     /// Applies the deadline, which covers the whole response body. Streams are exempt.
     async fn send_with_deadline(&self, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+        let described = describe(&request);
         if is_stream(&request) {
-            let response = self.send(request).await?;
-            return self.reject_web_page(response, &method, &path);
+            return self.send(request, &described).await;
         }
         let Some(timeout) = self.request_timeout else {
             return self.send_with_retries(mode, request, None).await;
@@ -293,8 +277,7 @@ impl Middleware {
             // Check the deadline first: a process that was suspended past it must not send a stale request.
             biased;
             () = tokio::time::sleep_until(deadline) => {
-                let (server, method) = (self.server.clone(), method.to_string());
-                Err(RequestError::Timeout { server, method, path, after: timeout }.into())
+                Err(RequestError::Timeout { server: self.server.clone(), request: described, after: timeout }.into())
             }
             response = self.send_with_retries(mode, request, Some(deadline)) => response,
         }
@@ -318,14 +301,7 @@ impl Middleware {
             let delay = match &outcome {
                 Ok(response) if is_retryable(response.status()) => retry_delay(response.headers(), attempt),
                 // An unreachable server is reported immediately; a broken connection is retried.
-                Err(error)
-                    if matches!(
-                        error.downcast_ref(),
-                        Some(RequestError::ConnectionLost { .. } | RequestError::Restarting { .. })
-                    ) =>
-                {
-                    retry_delay(&HeaderMap::new(), attempt)
-                }
+                Err(error) if is_transient(error) => retry_delay(&HeaderMap::new(), attempt),
                 Ok(_) | Err(_) => return outcome,
             };
             match retry {
@@ -341,30 +317,26 @@ impl Middleware {
 
     /// Makes one attempt and reads the whole response body.
     async fn attempt_once(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-        let response = self.send(request).await?;
-        let response = self.reject_web_page(response, &method, &path)?;
+        let described = describe(&request);
+        let response = self.send(request, &described).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(response);
         }
         let (parts, body) = response.into_parts();
-        let connection_lost = |reason: String| {
-            let (server, method, path) = (self.server.clone(), method.to_string(), path.clone());
-            RequestError::ConnectionLost { server, method, path, reason }
-        };
-        let bytes = body.collect().await.map_err(|error| connection_lost(errors::root_cause(&error)))?.to_bytes();
+        let body = body.collect().await;
+        let bytes = body.map_err(|error| self.connection_lost(&described, errors::root_cause(&error)))?.to_bytes();
         // Some login pages have the wrong content type. No Kubernetes response starts with `<`.
         if bytes.trim_ascii_start().starts_with(b"<") {
-            return Err(self.web_page_error(parts.status, &method, &path));
+            return Err(self.web_page_error(parts.status, &described));
         }
         if !is_complete(&parts, &bytes) {
-            return Err(connection_lost("the response is truncated".to_owned()).into());
+            return Err(self.connection_lost(&described, "the response is truncated".to_owned()));
         }
         Ok(Response::from_parts(parts, Body::from(bytes)))
     }
 
-    /// Sends once and processes the response headers.
-    async fn send(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    /// Sends once and processes the response headers. `described` names the request in errors.
+    async fn send(&self, request: Request<Body>, described: &str) -> Result<Response<Body>, BoxError> {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let client = self.current().client;
         let (started, sent_at) = (Instant::now(), Timestamp::now());
@@ -379,63 +351,54 @@ impl Middleware {
                 latency,
             });
         }
-        let response = result.map_err(|error| self.classify_error(error, &method, uri.path()))?;
+        let response = result.map_err(|error| self.classify_error(error, described))?;
         if self.auth_grace.is_transient_rejection(response.status()) {
             return Err(RequestError::Restarting { server: self.server.clone() }.into());
         }
         self.record_clock_skew(response.headers(), sent_at, latency);
         self.report_warnings(response.headers());
+        self.reject_web_page(&response, described)?;
         Ok(response)
     }
 
-    fn classify_error(&self, error: kube::Error, method: &Method, path: &str) -> BoxError {
+    fn classify_error(&self, error: kube::Error, request: &str) -> BoxError {
         let kube::Error::Service(inner) = error else { return error.into() };
         if let Some(auth) = inner.downcast_ref::<kube::client::AuthError>() {
             return RequestError::Credentials { reason: errors::credentials(auth) }.into();
         }
-        let Some(transport) = inner.downcast_ref::<hyper_util::client::legacy::Error>() else {
-            // Either already a `RequestError`, or an error from a non-network transport.
-            if inner.is::<RequestError>() {
-                return inner;
-            }
-            let (server, reason) = (self.server.clone(), errors::root_cause(inner.as_ref()));
-            return RequestError::ConnectionLost { server, method: method.to_string(), path: path.to_owned(), reason }
-                .into();
-        };
-        let (server, reason) = (self.server.clone(), errors::root_cause(transport));
-        if transport.is_connect() {
-            self.auth_grace.mark_unreachable();
-            let through = self.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}"));
-            return RequestError::Unreachable { server: server + &through.unwrap_or_default(), reason }.into();
+        if inner.is::<RequestError>() {
+            return inner;
         }
-        let (method, path) = (method.to_string(), path.to_owned());
-        RequestError::ConnectionLost { server, method, path, reason }.into()
+        let reason = errors::root_cause(inner.as_ref());
+        if !inner.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect) {
+            return self.connection_lost(request, reason);
+        }
+        self.auth_grace.mark_unreachable();
+        let through = self.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
+        RequestError::Unreachable { server: format!("{}{through}", self.server), reason }.into()
     }
 
-    fn reject_web_page(
-        &self,
-        response: Response<Body>,
-        method: &Method,
-        path: &str,
-    ) -> Result<Response<Body>, BoxError> {
+    fn connection_lost(&self, request: &str, reason: String) -> BoxError {
+        RequestError::ConnectionLost { server: self.server.clone(), request: request.to_owned(), reason }.into()
+    }
+
+    fn reject_web_page(&self, response: &Response<Body>, request: &str) -> Result<(), BoxError> {
         let status = response.status();
         if status.is_redirection() {
             // The location is not shown, because it may contain a session token.
-            let (server, method, path) = (self.server.clone(), method.to_string(), path.to_owned());
-            return Err(RequestError::Redirect { server, method, path, status: status.as_u16() }.into());
+            let (server, request) = (self.server.clone(), request.to_owned());
+            return Err(RequestError::Redirect { server, request, status: status.as_u16() }.into());
         }
-        let content_type =
-            response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        if content_type.to_ascii_lowercase().starts_with("text/html") {
-            return Err(self.web_page_error(status, method, path));
+        if content_type(response.headers()).to_ascii_lowercase().starts_with("text/html") {
+            return Err(self.web_page_error(status, request));
         }
-        Ok(response)
+        Ok(())
     }
 
-    fn web_page_error(&self, status: StatusCode, method: &Method, path: &str) -> BoxError {
+    fn web_page_error(&self, status: StatusCode, request: &str) -> BoxError {
         let title = status.canonical_reason().map_or_else(String::new, |reason| format!(" {reason}"));
-        let (method, path) = (method.to_string(), path.to_owned());
-        RequestError::WebPage { server: self.server.clone(), method, path, status: status.as_u16(), title }.into()
+        let (server, request) = (self.server.clone(), request.to_owned());
+        RequestError::WebPage { server, request, status: status.as_u16(), title }.into()
     }
 
     fn report_warnings(&self, headers: &HeaderMap) {
@@ -461,6 +424,10 @@ impl Middleware {
             *self.clock_skew.lock().unwrap_or_else(PoisonError::into_inner) = Some(skew);
         }
     }
+}
+
+fn is_transient(error: &BoxError) -> bool {
+    matches!(error.downcast_ref(), Some(RequestError::ConnectionLost { .. } | RequestError::Restarting { .. }))
 }
 
 /// Runs `work` as its own task, so that it progresses while the caller is not polled: the caller may be waiting for a
