@@ -42,7 +42,7 @@ use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::rollout::types::effect::Resize;
 use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
 
-const SERVICES_TTL: std::time::Duration = std::time::Duration::from_mins(10);
+const SERVICES_TTL: Duration = Duration::from_mins(10);
 
 #[derive(Clone)]
 pub struct KubeCluster {
@@ -275,8 +275,7 @@ impl Cluster for KubeCluster {
 /// Classifies a rejected resize (docs/internals/resize.md, "API server responses").
 fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
     let message = errors::one_line(&status.message);
-    let causes = status.details.iter().flat_map(|details| &details.causes);
-    if causes.into_iter().any(|cause| cause.reason == "NodeCapacity") {
+    if status.details.iter().flat_map(|details| &details.causes).any(|cause| cause.reason == "NodeCapacity") {
         return ResizePatchResult::NodeCapacity { message };
     }
     match ApiErrorClass::of(status) {

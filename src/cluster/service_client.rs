@@ -111,7 +111,7 @@ impl ServiceClient {
     ) -> Result<(String, u16), ServiceError> {
         let api = Api::<Service>::namespaced(self.client.clone(), namespace);
         let service = api.get_opt(name).await.map_err(|error| service_error(&error))?;
-        let not_found = |message: String| ServiceError::NotFound(message);
+        let not_found = ServiceError::NotFound;
         let spec = service.and_then(|service| service.spec);
         let spec = spec.ok_or_else(|| not_found(format!("there is no service {namespace}/{name}")))?;
         let ports = spec.ports.unwrap_or_default();

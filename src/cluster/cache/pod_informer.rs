@@ -47,6 +47,12 @@ struct PodSubscriber {
     sender: mpsc::UnboundedSender<WatchEvent>,
 }
 
+impl PodSubscriber {
+    fn selects(&self, pod: &LabelledPod) -> bool {
+        selector_matches(&self.selector, &pod.labels)
+    }
+}
+
 impl PodInformer {
     pub(crate) fn new(api: PodsApi, names: StringInterner) -> Self {
         Self(WatchCache::new(pod_watch::watch(api, String::new(), names, LabelledPod::of, None)))
@@ -105,9 +111,9 @@ impl PodIndex {
         Some(labelled)
     }
 
-    fn broadcast(&self, event_for: impl Fn(&Self, &PodSubscriber) -> Option<WatchEvent>) {
+    fn broadcast(&self, event_for: impl Fn(&PodSubscriber) -> Option<WatchEvent>) {
         for subscriber in &self.subscribers {
-            if let Some(event) = event_for(self, subscriber) {
+            if let Some(event) = event_for(subscriber) {
                 let _ = subscriber.sender.send(event);
             }
         }
@@ -122,39 +128,29 @@ impl Store for PodIndex {
             WatchEvent::Listed(pods) => {
                 self.by_labels.clear();
                 self.pods = pods.into_iter().map(|labelled| self.index(labelled)).collect();
-                self.broadcast(|index, subscriber| Some(WatchEvent::Listed(index.matching(&subscriber.selector))));
+                self.broadcast(|subscriber| Some(WatchEvent::Listed(self.matching(&subscriber.selector))));
             }
             WatchEvent::Applied(labelled) => {
                 let before = self.remove(&labelled.pod.uid);
                 let (uid, labelled) = self.index(labelled);
                 self.pods.insert(uid, labelled.clone());
-                self.broadcast(|_, subscriber| {
-                    let matched_before = || {
-                        before.as_ref().is_some_and(|labelled| selector_matches(&subscriber.selector, &labelled.labels))
-                    };
-                    if selector_matches(&subscriber.selector, &labelled.labels) {
-                        Some(WatchEvent::Applied(labelled.pod.clone()))
-                    } else {
-                        matched_before().then(|| WatchEvent::Deleted(Arc::clone(&labelled.pod.uid.0)))
+                self.broadcast(|subscriber| {
+                    if subscriber.selects(&labelled) {
+                        return Some(WatchEvent::Applied(labelled.pod.clone()));
                     }
+                    let was_selected = before.as_ref().is_some_and(|before| subscriber.selects(before));
+                    was_selected.then(|| WatchEvent::Deleted(Arc::clone(&labelled.pod.uid.0)))
                 });
             }
             WatchEvent::Deleted(uid) => {
                 let Some(labelled) = self.remove(&PodUid(Arc::clone(&uid))) else { return };
-                self.broadcast(|_, subscriber| {
-                    selector_matches(&subscriber.selector, &labelled.labels)
-                        .then(|| WatchEvent::Deleted(Arc::clone(&uid)))
+                self.broadcast(|subscriber| {
+                    subscriber.selects(&labelled).then(|| WatchEvent::Deleted(Arc::clone(&uid)))
                 });
             }
-            WatchEvent::Disconnected(message) => {
-                self.broadcast(|_, _| Some(WatchEvent::Disconnected(message.clone())));
-            }
-            WatchEvent::Connected => {
-                self.broadcast(|_, _| Some(WatchEvent::Connected));
-            }
-            WatchEvent::Forbidden(message) => {
-                self.broadcast(|_, _| Some(WatchEvent::Forbidden(message.clone())));
-            }
+            WatchEvent::Disconnected(message) => self.broadcast(|_| Some(WatchEvent::Disconnected(message.clone()))),
+            WatchEvent::Connected => self.broadcast(|_| Some(WatchEvent::Connected)),
+            WatchEvent::Forbidden(message) => self.broadcast(|_| Some(WatchEvent::Forbidden(message.clone()))),
         }
     }
 }

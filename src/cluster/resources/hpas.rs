@@ -1,8 +1,6 @@
 //! A workload's `HorizontalPodAutoscaler`s that have utilization targets.
 
-use k8s_openapi::api::autoscaling::v2::{
-    HorizontalPodAutoscaler, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus,
-};
+use k8s_openapi::api::autoscaling::v2::{HorizontalPodAutoscaler, MetricSpec, MetricStatus};
 use kube::api::ListParams;
 use kube::{Api, Client};
 
@@ -14,7 +12,7 @@ use crate::core::preflight::hpa::{Hpa, UtilizationTarget};
 pub(crate) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);
     let list = api.list(&ListParams::default()).await;
-    let list = list.map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers".to_owned(), &error))?;
+    let list = list.map_err(|error| ClusterError::of("cannot list HorizontalPodAutoscalers", &error))?;
     let targets_workload = |hpa: &HorizontalPodAutoscaler| {
         let target = &hpa.spec.scale_target_ref;
         target.kind == reference.kind.name() && target.name == reference.name
@@ -28,14 +26,10 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let owner = hpa.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "ScaledObject");
     let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());
     let current_metrics = status.current_metrics.as_deref().unwrap_or_default();
+    let metrics = spec.metrics.iter().flatten();
     Hpa {
         scaled_object: owner.map(|owner| owner.name.clone()),
-        targets: spec
-            .metrics
-            .iter()
-            .flatten()
-            .filter_map(|metric| utilization_target(metric, current_metrics))
-            .collect(),
+        targets: metrics.filter_map(|metric| utilization_target(metric, current_metrics)).collect(),
         replicas: count(status.current_replicas.unwrap_or_default()),
         min_replicas: count(spec.min_replicas.unwrap_or(1)),
         max_replicas: count(spec.max_replicas),
@@ -55,7 +49,7 @@ fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> 
         "memory" => ResourceKey::RequestsMemory,
         _ => return None,
     };
-    let percent = target_utilization(target)?;
+    let percent = target.average_utilization.filter(|_| target.type_ == "Utilization")?.try_into().ok()?;
     let current_percent = current_metrics.iter().find_map(|status| {
         let current = match (&status.resource, &status.container_resource) {
             (Some(pod), _) if container.is_none() && pod.name == *name => &pod.current,
@@ -64,15 +58,7 @@ fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> 
             }
             _ => return None,
         };
-        current_utilization(current)
+        current.average_utilization?.try_into().ok()
     });
     Some(UtilizationTarget { key, container, percent, current_percent })
-}
-
-fn target_utilization(target: &MetricTarget) -> Option<u64> {
-    target.average_utilization.filter(|_| target.type_ == "Utilization").and_then(|percent| percent.try_into().ok())
-}
-
-fn current_utilization(current: &MetricValueStatus) -> Option<u64> {
-    current.average_utilization.and_then(|percent| percent.try_into().ok())
 }

@@ -15,11 +15,8 @@ pub(crate) async fn read(client: &Client, namespace: &str) -> Result<LimitRanges
         list.map_err(|error| ClusterError::of(format!("cannot list limitranges in namespace {namespace}"), &error))?;
     let items = list.items.into_iter().filter_map(|range| range.spec).flat_map(|spec| spec.limits).collect::<Vec<_>>();
     let strictest = |kind: &str| {
-        items
-            .iter()
-            .filter(|item| item.type_ == kind)
-            .map(limit_range)
-            .fold(LimitRange::default(), LimitRange::intersect)
+        let ranges = items.iter().filter(|item| item.type_ == kind).map(limit_range);
+        ranges.fold(LimitRange::default(), LimitRange::intersect)
     };
     Ok(LimitRanges { container: strictest("Container"), pod: strictest("Pod") })
 }

@@ -23,9 +23,10 @@ fn mutator_names(policies: &Value, webhooks: &Value) -> String {
     let webhook = |object: &Value| list(&object["webhooks"]).any(|webhook| matches_resize(&webhook["rules"]));
     let name = |kind: &str, object: &Value| format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or("?"));
     let policies = list(&policies["items"]).filter(|object| policy(object));
+    let policies = policies.map(|object| name("MutatingAdmissionPolicy", object));
     let webhooks = list(&webhooks["items"]).filter(|object| webhook(object));
-    let names = policies.map(|object| name("MutatingAdmissionPolicy", object));
-    let names = names.chain(webhooks.map(|object| name("MutatingWebhookConfiguration", object))).collect::<Vec<_>>();
+    let webhooks = webhooks.map(|object| name("MutatingWebhookConfiguration", object));
+    let names = policies.chain(webhooks).collect::<Vec<_>>();
     if names.is_empty() { "an admission controller".to_owned() } else { names.join(" or ") }
 }
 

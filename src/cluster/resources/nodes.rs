@@ -47,10 +47,8 @@ impl NodeCapacityCache {
             let is_complete = page["metadata"]["continue"].as_str().is_none_or(str::is_empty);
             page["items"].as_array().filter(|_| is_complete).map(|nodes| nodes.as_slice().into())
         };
-        self.node_list
-            .get_or_load((), DEFAULT_TTL, |nodes| Some(nodes.clone()), async { Ok::<_, ()>(list.await) })
-            .await
-            .ok()?
+        let load = async { Ok::<_, ()>(list.await) };
+        self.node_list.get_or_load((), DEFAULT_TTL, |nodes| Some(nodes.clone()), load).await.ok()?
     }
 
     /// Reads the named nodes, skipping unreadable ones.
@@ -179,18 +177,11 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
     };
     let (statuses, init_statuses) = status
         .map_or((None, None), |status| (status.container_statuses.as_ref(), status.init_container_statuses.as_ref()));
-    let init_containers = spec.init_containers.iter().flatten().map(|container| {
-        (
-            if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init },
-            container_resources(container, init_statuses),
-        )
-    });
-    let regular_containers = spec
-        .containers
-        .iter()
-        .flatten()
-        .map(|container| (ContainerRole::Regular, container_resources(container, statuses)));
-    let container_total = effective_resources(init_containers.chain(regular_containers)).requests;
+    let init = spec.init_containers.iter().flatten();
+    let init = init.map(|container| (container.init_role(), container_resources(container, init_statuses)));
+    let regular = spec.containers.iter().flatten();
+    let regular = regular.map(|container| (ContainerRole::Regular, container_resources(container, statuses)));
+    let container_total = effective_resources(init.chain(regular)).requests;
     let pod_level = requests(&spec.resources);
     let requested =
         Amounts { cpu: pod_level.cpu.or(container_total.cpu), memory: pod_level.memory.or(container_total.memory) };

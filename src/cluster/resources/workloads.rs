@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMeta};
-use kube::core::{Expression, Selector, SelectorExt};
+use kube::core::{Selector, SelectorExt};
 use kube::{Api, Client};
 use serde_json::json;
 
@@ -88,12 +88,12 @@ pub(crate) fn read_error(reference: &WorkloadRef, error: &kube::Error) -> Cluste
 pub(crate) async fn read_vpa(client: &Client, namespace: &str, name: &str) -> Result<Option<String>, ClusterError> {
     let by_name = ListParams::default().fields(&format!("metadata.name={name}"));
     let list = vpa_api(client, namespace).list(&by_name).await;
+    let operation = format!("cannot read VerticalPodAutoscaler {name}");
     let list = list.map_err(|error| match error {
-        kube::Error::Api(status) if status.code == 404 => ClusterError::Unknown {
-            operation: format!("cannot read VerticalPodAutoscaler {name}"),
-            reason: "the CRD is not installed in this cluster".to_owned(),
-        },
-        error => ClusterError::of(format!("cannot read VerticalPodAutoscaler {name}"), &error),
+        kube::Error::Api(status) if status.code == 404 => {
+            ClusterError::Unknown { operation, reason: "the CRD is not installed in this cluster".to_owned() }
+        }
+        error => ClusterError::of(operation, &error),
     })?;
     let vpa = list.items.into_iter().find(|vpa| vpa.metadata.name.as_deref() == Some(name));
     Ok(vpa.map(|mut vpa| {
@@ -264,61 +264,29 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
 
 /// Formats a selector as a `labelSelector` query parameter.
 fn selector_text(selector: &LabelSelector) -> String {
-    parse_selector(selector).map(|selector| selector.to_string()).unwrap_or_default()
+    Selector::try_from(selector.clone()).map(|selector| selector.to_string()).unwrap_or_default()
 }
 
 /// Whether a selector matches these labels. An invalid selector matches nothing; an empty one matches everything.
 pub(crate) fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool {
-    parse_selector(selector).is_some_and(|selector| selector.matches(labels))
-}
-
-fn parse_selector(selector: &LabelSelector) -> Option<Selector> {
-    let equals = selector.match_labels.clone().unwrap_or_default().into_iter();
-    let mut expressions = equals.map(|(key, value)| Expression::Equal(key, value)).collect::<Vec<_>>();
-    for requirement in selector.match_expressions.as_deref().unwrap_or_default() {
-        let (key, values) =
-            (requirement.key.clone(), requirement.values.clone().unwrap_or_default().into_iter().collect());
-        expressions.push(match requirement.operator.as_str() {
-            "In" => Expression::In(key, values),
-            "NotIn" => Expression::NotIn(key, values),
-            "Exists" => Expression::Exists(key),
-            "DoesNotExist" => Expression::DoesNotExist(key),
-            _ => return None,
-        });
-    }
-    Some(expressions.into_iter().collect())
+    Selector::try_from(selector.clone()).is_ok_and(|selector| selector.matches(labels))
 }
 
 /// Other controllers that act on the same resources. Kinds that are unreadable or not installed are skipped.
 pub(crate) async fn conflicting_controllers(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
-    let mut conflicts = list_hpas(client, reference)
-        .await
-        .unwrap_or_default()
-        .into_iter()
-        .map(ConflictingController::Hpa)
-        .collect::<Vec<_>>();
-    conflicts.extend(conflicting_vpas(client, reference).await);
-    conflicts
+    let hpas = list_hpas(client, reference).await.unwrap_or_default();
+    let vpas = vpa_api(client, &reference.namespace).list(&ListParams::default()).await;
+    let vpas = vpas.into_iter().flatten().filter_map(|vpa| conflicting_vpa(vpa, reference));
+    hpas.into_iter().map(ConflictingController::Hpa).chain(vpas).collect()
 }
 
-async fn conflicting_vpas(client: &Client, reference: &WorkloadRef) -> Vec<ConflictingController> {
-    let Ok(list) = vpa_api(client, &reference.namespace).list(&ListParams::default()).await else {
-        return Vec::new();
-    };
-    list.items
-        .into_iter()
-        .filter_map(|vpa| {
-            let target = vpa.data.pointer("/spec/targetRef")?;
-            let targets_workload = target.get("kind")?.as_str()? == reference.kind.name()
-                && target.get("name")?.as_str()? == reference.name;
-            // The default mode updates pods.
-            let mode = vpa.data.pointer("/spec/updatePolicy/updateMode").and_then(|m| m.as_str()).unwrap_or("Recreate");
-            targets_workload.then(|| ConflictingController::Vpa {
-                name: vpa.metadata.name.unwrap_or_default(),
-                mode: mode.to_owned(),
-            })
-        })
-        .collect()
+/// `None` if the VPA targets another workload.
+fn conflicting_vpa(vpa: DynamicObject, reference: &WorkloadRef) -> Option<ConflictingController> {
+    let spec = &vpa.data["spec"];
+    let is_target = spec["targetRef"]["kind"] == reference.kind.name() && spec["targetRef"]["name"] == reference.name;
+    // The default mode updates pods.
+    let mode = spec["updatePolicy"]["updateMode"].as_str().unwrap_or("Recreate").to_owned();
+    is_target.then_some(ConflictingController::Vpa { name: vpa.metadata.name.unwrap_or_default(), mode })
 }
 
 #[cfg(test)]

@@ -106,37 +106,17 @@ fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
         let view = ContainerView { position, is_boosted, ..container_view(container, role, status) };
         (names.intern(&container.name), view)
     };
-    let init_containers =
-        spec.init_containers.as_deref().unwrap_or_default().iter().enumerate().map(|(position, container)| {
-            view(
-                position,
-                container,
-                if container.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init },
-                init_statuses,
-            )
-        });
-    let regular_containers = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
-    regular_containers
-        .map(|(position, c)| view(position, c, ContainerRole::Regular, regular_statuses))
-        .chain(init_containers)
-        .collect()
+    let regular = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
+    let regular = regular.map(|(at, container)| view(at, container, ContainerRole::Regular, regular_statuses));
+    let init = spec.init_containers.as_deref().unwrap_or_default().iter().enumerate();
+    let init = init.map(|(at, container)| view(at, container, container.init_role(), init_statuses));
+    regular.chain(init).collect()
 }
 
 fn container_view(container: &Container, role: ContainerRole, status: Option<&ContainerStatus>) -> ContainerView {
     let restarts = |resource: &str| {
-        container
-            .resize_policy
-            .as_deref()
-            .unwrap_or_default()
-            .iter()
-            .any(|policy| &*policy.resource_name == resource && &*policy.restart_policy == "RestartContainer")
-    };
-    let termination = |state: &State| {
-        state.terminated.as_ref().map(|termination| ContainerTermination {
-            reason: termination.reason.clone().unwrap_or_default(),
-            exit_code: termination.exit_code,
-            finished_at: termination.finished_at,
-        })
+        let mut policies = container.resize_policy.iter().flatten();
+        policies.any(|policy| &*policy.resource_name == resource && &*policy.restart_policy == "RestartContainer")
     };
     ContainerView {
         role,
@@ -148,15 +128,20 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
         restarts_on: RestartsOn { cpu: restarts("cpu"), memory: restarts("memory") },
         is_boosted: false,
         restart_count: status.map_or(0, |status| u32::try_from(status.restart_count).unwrap_or_default()),
-        state: status.map_or(ContainerState::Unknown, |status| container_state(status, termination)),
+        state: status.map_or(ContainerState::Unknown, container_state),
         previous_termination: status.and_then(|status| status.last_state.as_ref()).and_then(termination),
     }
 }
 
-fn container_state(
-    status: &ContainerStatus,
-    termination: impl Fn(&State) -> Option<ContainerTermination>,
-) -> ContainerState {
+fn termination(state: &State) -> Option<ContainerTermination> {
+    state.terminated.as_ref().map(|termination| ContainerTermination {
+        reason: termination.reason.clone().unwrap_or_default(),
+        exit_code: termination.exit_code,
+        finished_at: termination.finished_at,
+    })
+}
+
+fn container_state(status: &ContainerStatus) -> ContainerState {
     let Some(state) = &status.state else { return ContainerState::Unknown };
     if let Some(running) = &state.running {
         return ContainerState::Running { since: running.started_at, ready: status.ready };

@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::annotations::Annotations;
 use crate::cluster::FIELD_MANAGER;
-use crate::core::model::pod::FractionalBytes;
+use crate::core::model::pod::{ContainerRole, FractionalBytes};
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, Resources};
 
@@ -99,6 +99,11 @@ impl Container {
     /// Whether this init container is a native sidecar.
     pub(crate) fn is_sidecar(&self) -> bool {
         self.restart_policy.as_deref() == Some("Always")
+    }
+
+    /// The role of an init container.
+    pub(crate) fn init_role(&self) -> ContainerRole {
+        if self.is_sidecar() { ContainerRole::Sidecar } else { ContainerRole::Init }
     }
 }
 

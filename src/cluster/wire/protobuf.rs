@@ -1,7 +1,6 @@
 //! A serde deserializer for Kubernetes protobuf, so that the same types decode JSON and protobuf. A schema maps field
 //! numbers to JSON names; other fields are skipped.
 
-use jiff::Timestamp;
 use serde::Deserialize;
 use serde::de::value::{BorrowedStrDeserializer, Error};
 use serde::de::{DeserializeSeed, Deserializer, Error as _, IntoDeserializer, MapAccess, SeqAccess, Visitor};
@@ -20,6 +19,7 @@ pub(crate) enum Kind {
     Bool,
     /// A `Quantity`, decoded as a string.
     Quantity,
+    /// A `Time`, decoded as seconds, which avoids formatting and parsing thousands of strings.
     Time,
     Message(&'static [Field]),
     List(&'static Self),
@@ -68,6 +68,13 @@ impl<'de> Raw<'de> {
         match self {
             Self::Bytes(bytes) => bytes,
             Self::Number(_) => &[],
+        }
+    }
+
+    fn number(self) -> Result<i64, Error> {
+        match self {
+            Self::Number(number) => Ok(number.cast_signed()),
+            Self::Bytes(_) => Err(Error::custom("expected a varint")),
         }
     }
 
@@ -144,15 +151,6 @@ fn find(message: &[u8], field_number: u32) -> Result<Option<Raw<'_>>, Error> {
     Ok(last_value)
 }
 
-fn time(message: &[u8]) -> Result<Timestamp, Error> {
-    let number = |field_number| match find(message, field_number)? {
-        Some(Raw::Number(number)) => Ok(number.cast_signed()),
-        _ => Ok(0),
-    };
-    let nanos = i32::try_from(number(2)?).map_err(Error::custom)?;
-    Timestamp::new(number(1)?, nanos).map_err(Error::custom)
-}
-
 /// A field's encoded value.
 struct Value<'a, 'de> {
     kind: Kind,
@@ -184,16 +182,10 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
         let Self { kind, raw, remaining } = self;
         match kind {
             Kind::Text => visitor.visit_borrowed_str(raw.text()?),
-            Kind::Number | Kind::Bool => {
-                let Raw::Number(number) = raw else { return Err(Error::custom("expected a varint")) };
-                if matches!(kind, Kind::Bool) {
-                    visitor.visit_bool(number != 0)
-                } else {
-                    visitor.visit_i64(number.cast_signed())
-                }
-            }
+            Kind::Number => visitor.visit_i64(raw.number()?),
+            Kind::Bool => visitor.visit_bool(raw.number()? != 0),
             Kind::Quantity => visitor.visit_borrowed_str(find(raw.bytes(), 1)?.map_or(Ok(""), Raw::text)?),
-            Kind::Time => visitor.visit_string(time(raw.bytes())?.to_string()),
+            Kind::Time => visitor.visit_i64(find(raw.bytes(), 1)?.map_or(Ok(0), Raw::number)?),
             Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), next: None }),
             Kind::List(kind) => {
                 visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), remaining, value: raw })
@@ -201,14 +193,6 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
             Kind::Map(kind) => {
                 visitor.visit_map(RepeatedAccess { kind: *kind, first: Some(raw), remaining, value: raw })
             }
-        }
-    }
-
-    /// Decodes a timestamp as seconds, which avoids formatting and parsing thousands of strings.
-    fn deserialize_i64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        match self.kind {
-            Kind::Time => visitor.visit_i64(time(self.raw.bytes())?.as_second()),
-            _ => self.deserialize_any(visitor),
         }
     }
 
@@ -238,7 +222,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit unit_struct
         seq tuple tuple_struct map struct identifier
     }
 }
