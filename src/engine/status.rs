@@ -55,8 +55,8 @@ pub(crate) type StatusCallback<'a> =
 impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     /// The status of an existing workload.
     pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
-        let subject = RecordOwner::of(workload);
-        let (stored, pods) = tokio::join!(self.read_record(&subject, None), self.cluster.pods(workload));
+        let owner = RecordOwner::of(workload);
+        let (stored, pods) = tokio::join!(self.read_record(&owner, None), self.cluster.pods(workload));
         let (stored, pods) = (stored?, pods?.pods);
         let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
         let observed = ObservedWorkload::Present(Box::new(workload.clone()));
@@ -73,7 +73,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     /// The status of a deleted workload whose record has not been garbage-collected yet.
     pub(crate) async fn get_deleted(&self, reference: &WorkloadRef) -> Result<Option<Status>, EngineError> {
         let records = self.store.list(Some(&reference.namespace)).await?;
-        let Some((_, stored)) = records.into_iter().find(|(subject, _)| subject.workload == *reference) else {
+        let Some((_, stored)) = records.into_iter().find(|(owner, _)| owner.workload == *reference) else {
             return Ok(None);
         };
         let StoredRecord { record, version } = stored?;
@@ -84,10 +84,10 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
 
     /// Calls `show` with a new snapshot after every change, until `show` returns `ControlFlow::Break`.
     pub async fn watch(&self, workload: WorkloadView, show: StatusCallback<'_>) -> Result<(), EngineError> {
-        let (reference, subject) = (workload.reference.clone(), RecordOwner::of(&workload));
+        let (reference, owner) = (workload.reference.clone(), RecordOwner::of(&workload));
         let mut changes = self.cluster.watch(&workload, None);
         let mut cache = PodCache::new(workload);
-        let mut stored = self.read_record(&subject, None).await?;
+        let mut stored = self.read_record(&owner, None).await?;
         // An outage of record reads. The pod watch tracks its own.
         let mut record_outage = None;
         let mut ready_since = BTreeMap::new();
@@ -97,7 +97,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
             tokio::select! {
                 biased;
                 () = sleep_until(record_due) => {
-                    match self.read_record(&subject, Some(&stored)).await {
+                    match self.read_record(&owner, Some(&stored)).await {
                         Ok(read) => (stored, record_outage) = (read, None),
                         Err(StoreError::Unknown { operation, reason }) => {
                             record_outage = record_outage.or_else(|| Some((self.clock.now(), format!("{operation}: {reason}"))));
@@ -143,11 +143,11 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
 
     async fn read_record(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         previous: Option<&RecordAndLease>,
     ) -> Result<RecordAndLease, StoreError> {
         let known = previous.map_or(&Version::Absent, |stored| &stored.version);
-        let (changed, lease) = tokio::join!(self.store.read_changed(subject, known), self.store.read_lease(subject));
+        let (changed, lease) = tokio::join!(self.store.read_changed(owner, known), self.store.read_lease(owner));
         let (record, version) = match (changed?, previous) {
             (Some(StoredRecord { record, version }), _) => (Arc::new(record), version),
             (None, Some(stored)) => (Arc::clone(&stored.record), stored.version.clone()),

@@ -54,14 +54,13 @@ pub(crate) struct FleetMember {
 
 impl FleetMember {
     /// A member that has not been planned yet.
-    pub(crate) const fn new(workload: WorkloadRef, context: Option<String>) -> Self {
-        let requests_delta = RequestsDelta { millicores: 0, bytes: 0 };
+    pub(crate) fn new(workload: WorkloadRef, context: Option<String>) -> Self {
         Self {
             workload,
             context,
             pods: 0,
             changes: Vec::new(),
-            requests_delta,
+            requests_delta: RequestsDelta::default(),
             history: Vec::new(),
             warning: None,
             startup_warning: None,
@@ -116,12 +115,11 @@ impl FleetMember {
         self.history.iter().map(UsageHistory::risk).max().unwrap_or(UsageRisk::None)
     }
 
-    /// The main warning about the change, if any.
+    /// The predicted problem, or else the first warning from the riskiest usage history.
     pub(crate) fn main_warning(&self) -> Option<String> {
-        self.warning.clone().or_else(|| self.history_warning())
-    }
-
-    fn history_warning(&self) -> Option<String> {
+        if self.warning.is_some() {
+            return self.warning.clone();
+        }
         let worst = self.history.iter().max_by_key(|history| history.risk())?;
         let (_, message) = worst.findings().into_iter().find(|(is_warning, _)| *is_warning)?;
         Some(format!("container {}: {message}", worst.container))

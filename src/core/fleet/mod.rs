@@ -160,11 +160,10 @@ impl FleetScheduler {
     /// The exit code once no workload is running.
     pub fn exit(&self) -> Exit {
         let any_exited = |expected: Exit| self.exits().any(|exit| exit == expected);
-        let overriding =
-            self.stopped.or_else(|| any_exited(Exit::RollbackIncomplete).then_some(Exit::RollbackIncomplete));
         let all_done = self.members.iter().all(|(_, state)| *state == MemberState::Finished(Exit::Done));
-        match overriding {
+        match self.stopped {
             Some(exit) => exit,
+            None if any_exited(Exit::RollbackIncomplete) => Exit::RollbackIncomplete,
             None if self.is_budget_exceeded() => Exit::RolledBack,
             None if any_exited(Exit::TimedOut) => Exit::TimedOut,
             None if any_exited(Exit::Paused) => Exit::Paused,

@@ -106,6 +106,12 @@ impl Drift {
     pub(crate) fn is_lost_when_replaced(&self) -> bool {
         self.spec != self.policy.or(self.template)
     }
+
+    /// Whether the spec differs from the template or from the status.
+    fn differs(&self) -> bool {
+        let differs_from_spec = |value: Option<u64>| value.zip(self.spec).is_some_and(|(value, spec)| value != spec);
+        self.is_lost_when_replaced() || differs_from_spec(self.allocated) || differs_from_spec(self.actual)
+    }
 }
 
 impl PodStatus {
@@ -145,32 +151,32 @@ impl Status {
 
     /// `OOMKilled` or `CrashLoopBackOff`.
     pub(crate) fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
-        self.unhealthy
-            .binary_search_by(|unhealthy| unhealthy.pod.cmp(&pod.name))
-            .ok()
-            .map(|index| self.unhealthy[index].reason)
+        let index = self.unhealthy.binary_search_by(|unhealthy| unhealthy.pod.cmp(&pod.name)).ok()?;
+        Some(self.unhealthy[index].reason)
+    }
+
+    /// The outcome of the last run, if it has ended.
+    fn outcome(&self) -> Option<&RunOutcome> {
+        let Stage::Ended { outcome, .. } = &self.record.run.as_ref()?.stage else { return None };
+        Some(outcome)
     }
 
     /// Whether the last run was persisted, and a later manifest overwrote its values.
     pub(crate) fn is_overwritten(&self) -> bool {
-        let persisted = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::Persisted, .. });
-        !self.new_pod_values.is_empty() && self.record.run.as_ref().is_some_and(persisted)
+        self.outcome() == Some(&RunOutcome::Persisted) && !self.new_pod_values.is_empty()
     }
 
     /// Argo CD, Flux or Helm has deployed the validated values, so there is nothing left to commit.
     pub fn is_delivered(&self) -> bool {
-        let validated =
-            |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::ValidatedWithoutPersistence, .. });
         self.managed_by.is_some()
             && self.new_pod_values.is_empty()
             && self.record.new_pod_overrides().is_none()
-            && self.record.run.as_ref().is_some_and(validated)
+            && self.outcome() == Some(&RunOutcome::ValidatedWithoutPersistence)
     }
 
     /// Whether the last run was rolled back to an earlier run's values, which the template lacks.
     pub(crate) fn has_earlier_values(&self) -> bool {
-        let rolled_back = |run: &Run| matches!(&run.stage, Stage::Ended { outcome: RunOutcome::RolledBack { .. }, .. });
-        self.record.run.as_ref().is_some_and(rolled_back)
+        matches!(self.outcome(), Some(RunOutcome::RolledBack { .. }))
             && !self.record.values_left_on_pods().is_empty()
             && preflight::adoptable_values(&self.record, &self.workload).is_ok()
             && self.pods.iter().any(PodStatus::is_lost_when_replaced)
@@ -196,9 +202,8 @@ pub fn status(
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
     let values = displayed_keys(&target, &template, observation.pods);
     let in_run = |uid: &PodUid| inspection.as_ref().and_then(|inspection| inspection.pods.get(uid).cloned());
-    let mut pods =
-        observation.pods.values().map(|pod| pod_status(pod, in_run(&pod.uid), &values, [&template, &overrides]));
-    let mut pods = pods.by_ref().collect::<Vec<_>>();
+    let status_of = |pod: &PodView| pod_status(pod, in_run(&pod.uid), &values, [&template, &overrides]);
+    let mut pods = observation.pods.values().map(status_of).collect::<Vec<_>>();
     // Deleted pods are listed only while their run is unfinished.
     if let Some(inspection) = inspection.as_ref().filter(|inspection| inspection.result.is_none()) {
         let gone = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
@@ -276,23 +281,11 @@ fn displayed_keys(
     keys.into_iter().collect()
 }
 
-impl Drift {
-    fn differs(&self) -> bool {
-        self.is_lost_when_replaced()
-            || self.allocated.is_some_and(|value| self.spec.is_some_and(|spec| spec != value))
-            || self.actual.is_some_and(|value| self.spec.is_some_and(|spec| spec != value))
-    }
-}
-
 /// `new_pod_sources` holds the template's values and the admission policy's overrides.
 fn drift(name: &str, key: ResourceKey, container: &ContainerView, new_pod_sources: [&ContainerResources; 2]) -> Drift {
     let [template, policy] = new_pod_sources;
-    let allocated = container.allocated.and_then(|amounts| match key {
-        ResourceKey::RequestsCpu => amounts.cpu.map(super::model::quantity::Millicores::get),
-        ResourceKey::RequestsMemory => amounts.memory.map(super::model::quantity::Bytes::get),
-        // The kubelet reports allocations only for requests.
-        ResourceKey::LimitsCpu | ResourceKey::LimitsMemory => None,
-    });
+    // The kubelet reports allocations only for requests.
+    let allocated = container.allocated.and_then(|requests| Resources { requests, ..Resources::default() }.get(key));
     Drift {
         template: template.get(name).and_then(|resources| resources.with_implied_requests().get(key)),
         policy: policy.get(name).and_then(|resources| resources.get(key)),
@@ -336,16 +329,19 @@ fn gone_pod(uid: &PodUid, event: &PodEvent, value_count: usize) -> PodStatus {
     }
 }
 
+/// Why the run stopped, if that is its state: it has neither ended nor started to roll back, and no process drives it.
+fn stop_reason<'a>(run: &'a Run, holder: &LeaseHolder) -> Option<&'a StopReason> {
+    run.stopped.as_ref().filter(|_| !holder.is_alive() && !run.is_ended() && !run.is_rolling_back())
+}
+
 /// The run's state as one word: its stage, stop reason or outcome.
 pub fn state_name(run: &Run, holder: &LeaseHolder) -> &'static str {
+    if let Some(stop) = stop_reason(run, holder) {
+        return stop_reason_name(stop);
+    }
     match &run.stage {
         Stage::Ended { outcome, .. } => outcome_name(outcome),
         Stage::RollingBack { .. } => "RollingBack",
-        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
-            if !holder.is_alive() && run.stopped.is_some() =>
-        {
-            run.stopped.as_ref().map_or("Stopped", stop_reason_name)
-        }
         Stage::Pausing { .. } => "Pausing",
         Stage::Analyzing { .. } => "Analyzing",
         Stage::Persisting { .. } => "Persisting",
@@ -389,13 +385,11 @@ pub(crate) fn step_of(run: &Run) -> Option<usize> {
 
 /// When the run entered the state that `state_name` reports.
 pub(crate) fn state_since(run: &Run, holder: &LeaseHolder) -> Timestamp {
-    match &run.stage {
+    if stop_reason(run, holder).is_some() {
         // A stopped process writes nothing further, so the last entry has the time of the stop.
-        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. }
-            if !holder.is_alive() && run.stopped.is_some() =>
-        {
-            run.last_entry_at
-        }
+        return run.last_entry_at;
+    }
+    match &run.stage {
         Stage::Pausing { since, .. }
         | Stage::Analyzing { since, .. }
         | Stage::Persisting { since }
@@ -434,6 +428,9 @@ pub(crate) fn next_verbs(
     run: &Run,
     holder: &LeaseHolder,
 ) -> Vec<&'static str> {
+    if !run.is_ended() && holder.may_be_alive() {
+        return vec!["status -w"];
+    }
     let verbs: &[&str] = match &run.stage {
         Stage::Ended { outcome, .. } => match outcome {
             RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, managed_by), "rollback"],
@@ -447,15 +444,6 @@ pub(crate) fn next_verbs(
             RunOutcome::Aborted { .. } => &["rollback", "history"],
             RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => &["history"],
         },
-        Stage::Stepping { .. }
-        | Stage::Pausing { .. }
-        | Stage::Analyzing { .. }
-        | Stage::Persisting { .. }
-        | Stage::RollingBack { .. }
-            if holder.may_be_alive() =>
-        {
-            &["status -w"]
-        }
         Stage::RollingBack { .. } => &["resume"],
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => {
             &["resume", "rollback", "abort"]

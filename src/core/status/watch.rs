@@ -124,7 +124,7 @@ impl RunWatcher {
 
     fn report_steps(&mut self, run: &Run, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) {
         for record in &run.steps {
-            let reported = self.steps.iter().find(|reported| reported.step == record.step).cloned();
+            let reported = self.steps.iter().find(|reported| reported.step == record.step);
             let share = share(run, record.step);
             let new = run.pods.iter().filter(|(uid, recorded)| {
                 recorded.disposition == PodDisposition::Selected { step: record.step } && !self.pods.contains_key(*uid)
@@ -137,19 +137,17 @@ impl RunWatcher {
                 events.push((at, Event::StepStarted { step: record.step, share, wanted, eligible, pods }));
             }
             if let Some(at) = record.at_target
-                && reported.as_ref().is_none_or(|reported| reported.at_target.is_none())
+                && reported.is_none_or(|reported| reported.at_target.is_none())
             {
                 events.push((at, Event::StepAtTarget { step: record.step, pods: record.pods }));
             }
-            let known = reported.as_ref().map_or(0, |reported| reported.measurements.len());
+            let known = reported.map_or(0, |reported| reported.measurements.len());
             for measurement in record.measurements.iter().skip(known) {
-                events.push((
-                    measurement.at,
-                    Event::Measured { step: record.step, measurement: Box::new(measurement.clone()) },
-                ));
+                let event = Event::Measured { step: record.step, measurement: Box::new(measurement.clone()) };
+                events.push((measurement.at, event));
             }
             if let Some(at) = record.passed
-                && reported.as_ref().is_none_or(|reported| reported.passed.is_none())
+                && reported.is_none_or(|reported| reported.passed.is_none())
             {
                 events.push((at, Event::StepPassed { step: record.step, share, pods: record.pods }));
             }

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{has_contexts, name};
+use super::{BUDGET_EXCEEDED, has_contexts, name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::rollout::types::event::Event as RunEvent;
 use crate::render::rollout::{state_style, wording};
@@ -12,7 +12,7 @@ use crate::render::term::text;
 
 #[derive(Debug, Default)]
 pub(crate) struct Board {
-    started: Option<(Timestamp, FleetStarted)>,
+    started: Option<FleetStarted>,
     rows: Vec<Row>,
     /// The latest fleet-wide notice.
     notice: Option<String>,
@@ -47,8 +47,8 @@ impl Row {
                 self.since.get_or_insert(at);
                 (self.steps, self.pods) = (started.steps.len(), started.eligible);
             }
-            RunEvent::StepStarted { step, wanted: desired, eligible, .. } => {
-                (self.step, self.selected, self.pods) = (step + 1, *desired, *eligible);
+            RunEvent::StepStarted { step, wanted, eligible, .. } => {
+                (self.step, self.selected, self.pods) = (step + 1, *wanted, *eligible);
                 self.set_status("");
             }
             RunEvent::StepAtTarget { .. } => self.set_status("pausing"),
@@ -75,6 +75,20 @@ impl Row {
 
     const fn is_running(&self) -> bool {
         self.since.is_some() && self.ended.is_none()
+    }
+
+    /// The line of a running workload, whose `name` is already padded.
+    fn running_line(&self, name: &str, now: Timestamp) -> Line {
+        let (symbol, style) = if self.is_rolling_back {
+            (state_style::BAD, TextStyle::Bad)
+        } else {
+            (state_style::IN_FLIGHT, TextStyle::InFlight)
+        };
+        let age = self.since.map_or(String::new(), |since| text::age_at(since, now));
+        let step = format!("step {}/{}", self.step, self.steps);
+        let status = self.wait.as_ref().unwrap_or(&self.status);
+        let details = format!(" {name}  {age:>5}  {step:<8}  {}/{} pods  {status}", self.selected, self.pods);
+        Line::new().with(style, symbol).with(TextStyle::Plain, details)
     }
 
     fn duration(&self) -> Option<SignedDuration> {
@@ -124,24 +138,6 @@ impl Board {
             (outcome.exit_code != 0).then_some((index, outcome))
         })
     }
-
-    fn running_line(&self, started: &FleetStarted, index: usize, name_width: usize, now: Timestamp) -> Line {
-        let row = &self.rows[index];
-        let (symbol, style) = if row.is_rolling_back {
-            (state_style::BAD, TextStyle::Bad)
-        } else {
-            (state_style::IN_FLIGHT, TextStyle::InFlight)
-        };
-        let age = row.since.map_or(String::new(), |since| text::age_at(since, now));
-        let name = text::truncate_middle(&name(&started.members[index], has_contexts(&started.members)), name_width)
-            .into_owned();
-        let step = format!("step {}/{}", row.step, row.steps);
-        let (selected, pods) = (row.selected, row.pods);
-        let status = row.wait.as_ref().unwrap_or(&row.status);
-        let details =
-            format!(" {}  {age:>5}  {step:<8}  {selected}/{pods} pods  {status}", text::pad(&name, name_width));
-        Line::new().with(style, symbol).with(TextStyle::Plain, details)
-    }
 }
 
 impl LiveView for Board {
@@ -151,20 +147,18 @@ impl LiveView for Board {
         match event {
             FleetEvent::Started(started) => {
                 self.rows = vec![Row::default(); started.members.len()];
-                self.started = Some((at, started.clone()));
+                self.started = Some(started.clone());
             }
             FleetEvent::Run { member, event } => self.rows[*member].apply(at, event),
             FleetEvent::Ended { member, outcome } => self.rows[*member].ended = Some((at, outcome.clone())),
-            FleetEvent::BudgetExceeded => {
-                self.notice = Some("--max-failed exceeded: not starting more workloads".to_owned());
-            }
+            FleetEvent::BudgetExceeded => self.notice = Some(BUDGET_EXCEEDED.to_owned()),
             FleetEvent::Notice(message) => self.notice = Some(text::sanitize(message).into_owned()),
             FleetEvent::Total(_) => {}
         }
     }
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
-        let Some((_, started)) = &self.started else { return Vec::new() };
+        let Some(started) = &self.started else { return Vec::new() };
         let mut lines = vec![self.bar(started)];
         lines.extend(self.notice.iter().map(|notice| {
             Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))
@@ -176,22 +170,18 @@ impl LiveView for Board {
         // Keep failures visible, newest last; running workloads get the remaining lines.
         let failure_count = failed.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
         let has_contexts = has_contexts(&started.members);
-        let names = running.iter().chain(failed.iter().map(|(index, _)| index));
-        let name_width =
-            names.map(|index| text::width(&name(&started.members[*index], has_contexts))).max().unwrap_or(0);
+        let name = |index: usize| name(&started.members[index], has_contexts);
+        let listed = running.iter().chain(failed.iter().map(|(index, _)| index));
+        let name_width = listed.map(|index| text::width(&name(*index))).max().unwrap_or(0);
         let name_width = name_width.min(MAX_NAME_WIDTH).min(width / 2);
-        let running_lines = running
-            .iter()
-            .take(free_lines - failure_count)
-            .map(|index| self.running_line(started, *index, name_width, now));
-        lines.extend(running_lines);
-        lines.extend(failed.iter().skip(failed.len() - failure_count).map(|(index, outcome)| {
-            let name = name(&started.members[*index], has_contexts);
-            let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
-            let details = text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned();
-            let name = text::pad(&text::truncate_middle(&name, name_width), name_width);
-            Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, format!(" {name}  {details}"))
-        }));
+        let padded_name = |index: usize| text::pad(&text::truncate_middle(&name(index), name_width), name_width);
+        for index in running.into_iter().take(free_lines - failure_count) {
+            lines.push(self.rows[index].running_line(&padded_name(index), now));
+        }
+        for (index, outcome) in &failed[failed.len() - failure_count..] {
+            let details = format!(" {}  {}", padded_name(*index), outcome_text(outcome));
+            lines.push(Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, details));
+        }
         lines.push(footer);
         lines.truncate(height);
         lines.iter().map(|line| line.render(width, colored)).collect()

@@ -17,8 +17,10 @@ use super::term::mode::{Mode, OutputFlag, Progress};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams, TeeReporter};
-use crate::core::fleet::{FleetEvent, FleetMember, RequestsDelta};
+use crate::core::fleet::{FleetEvent, FleetMember, RequestsDelta, WorkloadOutcome};
 use crate::core::model::resources::ResourceKey;
+
+const BUDGET_EXCEEDED: &str = "--max-failed exceeded: not starting more workloads";
 
 /// The reporter for an output mode.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
@@ -43,6 +45,12 @@ fn name(member: &FleetMember, with_context: bool) -> String {
     let context = member.context.as_deref().filter(|_| with_context);
     let context = context.map_or(String::new(), |context| format!(" of {context}"));
     text::sanitize(&format!("{} in {}{context}", member.workload, member.workload.namespace)).into_owned()
+}
+
+/// `rolled back: REASON`, or only the outcome if there is no reason.
+fn outcome_text(WorkloadOutcome { outcome, reason, .. }: &WorkloadOutcome) -> String {
+    let separator = if reason.is_empty() { "" } else { ": " };
+    text::sanitize(&format!("{outcome}{separator}{reason}")).into_owned()
 }
 
 /// Whether the workloads are in more than one context.

@@ -5,15 +5,14 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{has_contexts, name};
-use crate::core::fleet::{FleetEvent, FleetMember};
+use super::{BUDGET_EXCEEDED, has_contexts, name, outcome_text};
+use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted};
 use crate::core::rollout::types::event::{Event as RunEvent, Level};
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::rollout::wording;
 use crate::render::term::sink::Sink;
-use crate::render::term::text;
-use crate::render::term::text::log_line;
+use crate::render::term::text::{self, log_line};
 
 pub(crate) struct Plain {
     sink: Sink,
@@ -27,6 +26,11 @@ pub(crate) struct Plain {
 impl Plain {
     pub(crate) fn new(sink: Sink) -> Self {
         Self { sink, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
+    }
+
+    fn log_member(&mut self, at: Timestamp, member: usize, label: &str, line: &str) {
+        let name = name(&self.members[member], has_contexts(&self.members));
+        self.sink.write(&log_line(at, label, &format!("{name}: {line}")));
     }
 
     /// Logs waits for a lease, and an API server outage once per cluster.
@@ -77,33 +81,24 @@ impl Plain {
 
 impl Reporter<FleetEvent> for Plain {
     fn event(&mut self, at: Timestamp, event: &FleetEvent) {
-        let (member, reported) = match event {
-            FleetEvent::Started(started) => {
-                self.members.clone_from(&started.members);
-                self.steps = vec![0; started.members.len()];
-                let workloads = text::plural(started.members.len(), "workload");
-                (
-                    None,
-                    Some((
-                        "fleet",
-                        format!("{workloads}, {} at a time; failure budget {}", started.parallel, started.max_failed),
-                    )),
-                )
+        match event {
+            FleetEvent::Started(FleetStarted { members, parallel, max_failed }) => {
+                self.members.clone_from(members);
+                self.steps = vec![0; members.len()];
+                let workloads = text::plural(members.len(), "workload");
+                let line = format!("{workloads}, {parallel} at a time; failure budget {max_failed}");
+                self.sink.write(&log_line(at, "fleet", &line));
             }
-            FleetEvent::Run { member, event } => (Some(*member), self.run_event_line(*member, event)),
-            FleetEvent::Ended { member, outcome } => {
-                let reason = if outcome.reason.is_empty() { String::new() } else { format!(": {}", outcome.reason) };
-                (Some(*member), Some(("end", text::sanitize(&format!("{}{reason}", outcome.outcome)).into_owned())))
+            FleetEvent::Run { member, event } => {
+                if let Some((label, line)) = self.run_event_line(*member, event) {
+                    self.log_member(at, *member, label, &line);
+                }
             }
-            FleetEvent::BudgetExceeded => {
-                (None, Some(("fleet", "--max-failed exceeded: not starting more workloads".to_owned())))
-            }
-            FleetEvent::Notice(message) => (None, Some(("fleet", text::sanitize(message).into_owned()))),
-            FleetEvent::Total(_) => (None, None),
-        };
-        let Some((label, line)) = reported else { return };
-        let prefix = member.map(|member| format!("{}: ", name(&self.members[member], has_contexts(&self.members))));
-        self.sink.write(&log_line(at, label, &format!("{}{line}", prefix.unwrap_or_default())));
+            FleetEvent::Ended { member, outcome } => self.log_member(at, *member, "end", &outcome_text(outcome)),
+            FleetEvent::BudgetExceeded => self.sink.write(&log_line(at, "fleet", BUDGET_EXCEEDED)),
+            FleetEvent::Notice(message) => self.sink.write(&log_line(at, "fleet", &text::sanitize(message))),
+            FleetEvent::Total(_) => {}
+        }
     }
 
     fn finish(&mut self) -> io::Result<()> {

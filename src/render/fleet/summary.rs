@@ -6,7 +6,7 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{delta_cells, name, requests_delta_text};
+use super::{delta_cells, name, outcome_text, requests_delta_text};
 use crate::core::exit::Exit;
 use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
 use crate::core::model::resources::ResourceKey;
@@ -63,14 +63,11 @@ impl Summary {
         let reasons = total.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = format!("{table}\n");
         for item in reasons.clone().take(MAX_REASONS) {
-            let reason = format!("{}: {}", item.outcome.outcome, item.outcome.reason);
-            let _ = writeln!(text, "{}: {}", name(&item.member, has_contexts), text::sanitize(&reason));
+            let _ = writeln!(text, "{}: {}", name(&item.member, has_contexts), outcome_text(&item.outcome));
         }
-        match reasons.count().saturating_sub(MAX_REASONS) {
-            0 => {}
-            more => {
-                let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
-            }
+        let more = reasons.count().saturating_sub(MAX_REASONS);
+        if more > 0 {
+            let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
         }
         // A plan shows every startup warning. After a successful run, only the one about untested startup applies.
         let still_applies = |item: &&FleetItem| {

@@ -7,7 +7,6 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::core::journal::{Approval, Denial, Record, RunSummary, StepRecord};
-use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::SHORT;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::history::HistoryEntry;
@@ -75,10 +74,10 @@ fn render_rows<'a>(
             entry.cause().map(ToString::to_string).unwrap_or_default(),
         ]);
     }
-    table.fit(
-        if wide { usize::MAX } else { columns },
-        &[(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)],
-    );
+    if !wide {
+        table
+            .fit(columns, &[(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)]);
+    }
     table.to_string()
 }
 
@@ -104,8 +103,7 @@ pub(crate) fn detail(
     if !not_restored.is_empty() {
         page.field("stuck", &format!("not restored: {}", text::list(not_restored.iter().map(AsRef::as_ref), 20)));
     }
-    let denial = record.denial(&started.revision);
-    page.field("denied", denied_label(denial, started.run).as_str());
+    page.field("denied", &denied_label(record.denial(&started.revision), started.run));
     page.gap();
     page.field("by", &text::sanitize(by));
     let takeovers =
@@ -115,38 +113,29 @@ pub(crate) fn detail(
     page.field("origin", &text::sanitize(&started.origin));
     page.field("started", &text::time(*at));
     let duration = text::age(entry.duration(now));
-    page.field(
-        "ended",
-        &entry.first_ended().map_or("not yet".to_owned(), |at| format!("{}, after {duration}", text::time(at))),
-    );
+    let ended = entry.first_ended().map(|at| format!("{}, after {duration}", text::time(at)));
+    page.field("ended", ended.as_deref().unwrap_or("not yet"));
     page.fields("updated", entry.summary.first_ended.and(entry.ended).map(text::time).as_slice());
-    page.fields("supersedes", &started.supersedes.map(|run| format!("run {run}")).into_iter().collect::<Vec<_>>());
+    page.fields("supersedes", started.supersedes.map(|run| format!("run {run}")).as_slice());
     page.field("program", &text::sanitize(&started.version));
     page.field("steps", &started.policy.steps.to_string());
     page.gap();
-    for (i, (baseline, pods)) in baselines.iter().enumerate() {
-        for (j, change) in changes(&started.target, baseline).iter().enumerate() {
-            let label = if i + j == 0 { "change" } else { "" };
-            page.field(label, &format!("{change} ({})", text::plural(*pods, "pod")));
-        }
-    }
+    let changes = baselines.iter().flat_map(|(baseline, pods)| {
+        let changes = wording::changes(&started.target, std::slice::from_ref(baseline), "→");
+        changes.into_iter().map(|change| format!("{change} ({})", text::plural(*pods, "pod")))
+    });
+    page.fields("change", &changes.collect::<Vec<_>>());
     if baselines.is_empty() {
         page.field("change", &format!("no pod was selected; target {}", wording::values(&started.target)));
     }
     page.gap();
-    for (i, step) in steps.iter().enumerate() {
-        page.field(if i == 0 { "took" } else { "" }, &step_summary(entry, step));
-    }
+    page.fields("took", &steps.iter().map(|step| step_summary(entry, step)).collect::<Vec<_>>());
     let samples = samples::lines(started, steps);
     if !samples.is_empty() {
         page.gap();
         page.fields("analysis", &samples);
     }
     page.into_text()
-}
-
-fn changes(target: &ContainerResources, before: &ContainerResources) -> Vec<String> {
-    wording::changes(target, std::slice::from_ref(before), "→")
 }
 
 fn denied_label(denial: Option<&Denial>, run: u32) -> String {
@@ -257,10 +246,9 @@ pub(crate) fn denied_table(record: &Record, wide: bool, columns: usize, now: Tim
             denial.cause.to_string(),
         ]);
     }
-    table.fit(
-        if wide { usize::MAX } else { columns },
-        &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)],
-    );
+    if !wide {
+        table.fit(columns, &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)]);
+    }
     table.to_string()
 }
 

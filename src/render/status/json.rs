@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::workload::{StatusView, is_paused_for_adoption, last_finished, verbs};
 use crate::core::journal::{Run, Stage};
 use crate::core::lease::format_holder;
+use crate::core::preflight::argo::repair_command;
 use crate::core::status::{LeaseHolder, PodStatus, Status, command, outcome_name, state_name, state_since, step_of};
 use crate::render::format::document::Document;
 
@@ -30,14 +31,13 @@ pub(crate) fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         "denied": status.record.compacted.denied.keys().collect::<Vec<_>>(),
     });
     if let Some(count) = status.stale_hash {
-        fields["staleHash"] = json!({"repair": crate::core::preflight::argo::repair_command(&status.workload, count)});
+        fields["staleHash"] = json!({"repair": repair_command(&status.workload, count)});
     }
     Document::with_pods(fields, &status.pods, |pod| pod_json(status, pod))
 }
 
 fn persistence_json(status: &Status) -> Value {
-    let persistence = status.record.compacted.persistence.as_ref();
-    let mut out = json!(persistence);
+    let mut out = json!(status.record.compacted.persistence);
     if !out.is_object() {
         out = json!({"mode": "none"});
     }

@@ -88,15 +88,13 @@ fn row(listed: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         LeaseHolder::Held { identity, expired_age: Some(_), .. } => format!("{}?", holder_name(identity)),
         LeaseHolder::Unknown(_) => "<unknown>".to_owned(),
     };
-    let record = match &listed.record {
-        Ok(record) => record,
-        Err(reason) => {
-            let state = if errors_below { "<unreadable>".to_owned() } else { unreadable(reason) };
-            return [workload, dash(), dash(), state, dash(), dash(), holder, dash(), dash()];
-        }
-    };
-    let Some(run) = &record.run else {
-        return [workload, dash(), dash(), "None".to_owned(), dash(), dash(), holder, dash(), dash()];
+    let Ok(Record { run: Some(run), .. }) = &listed.record else {
+        let state = match &listed.record {
+            Ok(_) => "None".to_owned(),
+            Err(_) if errors_below => "<unreadable>".to_owned(),
+            Err(reason) => unreadable(reason),
+        };
+        return [workload, dash(), dash(), state, dash(), dash(), holder, dash(), dash()];
     };
     let state = state_name(run, &listed.holder);
     let step = step_of(run).and_then(|step| run.started.policy.steps.shares().get(step));
@@ -127,12 +125,7 @@ fn changed_count(run: &Run) -> usize {
             not_restored,
             ..
         } => not_restored.len(),
-        Stage::Ended { .. }
-        | Stage::Stepping { .. }
-        | Stage::Pausing { .. }
-        | Stage::Analyzing { .. }
-        | Stage::Persisting { .. }
-        | Stage::RollingBack { .. } => selected_count(run),
+        _ => selected_count(run),
     }
 }
 
@@ -150,13 +143,13 @@ pub(crate) fn item(listed: &StatusRow) -> Value {
     if let Some(context) = &listed.context {
         out["context"] = context.as_str().into();
     }
-    match &listed.holder {
-        LeaseHolder::Vacant => out["holder"] = Value::Null,
-        LeaseHolder::Unknown(reason) => out["holder"] = json!({"unknown": reason}),
+    out["holder"] = match &listed.holder {
+        LeaseHolder::Vacant => Value::Null,
+        LeaseHolder::Unknown(reason) => json!({"unknown": reason}),
         LeaseHolder::Held { identity, since, expired_age, .. } => {
-            out["holder"] = json!({"name": format_holder(identity), "since": since, "atWork": expired_age.is_none()});
+            json!({"name": format_holder(identity), "since": since, "atWork": expired_age.is_none()})
         }
-    }
+    };
     match &listed.record {
         Err(reason) => out["unreadable"] = reason.as_str().into(),
         Ok(record) => {

@@ -11,6 +11,8 @@ use crate::core::journal::{Persistence, Run, RunSummary, Stage};
 use crate::core::lease::format_holder;
 use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ResourceKey, Resources, set_flags};
+use crate::core::model::revision::SHORT;
+use crate::core::preflight::argo::repair_command;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::rollout::types::event::PodState;
 use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
@@ -19,7 +21,7 @@ use crate::core::status::{
     Drift, LeaseHolder, PodStatus, Status, command, next_verbs, outcome_name, persist_verb, state_name, state_since,
     step_of,
 };
-use crate::render::rollout::state_style::{DisplayPriority, StateCounts, StateStyle};
+use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
@@ -95,24 +97,20 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
         page.field("gone", &text::sanitize(gone));
     }
     if let Some(parent) = &status.parent {
-        let command = command("status", parent);
-        page.field(
-            "note",
-            &format!("controlled by {}: {}", text::sanitize(&parent.to_string()), text::sanitize(&command)),
-        );
+        page.field("note", &text::sanitize(&format!("controlled by {parent}: {}", command("status", parent))));
     }
     if status.foreign_record {
         page.field("note", "ignoring the record of a deleted workload with the same name");
     }
     if let Some(count) = status.stale_hash {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
-        page.field("repair", &text::sanitize(&crate::core::preflight::argo::repair_command(&status.workload, count)));
+        page.field("repair", &text::sanitize(&repair_command(&status.workload, count)));
     }
     page.field("held by", &holder(&status.holder, view.now));
 }
 
 /// The lease holder, how long it has held the lease, and whether the lease has expired.
-pub(crate) fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
+fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
     match holder {
         LeaseHolder::Vacant => "none".to_owned(),
         LeaseHolder::Unknown(reason) => format!("unknown: {}", text::sanitize(reason)),
@@ -122,11 +120,9 @@ pub(crate) fn holder(holder: &LeaseHolder, now: Timestamp) -> String {
                 let _ = write!(line, " for {}", text::age_at(*since, now));
             }
             if let Some(expired_age) = expired_age {
-                let expired_age = text::age(jiff::SignedDuration::try_from(*expired_age).unwrap_or_default());
-                let _ = write!(
-                    line,
-                    ", not renewed for {expired_age}: its process may have died, so the lease can be taken over"
-                );
+                let age = text::age(jiff::SignedDuration::try_from(*expired_age).unwrap_or_default());
+                let _ =
+                    write!(line, ", not renewed for {age}: its process may have died, so the lease can be taken over");
             }
             line
         }
@@ -168,7 +164,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         page.field("cause", &text::sanitize(&cause.to_string()));
     }
     if let Some(result) = status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref()) {
-        page.fields("cause", &wording::cause(result).into_iter().collect::<Vec<_>>());
+        page.fields("cause", wording::cause(result).as_slice());
     }
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
         page.field("note", &text::sanitize(&format!("cannot be adopted now: {refusal}")));
@@ -195,17 +191,18 @@ pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<String> {
 
 /// The next verbs for the run's state, before adoption blockers are considered. A deleted workload gets only `history`.
 fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
-    match (&status.gone, status.is_overwritten()) {
-        (Some(_), _) => vec!["history"],
-        (None, _) if run.is_ended() && !status.unhealthy.is_empty() => {
-            can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
-        }
-        (None, true) => vec!["export", "history"],
-        (None, false) if status.has_earlier_values() => {
-            vec![persist_verb(&status.workload, status.managed_by), "history"]
-        }
-        (None, false) if status.is_delivered() => vec!["history", "rollback"],
-        (None, false) => next_verbs(&status.workload, status.managed_by, run, &status.holder),
+    if status.gone.is_some() {
+        vec!["history"]
+    } else if run.is_ended() && !status.unhealthy.is_empty() {
+        can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
+    } else if status.is_overwritten() {
+        vec!["export", "history"]
+    } else if status.has_earlier_values() {
+        vec![persist_verb(&status.workload, status.managed_by), "history"]
+    } else if status.is_delivered() {
+        vec!["history", "rollback"]
+    } else {
+        next_verbs(&status.workload, status.managed_by, run, &status.holder)
     }
 }
 
@@ -215,17 +212,10 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
     let label = wording::short_state(state_name(run, &view.status.holder));
     let result = view.status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref());
     if let Some(crashes) = recheck::describe(&view.status.unhealthy).filter(|_| run.is_ended()) {
-        return format!(
-            "{label}, {since} ago: {} {}",
-            crate::render::rollout::state_style::BAD,
-            text::sanitize(&crashes)
-        );
+        return format!("{label}, {since} ago: {BAD} {}", text::sanitize(&crashes));
     }
     if view.status.is_overwritten() {
-        return format!(
-            "{label}, then overwritten: {} the template now has other values",
-            crate::render::rollout::state_style::WARNING
-        );
+        return format!("{label}, then overwritten: {WARNING} the template now has other values");
     }
     if let Some(result) = result {
         let (symbol, _, outcome) = wording::outcome(result);
@@ -307,20 +297,17 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     }
 }
 
-fn format_pod_level(resources: &Resources) -> String {
-    resources.present().map(|(key, value)| format!("{key} {}", key.display(value))).collect::<Vec<_>>().join(", ")
-}
-
 /// The distinct pod-level resources, with their pod counts.
 fn pod_level_lines(status: &Status) -> Vec<String> {
     let mut counts = BTreeMap::<Resources, usize>::new();
     for pod in status.pods.iter().filter(|pod| !pod.pod_level.is_empty()) {
         *counts.entry(pod.pod_level).or_default() += 1;
     }
-    counts
-        .iter()
-        .map(|(resources, pods)| format!("{}: {}", text::plural(*pods, "pod"), format_pod_level(resources)))
-        .collect()
+    let line = |(resources, pods): (Resources, usize)| {
+        let values = resources.present().map(|(key, value)| format!("{key} {}", key.display(value)));
+        format!("{}: {}", text::plural(pods, "pod"), values.collect::<Vec<_>>().join(", "))
+    };
+    counts.into_iter().map(line).collect()
 }
 
 fn value_name((container, key): &(String, ResourceKey)) -> String {
@@ -358,37 +345,35 @@ fn row(view: &StatusView<'_>, pod: &PodStatus) -> [String; 11] {
     let run = view.status.record.run.as_ref();
     let shares = run.map(|run| run.started.policy.steps.shares()).unwrap_or_default();
     let step = pod.in_run.as_ref().and_then(|event| shares.get(event.step)).map(ToString::to_string);
-    let state_label = pod.in_run.as_ref().map(|event| StateStyle::of(event.state, event.restoring).label.to_owned());
-    let state_label = view.status.crash_reason(pod).map(str::to_owned).or(state_label);
-    let message = pod.in_run.as_ref().map(|event| event.message.clone());
-    let cell = |value_of: fn(&Drift) -> Option<u64>, marks_lost: bool| {
-        let keys = view.status.values.iter().map(|(_, key)| *key);
-        let format_value = |(key, drift): (ResourceKey, &Drift)| {
-            let lost =
-                if marks_lost && drift.is_lost_when_replaced() { LOST_MARKER.to_string() } else { String::new() };
-            format!("{}{lost}", value_cell(key, value_of(drift)))
-        };
-        keys.zip(&pod.drift).map(format_value).collect::<Vec<_>>().join(",")
-    };
+    let state = pod.in_run.as_ref().map(|event| StateStyle::of(event.state, event.restoring).label);
+    let message = pod.in_run.as_ref().map(|event| &event.message).filter(|message| !message.is_empty());
+    let values = view.status.values.iter().zip(&pod.drift).map(|((_, key), drift)| drift_cells(*key, drift));
+    let values = values.collect::<Vec<_>>();
+    let column = |index: usize| values.iter().map(|cells| &*cells[index]).collect::<Vec<_>>().join(",");
+    let [template, policy, spec, allocated, actual] = std::array::from_fn(column);
     [
         pod.name.to_string(),
         pod.node.as_deref().unwrap_or_default().to_owned(),
         step.unwrap_or_else(|| "-".to_owned()),
-        state_label.unwrap_or_else(|| "-".to_owned()),
-        cell(|drift| drift.template, false),
-        cell(|drift| drift.policy, false),
-        cell(|drift| drift.spec, true),
-        cell(|drift| drift.allocated, false),
-        cell(|drift| drift.actual, false),
+        view.status.crash_reason(pod).or(state).unwrap_or("-").to_owned(),
+        template,
+        policy,
+        spec,
+        allocated,
+        actual,
         pod.created_at.map_or_else(|| "-".to_owned(), |at| text::age_at(at, view.now)),
-        message
-            .filter(|message| !message.is_empty())
-            .map_or_else(|| "-".to_owned(), |message| shorten_capacity_error(&message)),
+        message.map_or_else(|| "-".to_owned(), |message| shorten_capacity_error(message)),
     ]
 }
 
-fn value_cell(key: ResourceKey, value: Option<u64>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| key.display(value))
+/// The TEMPLATE, POLICY, SPEC, ALLOCATED and ACTUAL cells of one value.
+fn drift_cells(key: ResourceKey, drift: &Drift) -> [String; 5] {
+    let cell = |value: Option<u64>| value.map_or_else(|| "-".to_owned(), |value| key.display(value));
+    let mut spec = cell(drift.spec);
+    if drift.is_lost_when_replaced() {
+        spec.push(LOST_MARKER);
+    }
+    [cell(drift.template), cell(drift.policy), spec, cell(drift.allocated), cell(drift.actual)]
 }
 
 /// One row per value and distinct combination, with its pod count.
@@ -400,15 +385,15 @@ fn values_table(status: &Status, page: &mut Page) {
             *counts.entry(pod.drift[at]).or_default() += 1;
         }
         for (drift, pods) in counts {
-            let lost = if drift.is_lost_when_replaced() { LOST_MARKER.to_string() } else { String::new() };
+            let [template, policy, spec, allocated, actual] = drift_cells(*key, &drift);
             table.row([
                 container.clone(),
                 key.to_string(),
-                value_cell(*key, drift.template),
-                value_cell(*key, drift.policy),
-                format!("{}{lost}", value_cell(*key, drift.spec)),
-                value_cell(*key, drift.allocated),
-                value_cell(*key, drift.actual),
+                template,
+                policy,
+                spec,
+                allocated,
+                actual,
                 pods.to_string(),
             ]);
         }
@@ -440,11 +425,8 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
     let status = view.status;
     let lost = status.pods.iter().filter(|pod| pod.is_lost_when_replaced()).count();
     if lost > 0 {
-        page.line(&format!(
-            "{LOST_MARKER} lost when the pod is replaced: {} differ{} from the template",
-            text::plural(lost, "pod"),
-            if lost == 1 { "s" } else { "" }
-        ));
+        let (pods, differ) = (text::plural(lost, "pod"), if lost == 1 { "differs" } else { "differ" });
+        page.line(&format!("{LOST_MARKER} lost when the pod is replaced: {pods} {differ} from the template"));
     }
     if !status.new_pod_values.is_empty() {
         let new_pod_values = wording::values(&status.new_pod_values);
@@ -463,7 +445,7 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
     }
     let denied = &status.record.compacted.denied;
     if !denied.is_empty() {
-        let short = denied.keys().map(|revision| &revision[..crate::core::model::revision::SHORT.min(revision.len())]);
+        let short = denied.keys().map(|revision| &revision[..SHORT.min(revision.len())]);
         page.line(&format!("denied revisions: {}", text::list(short, 5)));
     }
 }

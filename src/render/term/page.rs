@@ -29,13 +29,8 @@ impl Page {
 
     /// `name       value`. An empty name continues the previous field.
     pub(crate) fn field(&mut self, name: &str, value: &str) {
-        let width = if self.columns == usize::MAX {
-            usize::MAX
-        } else {
-            self.columns.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH)
-        };
-        let lines = if width == usize::MAX { vec![value.into()] } else { text::wrap(value, width, MAX_LINES) };
-        for (at, line) in lines.iter().enumerate() {
+        let width = self.columns.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH);
+        for (at, line) in text::wrap(value, width, MAX_LINES).iter().enumerate() {
             let label = text::pad(if at == 0 { name } else { "" }, LABEL_WIDTH);
             // Keep a gap after a label that fills its column.
             let gap = if label.ends_with(' ') || line.is_empty() { "" } else { " " };
@@ -51,9 +46,7 @@ impl Page {
     }
 
     pub(crate) fn line(&mut self, line: &str) {
-        let lines =
-            if self.columns == usize::MAX { vec![line.into()] } else { text::wrap(line, self.columns, MAX_LINES) };
-        for line in lines {
+        for line in text::wrap(line, self.columns, MAX_LINES) {
             let _ = writeln!(self.text, "{line}");
         }
     }

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
-use anstyle::{AnsiColor, Effects, Style};
+use anstyle::{AnsiColor, Style};
 
 use super::text;
 
@@ -26,15 +26,14 @@ pub enum TextStyle {
 
 impl TextStyle {
     fn style(self) -> Style {
-        let color = |color: AnsiColor| Style::new().fg_color(Some(color.into()));
         match self {
             Self::Plain => Style::new(),
-            Self::Strong => Style::new().effects(Effects::BOLD),
-            Self::Faint => Style::new().effects(Effects::DIMMED),
-            Self::Good => color(AnsiColor::Green),
-            Self::Bad => color(AnsiColor::Red),
-            Self::Attention => color(AnsiColor::Yellow),
-            Self::InFlight => color(AnsiColor::Cyan),
+            Self::Strong => Style::new().bold(),
+            Self::Faint => Style::new().dimmed(),
+            Self::Good => AnsiColor::Green.on_default(),
+            Self::Bad => AnsiColor::Red.on_default(),
+            Self::Attention => AnsiColor::Yellow.on_default(),
+            Self::InFlight => AnsiColor::Cyan.on_default(),
         }
     }
 }
@@ -98,12 +97,8 @@ impl Line {
         }
         let mut out = String::new();
         for (text_style, span) in visible {
-            let style = text_style.style();
-            if colored && style != Style::new() {
-                let _ = write!(out, "{style}{span}{style:#}");
-            } else {
-                out.push_str(&span);
-            }
+            let style = if colored { text_style.style() } else { Style::new() };
+            let _ = write!(out, "{style}{span}{style:#}");
         }
         out
     }

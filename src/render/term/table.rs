@@ -80,13 +80,11 @@ impl Table {
         for (index, truncate_at) in truncations {
             let visible = self.visible().collect::<Vec<_>>();
             let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
-            let excess = (widths.iter().sum::<usize>() + usize::from(GAP) * widths.len().saturating_sub(1))
-                .saturating_sub(columns);
+            let gaps = usize::from(GAP) * widths.len().saturating_sub(1);
+            let excess = (widths.iter().sum::<usize>() + gaps).saturating_sub(columns);
             let Some(position) = visible.iter().position(|at| at == index).filter(|_| excess > 0) else { continue };
-            let max_width = widths[position]
-                .saturating_sub(excess)
-                .max(MIN_CELL_WIDTH)
-                .max(text::width(self.columns[*index].header));
+            let min_width = MIN_CELL_WIDTH.max(text::width(self.columns[*index].header));
+            let max_width = widths[position].saturating_sub(excess).max(min_width);
             for row in &mut self.rows {
                 let cell = &row[*index];
                 let shorter = match truncate_at {

@@ -74,9 +74,7 @@ pub(crate) fn truncate(text: &str, columns: usize) -> Cow<'_, str> {
     if columns == 0 {
         return Cow::Borrowed("");
     }
-    let mut out = head(text, columns - 1).trim_end().to_owned();
-    out.push_str(ELLIPSIS);
-    Cow::Owned(out)
+    Cow::Owned(format!("{}{ELLIPSIS}", head(text, columns - 1).trim_end()))
 }
 
 /// Truncates `text` in the middle, because the pods of a workload differ in their suffix.
@@ -88,10 +86,7 @@ pub(crate) fn truncate_middle(text: &str, columns: usize) -> Cow<'_, str> {
         return truncate(text, columns);
     }
     let first = (columns - 1) / 2;
-    let mut out = head(text, first).to_owned();
-    out.push_str(ELLIPSIS);
-    out.push_str(tail(text, columns - 1 - first));
-    Cow::Owned(out)
+    Cow::Owned(format!("{}{ELLIPSIS}{}", head(text, first), tail(text, columns - 1 - first)))
 }
 
 /// Word-wraps `text` into at most `max_lines` lines of `columns`, truncating the last.
@@ -193,18 +188,13 @@ fn visible_width(text: &str) -> usize {
 
 /// The text between color sequences.
 fn uncolored_parts(text: &str) -> impl Iterator<Item = &str> {
-    let mut is_first = true;
-    text.split('\x1b').map(move |part| {
-        let start = if std::mem::take(&mut is_first) { Some(0) } else { part.find('m').map(|end| end + 1) };
-        start.map_or("", |from| &part[from..])
-    })
+    let mut parts = text.split('\x1b');
+    parts.next().into_iter().chain(parts.filter_map(|part| Some(part.split_once('m')?.1)))
 }
 
 /// Pads `text` with spaces to `columns`.
 pub(crate) fn pad(text: &str, columns: usize) -> String {
-    let mut out = text.to_owned();
-    out.extend(std::iter::repeat_n(' ', columns.saturating_sub(width(text))));
-    out
+    text.to_owned() + &" ".repeat(columns.saturating_sub(width(text)))
 }
 
 /// The longest prefix that fits in `columns`.
@@ -271,22 +261,12 @@ pub(crate) fn plural(count: usize, noun: &str) -> String {
 
 /// The first `limit` of `names`, separated by commas, and how many more there are.
 pub(crate) fn list<'a>(names: impl IntoIterator<Item = &'a str>, limit: usize) -> String {
-    let mut out = String::new();
-    let mut more = 0;
-    for (i, name) in names.into_iter().enumerate() {
-        if i >= limit {
-            more += 1;
-            continue;
-        }
-        if i > 0 {
-            out.push_str(", ");
-        }
-        out.push_str(&sanitize(name));
+    let mut names = names.into_iter();
+    let listed = names.by_ref().take(limit).map(sanitize).collect::<Vec<_>>().join(", ");
+    match names.count() {
+        0 => listed,
+        more => format!("{listed} and {more} more"),
     }
-    if more > 0 {
-        let _ = write!(out, " and {more} more");
-    }
-    out
 }
 
 /// One line of a plain log. `message` must be sanitized; it is truncated, since cluster and hook messages are
