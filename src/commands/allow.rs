@@ -10,7 +10,7 @@ use super::ui::printer::{columns, show};
 use crate::clock::Clock;
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
-use crate::core::model::revision::Revision;
+use crate::core::model::revision::{Revision, SHORT};
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
@@ -93,26 +93,22 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
 fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> CommandResult<Revision> {
     let denied = record.compacted.denied.keys().filter_map(|text| Revision::try_from(text.clone()).ok());
     let denied = denied.collect::<Vec<_>>();
-    let list = |revisions: &[&Revision], in_full: bool| {
-        let show = |revision: &&Revision| if in_full { revision.full().to_owned() } else { revision.to_string() };
+    let matching = denied.iter().filter(|revision| revision.starts_with(prefix)).cloned().collect::<Vec<_>>();
+    let list = |revisions: &[Revision], in_full: bool| {
+        let show = |revision: &Revision| if in_full { revision.full().to_owned() } else { revision.to_string() };
         revisions.iter().map(show).collect::<Vec<_>>().join(", ")
     };
-    match denied.iter().filter(|revision| revision.starts_with(prefix)).collect::<Vec<_>>().as_slice() {
-        [one] => Ok((*one).clone()),
-        [] if denied.is_empty() => Err(CommandError::refused(format!("no revision is denied on {workload}"))),
-        [] => Err(CommandError::refused(format!(
-            "revision {prefix} is not denied on {workload}; denied revisions: {}",
-            list(&denied.iter().collect::<Vec<_>>(), false)
-        ))),
+    let message = match matching.as_slice() {
+        [one] => return Ok(one.clone()),
+        [] if denied.is_empty() => format!("no revision is denied on {workload}"),
+        [] => format!("revision {prefix} is not denied on {workload}; denied revisions: {}", list(&denied, false)),
         several => {
             // If the short forms are identical, print the full revisions.
-            let in_full = prefix.len() >= crate::core::model::revision::SHORT;
-            Err(CommandError::refused(format!(
-                "{prefix} matches several denied revisions of {workload}: {}",
-                list(several, in_full)
-            )))
+            let in_full = prefix.len() >= SHORT;
+            format!("{prefix} matches several denied revisions of {workload}: {}", list(several, in_full))
         }
-    }
+    };
+    Err(CommandError::refused(message))
 }
 
 #[cfg(test)]

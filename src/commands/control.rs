@@ -89,8 +89,9 @@ pub struct ControlArgs {
 impl ControlArgs {
     /// Whether the arguments can select more than one workload.
     fn is_fleet(&self) -> bool {
-        let is_single_workload = matches!(&self.workload[..], [_] | [_, _]) && parse(&self.workload, "default").is_ok();
-        self.fleet.is_set() || !self.filename.is_empty() || !is_single_workload && self.workload.len() > 1
+        // `TYPE NAME` is two words, but one workload.
+        let names_several = self.workload.len() > 1 && parse(&self.workload, "default").is_err();
+        self.fleet.is_set() || !self.filename.is_empty() || names_several
     }
 
     async fn resolve(&self, session: &Session) -> CommandResult<Vec<ControlTarget>> {

@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use clap::Args;
 
 use super::args::formats;
+use super::args::global::DEFAULT_HEADING;
 use super::args::recommendation::RecommendationArgs;
 use super::fleet;
 use super::pipeline::Clusters;
 use super::rollout::RolloutArgs;
-use super::session::{Session, print, warn, write_stderr};
+use super::session::{Session, inform, print, warn, write_stderr};
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
 use crate::core::digest::hex_digest;
 use crate::core::exit::Exit;
@@ -41,19 +42,19 @@ pub struct JobArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
     /// The number of workloads to process concurrently; auto is a tenth of them
-    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
     /// End the Job once more workloads than this have failed; refused and partially resized ones count too
-    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "N|P%", default_value = "0")]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|P%", default_value = "0")]
     pub max_failed: MaxFailed,
     /// A kapr image that the nodes can pull (release/image builds one)
-    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "IMAGE", default_value = DEFAULT_IMAGE)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "IMAGE", default_value = DEFAULT_IMAGE)]
     pub image: String,
     /// The name of the Job; by default it is derived from the recommendations and flags
-    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "NAME")]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "NAME")]
     pub name: Option<String>,
     /// A reason to store with each run
-    #[arg(long, help_heading = super::args::global::DEFAULT_HEADING, value_name = "TEXT")]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "TEXT")]
     pub reason: Option<String>,
 }
 
@@ -73,12 +74,12 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     }
     // Prometheus is discovered now: the Job cannot list Services, and needs permissions in the server's namespace.
     let mut notices = Vec::new();
-    for spec in
-        specs.iter_mut().filter(|spec| spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some())
-    {
+    let needs_prometheus =
+        |spec: &RunSpec| spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some();
+    for spec in specs.iter_mut().filter(|spec| needs_prometheus(spec)) {
         *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
     }
-    super::session::inform(&notices);
+    inform(&notices);
     let recommendations = specs.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
     let manual = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
@@ -155,11 +156,8 @@ fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
     let namespaces = specs.iter().map(|spec| spec.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
     for namespace in namespaces {
         let in_namespace = specs.iter().filter(|spec| spec.recommendation.workload.namespace == namespace);
-        documents.push(grant_yaml(
-            &permissions(in_namespace.flat_map(features_of).collect(), true),
-            namespace,
-            account,
-        ));
+        let features = in_namespace.flat_map(features_of).collect();
+        documents.push(grant_yaml(&permissions(features, true), namespace, account));
     }
     let services = specs.iter().filter(|spec| spec.policy.queries_prometheus());
     let services =

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
-use super::ui::printer::summary_out;
+use super::ui::printer::{columns, summary_out};
 use super::ui::progress;
 use super::ui::screen::Screen;
 use super::ui::terminal::Terminal;
@@ -25,6 +25,7 @@ use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::live;
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
+use crate::render::term::text::{sanitize, wrap_paragraphs};
 use crate::render::{Reporter, Streams};
 use crate::source::SourceScope;
 use crate::store::{KubeStore, RecordOwner, StoreError};
@@ -228,18 +229,13 @@ pub(crate) fn is_env_set(name: &str) -> bool {
 }
 
 fn hooks(level: u8, terminal: Terminal) -> Hooks {
-    let warning: Hook<str> =
-        Arc::new(|text| write_stderr(&format!("Warning: {}\n", crate::render::term::text::sanitize(text))));
-    let request: Option<Hook<RequestTrace>> = if level >= TRACE_VERBOSITY {
-        Some(Arc::new(|trace| write_stderr_verbatim(&format!("{trace}\n"))))
-    } else {
-        None
-    };
+    let warning: Hook<str> = Arc::new(|text| write_stderr(&format!("Warning: {}\n", sanitize(text))));
+    let request: Hook<RequestTrace> = Arc::new(|trace| write_stderr_verbatim(&format!("{trace}\n")));
     let plugin: Hook<bool> = Arc::new(move |is_running| {
         progress::clear();
         terminal.set_suspended(*is_running);
     });
-    Hooks { warning: Some(warning), request, plugin: Some(plugin) }
+    Hooks { warning: Some(warning), request: (level >= TRACE_VERBOSITY).then_some(request), plugin: Some(plugin) }
 }
 
 /// The precision of a clock skew estimate from a single response.
@@ -264,30 +260,30 @@ pub(crate) fn write_stderr_verbatim(text: &str) {
 
 pub(crate) fn warn(warnings: &[String]) {
     for warning in warnings {
-        write_stderr(&format!("Warning: {}\n", crate::render::term::text::sanitize(warning)));
+        write_stderr(&format!("Warning: {}\n", sanitize(warning)));
     }
 }
 
 /// Tells the user what kapr chose on their behalf.
 pub(crate) fn inform(notices: &[String]) {
     for notice in notices {
-        write_stderr(&format!("{}\n", crate::render::term::text::sanitize(notice)));
+        write_stderr(&format!("{}\n", sanitize(notice)));
     }
 }
 
 /// Writes to stderr, word-wrapped if it is a terminal.
 pub(crate) fn write_stderr(text: &str) {
-    write_stderr_verbatim(&crate::render::term::text::wrap_paragraphs(text, stderr_columns()));
+    write_stderr_verbatim(&wrap_paragraphs(text, stderr_columns()));
 }
 
 /// The width of the terminal on stderr, or `usize::MAX`.
 pub(crate) fn stderr_columns() -> usize {
-    crate::render::term::live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
+    live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
 }
 
 /// Writes a message to stdout, word-wrapped if it is a terminal.
 pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
-    print(&crate::render::term::text::wrap_paragraphs(text, super::ui::printer::columns()))
+    print(&wrap_paragraphs(text, columns()))
 }
 
 /// Writes to stdout. A closed pipe is not an error.

@@ -147,9 +147,9 @@ impl<T: Clone + Send + Sync + 'static> TypedValueParser for NoEchoParser<T> {
 
 fn aggregation() -> impl TypedValueParser<Value = Aggregation> {
     choice([
-        (PossibleValue::new("AnyPod"), Aggregation::AnyPod),
-        (PossibleValue::new("PercentageOfPods"), Aggregation::PercentageOfPods),
-        (PossibleValue::new("Average"), Aggregation::Average),
+        ("AnyPod", Aggregation::AnyPod),
+        ("PercentageOfPods", Aggregation::PercentageOfPods),
+        ("Average", Aggregation::Average),
     ])
 }
 
@@ -170,12 +170,10 @@ fn on_inconclusive() -> impl TypedValueParser<Value = OnInconclusive> {
 }
 
 fn via() -> impl TypedValueParser<Value = ServiceTransport> {
+    let port_forward = "Through a port-forward to a pod of the Service";
     choice([
         (PossibleValue::new("proxy").help("Through the API server proxy"), ServiceTransport::Proxy),
-        (
-            PossibleValue::new("port-forward").help("Through a port-forward to a pod of the Service"),
-            ServiceTransport::PortForward,
-        ),
+        (PossibleValue::new("port-forward").help(port_forward), ServiceTransport::PortForward),
     ])
 }
 

@@ -131,10 +131,10 @@ pub struct OutputFlags {
     #[arg(long, global = true, hide_short_help = true)]
     pub no_headers: bool,
     /// When to use colours
-    #[arg(long, global = true, hide_short_help = true, value_name = "WHEN", value_parser = one_of(&ColorFlag::ALL), default_value = "auto")]
+    #[arg(long, global = true, hide_short_help = true, value_name = "WHEN", value_parser = choice(ColorFlag::ALL), default_value = "auto")]
     pub color: ColorFlag,
     /// How to show progress on stderr
-    #[arg(long, global = true, hide_short_help = true, value_name = "MODE", value_parser = one_of(&ProgressFlag::ALL), default_value = "auto")]
+    #[arg(long, global = true, hide_short_help = true, value_name = "MODE", value_parser = choice(ProgressFlag::ALL), default_value = "auto")]
     pub progress: ProgressFlag,
     /// Number for the log level verbosity: -v, -vv or -v N; 6 and above logs each request
     #[arg(
@@ -163,16 +163,11 @@ impl OutputFlags {
     }
 }
 
-/// A parser for one of the named values.
-fn one_of<T: Copy + Send + Sync + 'static>(choices: &'static [(&'static str, T)]) -> impl TypedValueParser<Value = T> {
-    choice(choices.iter().map(|(name, value)| (PossibleValue::new(*name), *value)))
-}
-
 /// A parser that maps each possible value to a `T`.
 pub(crate) fn choice<T: Copy + Send + Sync + 'static>(
-    choices: impl IntoIterator<Item = (PossibleValue, T)>,
+    choices: impl IntoIterator<Item = (impl Into<PossibleValue>, T)>,
 ) -> impl TypedValueParser<Value = T> {
-    let choices = choices.into_iter().collect::<Vec<_>>();
+    let choices = choices.into_iter().map(|(name, value)| (name.into(), value)).collect::<Vec<(PossibleValue, T)>>();
     PossibleValuesParser::new(choices.iter().map(|(possible, _)| possible.clone())).map(move |given| {
         let matching = choices.iter().find(|(possible, _)| possible.matches(&given, true));
         matching.expect("clap accepts only the listed values").1
@@ -218,10 +213,7 @@ impl OutputFormat {
 
     /// Rejects the formats that only `report` supports.
     pub(crate) fn expect_common(&self) -> Result<(), String> {
-        match self {
-            Self::Html | Self::Markdown => Err(unknown_format(self.name(), &COMMON_FORMATS)),
-            Self::Table | Self::Wide | Self::Json | Self::Yaml | Self::Name | Self::JsonPath(_) => Ok(()),
-        }
+        self.expect_one_of(&COMMON_FORMATS)
     }
 
     /// Rejects an unsupported format with kubectl's error message.
@@ -296,9 +288,8 @@ impl FromStr for RequestTimeout {
     fn from_str(text: &str) -> Result<Self, String> {
         let duration = match text.parse::<u64>() {
             Ok(seconds) => Duration::from_secs(seconds),
-            Err(_) => humantime::parse_duration(text).map_err(|_| {
-                "expected a duration with a unit, such as 10s, 2m or 1h (0 means no timeout)".to_owned()
-            })?,
+            Err(_) => humantime::parse_duration(text)
+                .map_err(|_| "expected a duration with a unit, such as 10s, 2m or 1h (0 means no timeout)")?,
         };
         let duration = crate::core::model::policy::within_a_year(duration)?;
         Ok(Self(Some(duration).filter(|duration| !duration.is_zero())))

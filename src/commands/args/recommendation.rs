@@ -265,16 +265,12 @@ pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, no
     if recommended.keys().any(|name| !current.contains_key(name)) {
         current.extend(injected(session, &workload).await?);
     }
-    let names_missing_from = |containers: &ContainerResources| {
-        let names = recommended.keys().filter(|name| !containers.contains_key(*name)).cloned();
-        names.collect::<Vec<_>>()
-    };
-    let missing = names_missing_from(&current);
+    let outside_template = recommended.keys().filter(|name| !workload.template.contains_key(*name));
+    let (injected_names, missing): (Vec<_>, Vec<_>) =
+        outside_template.cloned().partition(|name| current.contains_key(name));
     if !missing.is_empty() {
         notify(&format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
     }
-    let mut injected_names = names_missing_from(&workload.template);
-    injected_names.retain(|name| current.contains_key(name));
     if !injected_names.is_empty() {
         let injected_names = injected_names.join(", ");
         notify(&format!(

@@ -62,10 +62,9 @@ impl ResourceFlags {
             }
         }
         if resources.is_empty() {
-            Err("--containers requires --requests or --limits".to_owned())
-        } else {
-            Ok(resources)
+            return Err("--containers requires --requests or --limits".to_owned());
         }
+        Ok(resources)
     }
 
     fn select(&self, available: &[String]) -> Result<Vec<String>, String> {
@@ -73,13 +72,10 @@ impl ResourceFlags {
             let pattern = pattern.split('*').map(regex::escape).collect::<Vec<_>>().join(".*");
             Regex::new(&format!("^{pattern}$")).is_ok_and(|pattern| pattern.is_match(name))
         };
-        if let Some(unmatched) =
-            self.containers.iter().find(|pattern| !available.iter().any(|name| matches(pattern, name)))
-        {
-            return Err(format!(
-                "--containers {unmatched:?} matches no container; the workload has {}",
-                available.join(", ")
-            ));
+        let is_unmatched = |pattern: &&String| !available.iter().any(|name| matches(pattern, name));
+        if let Some(unmatched) = self.containers.iter().find(is_unmatched) {
+            let available = available.join(", ");
+            return Err(format!("--containers {unmatched:?} matches no container; the workload has {available}"));
         }
         let is_selected =
             |name: &&String| self.containers.is_empty() || self.containers.iter().any(|pattern| matches(pattern, name));

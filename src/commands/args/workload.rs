@@ -75,16 +75,11 @@ pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, Co
         return Err(CommandError::usage(format!("{name:?} is a pod: specify the workload that owns it"))
             .hint(format!("to find it: kubectl describe pod {name} | grep 'Controlled By'")));
     }
-    let known = WorkloadKind::parse(kind);
-    if let Some(error) = managed_type_error(kind, name).filter(|_| known.is_none()) {
-        return Err(error.into());
-    }
-    let known = known.ok_or_else(|| {
-        let message = format!(
-            "{kind:?} cannot be resized in place: known types are deployment, statefulset, daemonset, replicaset, job and rollout"
-        );
-        CommandError::usage(message)
-    })?;
+    let Some(kind) = WorkloadKind::parse(kind) else {
+        let known = "deployment, statefulset, daemonset, replicaset, job and rollout";
+        let unknown = || CommandError::usage(format!("{kind:?} cannot be resized in place: known types are {known}"));
+        return Err(managed_type_error(kind, name).map_or_else(unknown, Into::into));
+    };
     if name.is_empty() || name.contains('/') {
         return Err(unnamed());
     }
@@ -93,7 +88,7 @@ pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, Co
             "{name:?} is not a valid name: lower-case letters, digits, '-' and '.' only, at most 253 characters"
         )));
     }
-    Ok(WorkloadRef { kind: known, namespace: namespace.to_owned(), name: name.to_owned() })
+    Ok(WorkloadRef { kind, namespace: namespace.to_owned(), name: name.to_owned() })
 }
 
 #[cfg(test)]

@@ -22,10 +22,9 @@ pub(super) async fn check(workloads: &mut [Surveyed<'_>]) -> bool {
     let assessments =
         iter(&*workloads).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
     let mut is_rolling_back = false;
-    for (surveyed, assessment) in
-        workloads.iter_mut().zip(assessments).filter(|(surveyed, _)| surveyed.refusal().is_none())
-    {
+    for (surveyed, assessment) in workloads.iter_mut().zip(assessments) {
         match assessment {
+            _ if surveyed.refusal().is_some() => {}
             Err(error) => surveyed.outcome = Some(failed(&error)),
             Ok(None) => {}
             Ok(Some(Incomplete::RollingBack)) => is_rolling_back = true,

@@ -1,6 +1,6 @@
 //! Runs the workloads of a fleet in waves, with one signal handler and one live view.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Options;
-use super::survey::{Surveyed, failed, nothing_to_do, unchanged};
+use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
 use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
 use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
@@ -54,10 +54,9 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
     let (began, screen) = (first.clock.now(), first.screen(fleet::reporter));
     let contexts = all.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
     let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
-    let clusters = contexts.iter().collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>();
-    let cluster = |context| clusters.iter().position(|known| **known == context).unwrap_or_default();
-    let slots =
-        waves.iter().zip(&contexts).map(|(wave, context)| ScheduleSlot { wave: *wave, cluster: cluster(*context) });
+    // A cluster is identified by the index of its first workload.
+    let cluster = |context| contexts.iter().position(|other| other == context).unwrap_or_default();
+    let slots = waves.iter().zip(&contexts).map(|(&wave, context)| ScheduleSlot { wave, cluster: cluster(context) });
     let mut scheduler = FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.of(all.len()));
     screen.report_now(&FleetEvent::Started(start_event));
     let mut outcomes = all.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
@@ -107,13 +106,12 @@ async fn schedule(
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
     let (stop, stopped) = watch::channel(None);
-    let notice = "stopping after the requests in flight; a second signal stops at once";
+    let notice = FleetEvent::Notice(signals::STOPPING_NOTICE.to_owned());
     let exit_message = "stopped at once; run the same command again to resume".to_owned();
     let send = move |signal| {
         let _ = stop.send(Some(signal));
     };
-    let signals =
-        tokio::spawn(signals::forward(screen.clone(), FleetEvent::Notice(notice.to_owned()), send, exit_message));
+    let signals = tokio::spawn(signals::forward(screen.clone(), notice, send, exit_message));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = waves.iter().max().copied().unwrap_or_default();
     loop {
@@ -123,13 +121,9 @@ async fn schedule(
         while let Some(member) = scheduler.start_next() {
             let wave = waves[member];
             if last_wave > 0 && current_wave.replace(wave) != Some(wave) {
-                let size = waves.iter().filter(|other| **other == wave).count();
-                let size = plural(size, "workload");
-                screen.report_now(&FleetEvent::Notice(format!(
-                    "wave {} of {} begins: {size}",
-                    wave + 1,
-                    last_wave + 1
-                )));
+                let size = plural(waves.iter().filter(|other| **other == wave).count(), "workload");
+                let notice = format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1);
+                screen.report_now(&FleetEvent::Notice(notice));
             }
             let (reporter, stopped) = (MemberReporter { member, screen: screen.clone() }, stopped.clone());
             let blocker = promotion_blocker(member, all, waves, outcomes);
@@ -185,15 +179,9 @@ async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSig
             Ok(Preflight::Ready(prepared)) => break *prepared,
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
             Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
-            Err(CommandError { exit: Exit::Unexpected, .. })
-                if Instant::now() < deadline && stop.borrow().is_none() =>
-            {
-                tokio::time::sleep(Duration::from_secs(2)).await;
-            }
-            Err(CommandError { exit: Exit::Unexpected, error, .. }) => {
-                return Ok(WorkloadOutcome::new(Exit::Refused, "not tried", format!("{error:#}")));
-            }
-            Err(error) => return Err(error),
+            Err(error) if error.exit != Exit::Unexpected => return Err(error),
+            Err(error) if Instant::now() >= deadline || stop.borrow().is_some() => return Ok(not_tried(&error)),
+            Err(_) => tokio::time::sleep(Duration::from_secs(2)).await,
         }
     };
     warn(&warnings);

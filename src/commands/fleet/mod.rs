@@ -199,6 +199,7 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
         MaxFailed::Percent(100) => String::new(),
         max_failed => format!("; no further workload starts once more than {max_failed} have failed"),
     };
+    let delta = pending.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta));
     let title = format!(
         "{} {} of {} in {} of context {}{}.",
         options.action,
@@ -206,18 +207,14 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
         plural(pending.len(), "workload"),
         distinct(|member| Some(&member.workload.namespace)),
         distinct(|member| member.context.as_deref()),
-        fleet::requests_delta_text(
-            pending.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta))
-        ),
+        fleet::requests_delta_text(delta),
     );
+    let skipped = (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged_label));
     let more =
         (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
     Prompt::new(title)
         .field("parallel", format!("{} at a time{budget}", options.parallel.of(pending.len())))
-        .fields(
-            "skipped",
-            (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged_label)),
-        )
+        .fields("skipped", skipped)
         .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more))
         .warnings(fleet_warnings(pending.iter().copied()))
 }

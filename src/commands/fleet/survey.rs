@@ -6,8 +6,7 @@ use crate::commands::control::{ControlRequest, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
 use crate::commands::rollout::RolloutArgs;
-use crate::commands::session::CONCURRENT_READS;
-use crate::commands::session::Session;
+use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
@@ -44,9 +43,8 @@ enum Status {
 /// Surveys the targets in their order. With several clusters, a workload may be missing from some of them.
 pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) -> Vec<Surveyed<'a>> {
     for session in &clusters.sessions {
-        session.start_informers(
-            targets.iter().filter(|target| std::ptr::eq(target.session, session)).map(Target::workload),
-        );
+        let in_cluster = targets.iter().filter(|target| std::ptr::eq(target.session, session));
+        session.start_informers(in_cluster.map(Target::workload));
     }
     let (total, histories) = (targets.len(), plan::read_histories(&targets).await);
     let inspect = |(target, history): (Target<'a>, HistoryResult)| async move {
@@ -60,10 +58,7 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
             Ok(Status::Pending) => None,
             Ok(Status::Settled(outcome)) => Some(outcome),
             Ok(Status::NotFound(_)) if clusters.sessions.len() > 1 => return None,
-            // A workload that could not be read does not count against the failure budget.
-            Err(CommandError { exit: Exit::Unexpected, error, .. }) => {
-                Some(WorkloadOutcome::new(Exit::Refused, "not tried", format!("{error:#}")))
-            }
+            Err(error) if error.exit == Exit::Unexpected => Some(not_tried(&error)),
             Ok(Status::NotFound(error)) | Err(error) => Some(failed(&error)),
         };
         Some(Surveyed { target, member, outcome })
@@ -132,6 +127,11 @@ pub(super) fn unchanged() -> WorkloadOutcome {
 
 pub(super) fn nothing_to_do(reason: &CommandError) -> WorkloadOutcome {
     WorkloadOutcome::new(Exit::Done, "nothing to do", reason.error.to_string())
+}
+
+/// The outcome of a workload that could not be read. It does not count against the failure budget.
+pub(super) fn not_tried(error: &CommandError) -> WorkloadOutcome {
+    WorkloadOutcome::new(Exit::Refused, "not tried", format!("{:#}", error.error))
 }
 
 pub(super) fn failed(error: &CommandError) -> WorkloadOutcome {

@@ -12,8 +12,8 @@ use crate::cluster::rbac::reference_yaml;
 use crate::commands::completion;
 use crate::core::exit;
 
-/// The man page directory.
 const MAN_DIR: &str = "docs/man";
+const COMPLETIONS_DIR: &str = "completions";
 
 /// Regenerate the repository's generated files
 #[derive(Args, Clone, Debug)]
@@ -42,9 +42,6 @@ pub fn run(args: &ReferenceArgs, command: Command) -> io::Result<Vec<PathBuf>> {
     completion::make_executable(&args.dir.join(COMPLETIONS_DIR).join(completion::SHIM))?;
     Ok(written)
 }
-
-/// The completion script directory.
-const COMPLETIONS_DIR: &str = "completions";
 
 /// The generated files, by path relative to the repository root.
 pub fn generated(command: Command) -> io::Result<BTreeMap<PathBuf, String>> {
@@ -120,12 +117,12 @@ pub(crate) fn cli_reference(command: Command) -> String {
 
 fn add_section(command: &Command, level: usize, text: &mut String) {
     let name = command.get_bin_name().unwrap_or_else(|| command.get_name());
-    push(text, format_args!("\n{} {name}\n\n", "#".repeat(level)));
+    let _ = writeln!(text, "\n{} {name}\n", "#".repeat(level));
     if let Some(about) = command.get_long_about().or_else(|| command.get_about()) {
-        push(text, format_args!("{about}\n\n"));
+        let _ = writeln!(text, "{about}\n");
     }
     let usage = command.clone().render_usage().to_string();
-    push(text, format_args!("```\n{}\n```\n", usage.trim_start_matches("Usage: ")));
+    let _ = writeln!(text, "```\n{}\n```", usage.trim_start_matches("Usage: "));
     let local_args: Vec<&Arg> = visible_arguments(command).filter(|arg| !arg.is_global_set()).collect();
     if !local_args.is_empty() {
         text.push('\n');
@@ -137,7 +134,7 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
         // The first line is a heading; the rest is a code block.
         let examples = examples.to_string();
         let (head, lines) = examples.split_once('\n').unwrap_or((&examples, ""));
-        push(text, format_args!("\n{head}\n\n```\n{lines}\n```\n"));
+        let _ = writeln!(text, "\n{head}\n\n```\n{lines}\n```");
     }
     for subcommand in visible_subcommands(command) {
         add_section(subcommand, level + 1, text);
@@ -149,22 +146,18 @@ fn visible_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
 }
 
 fn add_argument(arg: &Arg, text: &mut String) {
-    push(text, format_args!("- `{}`", syntax(arg)));
+    let _ = write!(text, "- `{}`", syntax(arg));
     if let Some(help) = arg.get_long_help().or_else(|| arg.get_help()) {
-        push(text, format_args!(": {}", join_paragraphs(&help.to_string())));
+        let _ = write!(text, ": {}", join_paragraphs(&help.to_string()));
     }
-    let values: Vec<String> = arg
-        .get_possible_values()
-        .iter()
-        .filter(|value| !value.is_hide_set())
-        .map(|value| format!("`{}`", value.get_name()))
-        .collect();
+    let values = arg.get_possible_values().into_iter().filter(|value| !value.is_hide_set());
+    let values: Vec<String> = values.map(|value| format!("`{}`", value.get_name())).collect();
     if !values.is_empty() && arg.get_action().takes_values() {
-        push(text, format_args!(" (one of {})", values.join(", ")));
+        let _ = write!(text, " (one of {})", values.join(", "));
     }
     let defaults: Vec<String> = arg.get_default_values().iter().map(|value| value.display().to_string()).collect();
     if !defaults.is_empty() && arg.get_action().takes_values() {
-        push(text, format_args!(" (default `{}`)", defaults.join(",")));
+        let _ = write!(text, " (default `{}`)", defaults.join(","));
     }
     text.push('\n');
 }
@@ -177,25 +170,14 @@ fn join_paragraphs(help: &str) -> String {
 
 /// `-n, --namespace NAME`, or `<WORKLOAD>...` for a positional argument.
 fn syntax(arg: &Arg) -> String {
-    let names: Vec<String> = arg
-        .get_short()
-        .map(|short| format!("-{short}"))
-        .into_iter()
-        .chain(arg.get_long().map(|long| format!("--{long}")))
-        .collect();
-    if names.is_empty() {
-        return arg.to_string();
-    }
-    let takes_value = arg.get_action().takes_values();
-    let value = arg.get_value_names().filter(|_| takes_value).map_or_else(String::new, |names| {
-        let names: Vec<&str> = names.iter().map(clap::builder::Str::as_str).collect();
-        format!(" {}", names.join(" "))
-    });
-    format!("{}{value}", names.join(", "))
-}
-
-fn push(text: &mut String, addition: std::fmt::Arguments<'_>) {
-    text.write_fmt(addition).expect("writing to a String does not fail");
+    let flag = match (arg.get_short(), arg.get_long()) {
+        (Some(short), Some(long)) => format!("-{short}, --{long}"),
+        (Some(short), None) => format!("-{short}"),
+        (None, Some(long)) => format!("--{long}"),
+        (None, None) => return arg.to_string(),
+    };
+    let values = arg.get_value_names().filter(|_| arg.get_action().takes_values()).unwrap_or_default();
+    values.iter().fold(flag, |syntax, value| format!("{syntax} {value}"))
 }
 
 #[cfg(test)]

@@ -87,10 +87,8 @@ pub(crate) struct RunEnvironment<'a> {
 /// Executes a single run and returns its exit code.
 pub(crate) async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult {
     let (screen, gate) = (session.screen(reporter), DeployGate::default());
-    let result =
-        execute_run_in(session, task, RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None })
-            .await?;
-    Ok(Exit::from_code(result.exit_code))
+    let environment = RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None };
+    Ok(Exit::from_code(execute_run_in(session, task, environment).await?.exit_code))
 }
 
 pub(crate) async fn execute_run_in(
@@ -185,8 +183,7 @@ async fn forward_shared_signal(run: mpsc::UnboundedSender<Command>, mut stop: wa
 /// Stops the run gracefully at the first signal, and exits at the second. That is safe because the record and the lease
 /// are in the cluster.
 async fn forward_signals(run: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
-    let message = "stopping after the requests in flight; a second signal stops at once";
-    let notice = Event::Notice { level: Level::Info, message: message.to_owned() };
+    let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.to_owned() };
     let stop = move |signal| drop(run.send(Command::Interrupt { signal }));
     let (resume, rollback) = (command("resume", &workload), command("rollback", &workload));
     let exit_message = format!("stopped at once; resume with `{resume}`, or undo with `{rollback}`");

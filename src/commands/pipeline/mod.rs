@@ -27,6 +27,8 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
 
+const WAVES_HINT: &str = "--waves takes contexts such as staging,eu, or shares of the workloads such as 10%,100%";
+
 /// The clusters that a command works on.
 pub(crate) struct Clusters {
     pub sessions: Vec<Session>,
@@ -44,23 +46,18 @@ impl Clusters {
     ) -> CommandResult<Self> {
         let mut clusters = match fleet {
             None => Self::single(Session::open(kube, output, verb).await?),
-            Some(fleet) => {
-                Self::open(&fleet.contexts(), kube, output, verb).await.map_err(|error| match fleet.waves {
-                    Some(Waves::Contexts(_)) => error
-                        .hint("--waves takes contexts such as staging,eu, or shares of the workloads such as 10%,100%"),
-                    _ => error,
-                })?
-            }
+            Some(fleet) => match Self::open(&fleet.contexts(), kube, output, verb).await {
+                Err(error) if matches!(fleet.waves, Some(Waves::Contexts(_))) => return Err(error.hint(WAVES_HINT)),
+                opened => opened?,
+            },
         };
         if let [only] = &clusters.sessions[..] {
             only.require_resize_support()?;
         }
         let connected = clusters.sessions.len();
         clusters.sessions.retain(|session| {
-            session
-                .require_resize_support()
-                .inspect_err(|error| warn_skipped(session.connection.context.as_deref(), error))
-                .is_ok()
+            let context = session.connection.context.as_deref();
+            session.require_resize_support().inspect_err(|error| warn_skipped(context, error)).is_ok()
         });
         if clusters.sessions.is_empty() {
             return Err(CommandError::refused("none of these clusters can resize pods in place"));
@@ -195,10 +192,8 @@ impl Target<'_> {
             Preflight::Ready(prepared) => *prepared,
             Preflight::NothingToDo(reason) => return Err(reason),
             Preflight::Unchanged => {
-                print_wrapped(&format!(
-                    "{} unchanged: every eligible pod has these values\n",
-                    full_name(self.workload())
-                ))?;
+                let name = full_name(self.workload());
+                print_wrapped(&format!("{name} unchanged: every eligible pod has these values\n"))?;
                 return Ok(Some(Exit::Done));
             }
         };

@@ -1,6 +1,6 @@
 //! `rollout --follow`: polls the recommendation source during a run, and supersedes the run when it changes.
 
-use std::sync::Mutex;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use super::RolloutArgs;
@@ -17,7 +17,7 @@ use crate::error::{CommandError, CommandResult};
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A recommendation that is newer than the one being rolled out.
-type NewerRecommendation = Mutex<Option<RunSpec>>;
+type NewerRecommendation = OnceLock<RunSpec>;
 
 /// Rejects sources that cannot change or cannot be read twice.
 pub(crate) fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
@@ -42,7 +42,7 @@ async fn follow(args: &RolloutArgs, session: &Session, current: &RunSpec, newer:
             Ok(Some(next)) => {
                 let (origin, revision) = (&next.origin, next.revision());
                 run.notice(format!("{origin} now recommends revision {revision}: superseding this run"));
-                *newer.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = Some(next);
+                newer.get_or_init(|| next);
                 run.send(Command::Supersede { by: session.holder.operator.clone() });
                 return;
             }
@@ -86,7 +86,7 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
         let newer = NewerRecommendation::default();
         let poll: BackgroundTask<'_> = Box::new(|run| Box::pin(follow(&args, session, &spec, &newer, run)));
         let exit = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await?;
-        match newer.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner) {
+        match newer.into_inner() {
             Some(next) if matches!(exit, Exit::Done | Exit::PartiallyDone | Exit::LeaseHeld) => spec = next,
             _ => return Ok(exit),
         }

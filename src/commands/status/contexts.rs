@@ -13,37 +13,33 @@ pub(crate) async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputF
     if args.watch {
         return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
     }
-    let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "status").await?;
+    let clusters = open(&args.clusters, kube, output, "status").await?;
     if args.workload.workload.is_empty() {
-        let exit = super::list(args, &sessions).await?;
-        return Ok(if is_partial { Exit::PartiallyDone } else { exit });
+        let exit = super::list(args, &clusters.sessions).await?;
+        return Ok(if clusters.is_partial { Exit::PartiallyDone } else { exit });
     }
-    show_each(&sessions, is_partial, async |session| super::run(args, session).await).await
+    show_each(&clusters, async |session| super::run(args, session).await).await
 }
 
 pub(crate) async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let Clusters { sessions, is_partial } = open(&args.clusters, kube, output, "history").await?;
+    let clusters = open(&args.clusters, kube, output, "history").await?;
     let show = async |session: &Session| {
         if let "table" | "wide" = session.output.output.name() {
             print(&format!("context {}\n", session.connection.context.as_deref().unwrap_or("none")))?;
         }
         history::run(args, session).await
     };
-    show_each(&sessions, is_partial, show).await
+    show_each(&clusters, show).await
 }
 
 async fn open(clusters: &ContextsArg, kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Clusters> {
     Clusters::open(&clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb).await
 }
 
-async fn show_each(
-    sessions: &[Session],
-    is_partial: bool,
-    show: impl AsyncFn(&Session) -> CommandResult,
-) -> CommandResult {
-    let (mut failed, mut is_first) = (Vec::new(), true);
-    for session in sessions {
-        if !std::mem::take(&mut is_first) {
+async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandResult) -> CommandResult {
+    let mut failed = Vec::new();
+    for (index, session) in clusters.sessions.iter().enumerate() {
+        if index > 0 {
             print(if session.output.output.name() == "yaml" { "---\n" } else { "\n" })?;
         }
         if let Err(error) = show(session).await {
@@ -51,7 +47,11 @@ async fn show_each(
             failed.push(error);
         }
     }
-    Ok(combined_exit(failed, sessions)?.max(if is_partial { Exit::PartiallyDone } else { Exit::Done }))
+    Ok(combined_exit(failed, &clusters.sessions)?.max(if clusters.is_partial {
+        Exit::PartiallyDone
+    } else {
+        Exit::Done
+    }))
 }
 
 pub(crate) fn warn_failed(session: &Session, error: &CommandError) {

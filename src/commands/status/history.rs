@@ -40,11 +40,10 @@ pub struct HistoryArgs {
 pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "history")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
-        return if args.run.is_none() {
-            list_all_runs(session).await
-        } else {
-            Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"))
-        };
+        if args.run.is_some() {
+            return Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"));
+        }
+        return list_all_runs(session).await;
     };
     let WorkloadRecord { record, holder } = read_workload_record(session, &reference).await?;
     let now = session.clock.now();

@@ -13,11 +13,10 @@ use super::args::formats;
 use super::args::global::OutputFormat;
 use super::args::workload::{OptionalWorkloadArg, full_name};
 use super::fleet::ContextsArg;
-use super::session::{Session, write_stderr};
+use super::session::{CONCURRENT_READS, Session, write_stderr};
 use super::ui::printer::{columns, show};
 use crate::clock::Clock;
-use crate::cluster::Cluster as _;
-use crate::commands::session::CONCURRENT_READS;
+use crate::cluster::{Cluster as _, KubeCluster};
 use crate::core::exit::Exit;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::{Status, next_verbs};
@@ -26,7 +25,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::status::json;
 use crate::render::status::list::{self, StatusRow};
 use crate::render::status::workload::{self, StatusView};
-use crate::store::{KubeStore, Store};
+use crate::store::{KubeStore, Store, StoreError};
 
 /// Show the status of a workload's run and the resources of its pods
 ///
@@ -67,13 +66,13 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     };
     let status = reader.get(&workload).await?;
     if args.watch && status.record.active().is_some() {
-        return watch::watch_workload(session, &reader, workload).await;
+        return watch::watch_workload(session, workload).await;
     }
     print_status(session, &status)
 }
 
 /// The read-only status client.
-pub(crate) fn reader(session: &Session) -> StatusReader<'_, crate::cluster::KubeCluster, KubeStore> {
+fn reader(session: &Session) -> StatusReader<'_, KubeCluster, KubeStore> {
     StatusReader {
         cluster: &session.cluster,
         store: &session.store,
@@ -148,7 +147,7 @@ pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
     format!("no runs are recorded{scope}")
 }
 
-pub(crate) fn table(session: &Session, records: &[StatusRow], all_namespaces: bool) -> String {
+fn table(session: &Session, records: &[StatusRow], all_namespaces: bool) -> String {
     let wide = session.output.output.name() == "wide";
     session.output.list(list::table(records, all_namespaces, wide, columns(), session.clock.now()))
 }
@@ -163,7 +162,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
         let holder = lease_holder(lease, session.clock.now());
         let record = match stored {
             Ok(stored) => Ok(stored.record),
-            Err(crate::store::StoreError::Unreadable { reason, .. }) => Err(reason),
+            Err(StoreError::Unreadable { reason, .. }) => Err(reason),
             Err(error) => Err(error.to_string()),
         };
         StatusRow { context: None, workload: owner.workload, record, holder, managed_by: None }
@@ -174,7 +173,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
 }
 
 /// Sets `managed_by` in the rows that would suggest `adopt`, which is refused if another tool manages the manifest.
-pub(crate) async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
+async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
     let suggests_adopt = |row: &&mut StatusRow| {
         let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());
         run.is_some_and(|run| next_verbs(&row.workload, None, run, &row.holder).contains(&"adopt"))

@@ -1,5 +1,6 @@
 //! `kubectl kapr status -w`: watches a run that another process drives, using the same reporters as `rollout`.
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -16,31 +17,22 @@ use crate::core::exit::Exit;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::Status;
 use crate::core::status::watch::{RunWatcher, WatchedWorkload};
-use crate::engine::StatusReader;
 use crate::error::CommandResult;
 use crate::render::format::document::Document;
-use crate::render::status::json;
-use crate::render::status::list;
 use crate::render::status::workload::StatusView;
+use crate::render::status::{json, list};
 use crate::render::term::mode::Progress;
 use crate::render::term::text::{sanitize, sanitize_json};
 use crate::render::{Streams, reporter};
-use crate::store::KubeStore;
 
 /// How often the records are listed.
 const LIST_INTERVAL: Duration = Duration::from_secs(2);
 
-type KubeReader<'a> = StatusReader<'a, crate::cluster::KubeCluster, KubeStore>;
-
 /// Watches one workload until its run ends.
-pub(crate) async fn watch_workload(
-    session: &Session,
-    reader: &KubeReader<'_>,
-    workload: WorkloadView,
-) -> CommandResult {
+pub(crate) async fn watch_workload(session: &Session, workload: WorkloadView) -> CommandResult {
     match session.output.output {
-        OutputFormat::Table | OutputFormat::Wide => watch_as_events(session, reader, workload).await,
-        _ => watch_as_documents(session, reader, workload).await,
+        OutputFormat::Table | OutputFormat::Wide => watch_as_events(session, workload).await,
+        _ => watch_as_documents(session, workload).await,
     }
 }
 
@@ -55,7 +47,7 @@ fn format_change(format: &OutputFormat, workload: &WorkloadRef, document: Docume
 }
 
 /// One document for each change.
-async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+async fn watch_as_documents(session: &Session, workload: WorkloadView) -> CommandResult {
     let context = session.connection.context.as_deref();
     let mut printed = None;
     let mut print_error = None;
@@ -74,12 +66,12 @@ async fn watch_as_documents(session: &Session, reader: &KubeReader<'_>, workload
         }
         if status.record.active().is_none() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    let ended = until_interrupt(Box::pin(reader.watch(workload, &mut show))).await?;
+    let ended = until_interrupt(Box::pin(super::reader(session).watch(workload, &mut show))).await?;
     print_error.map_or(Ok(ended), Err)
 }
 
 /// Shows the same view as the process that drives the run.
-async fn watch_as_events(session: &Session, reader: &KubeReader<'_>, workload: WorkloadView) -> CommandResult {
+async fn watch_as_events(session: &Session, workload: WorkloadView) -> CommandResult {
     let screen = screen(session);
     let mut watched = WatchedWorkload {
         workload: workload.reference.clone(),
@@ -101,7 +93,7 @@ async fn watch_as_events(session: &Session, reader: &KubeReader<'_>, workload: W
         }
         if watcher.is_over() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     };
-    let ended = screen.during(until_interrupt(Box::pin(reader.watch(workload, &mut show)))).await;
+    let ended = screen.during(until_interrupt(Box::pin(super::reader(session).watch(workload, &mut show)))).await;
     let finished = screen.finish();
     if let Some(reason) = gone_reason {
         write_stderr(&format!("{}\n", sanitize(&reason)));
@@ -132,25 +124,22 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 
 /// Lists the records of one or all namespaces, then prints each one that changes.
 pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
-    let mut printed = std::collections::BTreeMap::new();
-    let (mut needs_header, mut printed_waiting_notice) = (true, false);
+    let (mut printed, mut is_first_list) = (BTreeMap::new(), true);
     loop {
+        let needs_header = printed.is_empty();
         let mut records = super::list_records(session, all_namespaces).await?;
         records.retain(|row| {
             let value = list::item(row);
             printed.insert(row.workload.clone(), value.clone()) != Some(value)
         });
         super::read_managers(session, &mut records).await;
-        if needs_header && records.is_empty() && !std::mem::replace(&mut printed_waiting_notice, true) {
-            write_stderr(&format!(
-                "{}; waiting for one (Ctrl-C to stop)\n",
-                super::none_recorded(session, all_namespaces)
-            ));
-        }
         if !records.is_empty() {
             print(&rows(session, &records, all_namespaces, needs_header)?)?;
-            needs_header = false;
+        } else if is_first_list {
+            let none_recorded = super::none_recorded(session, all_namespaces);
+            write_stderr(&format!("{none_recorded}; waiting for one (Ctrl-C to stop)\n"));
         }
+        is_first_list = false;
         tokio::select! {
             () = tokio::time::sleep(LIST_INTERVAL) => {}
             _ = tokio::signal::ctrl_c() => return Ok(Exit::Interrupted),

@@ -37,9 +37,7 @@ pub(crate) fn document<'a, D: Into<Document<'a>>>(
             text.map(|text| Some(escape_controls(&text)))
                 .map_err(|reason| CommandError::usage(format!("-o jsonpath: {reason}")))
         }
-        OutputFormat::Table | OutputFormat::Wide | OutputFormat::Name | OutputFormat::Html | OutputFormat::Markdown => {
-            Ok(None)
-        }
+        _ => Ok(None),
     }
 }
 

@@ -8,6 +8,8 @@ use super::screen::Screen;
 use crate::commands::session::write_stderr;
 use crate::render::term::text::sanitize;
 
+pub(crate) const STOPPING_NOTICE: &str = "stopping after the requests in flight; a second signal stops at once";
+
 /// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits.
 pub(crate) async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
     let Ok(mut signals) = Signals::listen() else { return };
