@@ -17,7 +17,7 @@ use crate::render::term::text::shell_quote;
 use crate::sandbox::{Lifecycle, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, Version};
 
 /// Frequent scrapes allow short analysis windows.
-const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serve the embedded cluster for kubectl and experiments, until Ctrl-C
 ///
@@ -43,23 +43,15 @@ pub struct SandboxArgs {
 }
 
 fn versions() -> impl TypedValueParser<Value = Version> {
-    choice([
-        (PossibleValue::new("1.37"), Version::V1_37),
-        (PossibleValue::new("1.38"), Version::V1_38),
-        (PossibleValue::new("1.34"), Version::V1_34),
-        (PossibleValue::new("1.33"), Version::V1_33),
-    ])
+    choice([("1.37", Version::V1_37), ("1.38", Version::V1_38), ("1.34", Version::V1_34), ("1.33", Version::V1_33)])
 }
 
 fn lifecycles() -> impl TypedValueParser<Value = Lifecycle> {
-    let controllers = "The API and the eviction controllers";
+    let api = "The lifecycle API without its controllers, as in Kubernetes 1.37";
     choice([
         (PossibleValue::new("absent").help("No lifecycle API"), Lifecycle::Absent),
-        (
-            PossibleValue::new("api").help("The lifecycle API without its controllers, as in Kubernetes 1.37"),
-            Lifecycle::Api,
-        ),
-        (PossibleValue::new("controllers").help(controllers), Lifecycle::Controllers),
+        (PossibleValue::new("api").help(api), Lifecycle::Api),
+        (PossibleValue::new("controllers").help("The API and the eviction controllers"), Lifecycle::Controllers),
     ])
 }
 
@@ -102,13 +94,17 @@ pub(super) const SHOP_PODS: usize = 15;
 
 /// Applies the default workloads and waits until their pods are ready to be resized and analyzed.
 async fn apply_default_workloads(sandbox: &Sandbox) -> CommandResult<()> {
-    let failed = |what: String| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {what}"));
-    sandbox.apply_yaml(SHOP).await.map_err(|failure| failed(format!("refused its workload: {}", failure.message)))?;
+    let applied = sandbox.apply_yaml(SHOP).await;
+    applied.map_err(|failure| embedded_error(&format!("refused its workload: {}", failure.message)))?;
     let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == SHOP_PODS).await;
-    ready.map_err(|_| failed("timed out waiting for ready pods".to_owned()))?;
+    ready.map_err(|_| embedded_error("timed out waiting for ready pods"))?;
     // An analysis needs two samples of each pod.
     tokio::time::sleep(3 * SCRAPE_INTERVAL).await;
     Ok(())
+}
+
+pub(super) fn embedded_error(problem: &str) -> CommandError {
+    CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {problem}"))
 }
 
 /// The startup message, with commands to try.

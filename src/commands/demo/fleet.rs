@@ -3,13 +3,10 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::{DemoCluster, finish_demo};
+use super::{DemoCluster, finish_demo, roll_out_file};
 use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
-use crate::commands::args::recommendation::{RecommendationArgs, SourceArgs};
 use crate::commands::fleet::FleetArgs;
-use crate::commands::pipeline::Clusters;
-use crate::commands::rollout::RolloutArgs;
 use crate::commands::session::write_stderr;
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
@@ -23,8 +20,7 @@ const CRASHING_INDEX: usize = 7;
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let (manifest, report, pods) = manifests();
     let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, pods, "12 deployments").await?;
-    let file = cluster.folder().join("report.yaml");
-    std::fs::write(&file, report)?;
+    let file = cluster.write_file("report.yaml", &report)?;
     write_stderr(
         "\nA recommender reports that twelve deployments request twice the CPU they need. One of them crashes with less.\n\n\
          On a real cluster you would run:\n\n    \
@@ -37,16 +33,9 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
         min_ready: Some(Duration::from_secs(3)),
         ..PolicyFlags::default()
     };
-    let source = SourceArgs { filename: vec![file.display().to_string()], ..SourceArgs::default() };
     let fleet =
         FleetArgs { parallel: Some(Parallel::Count(4)), max_failed: Some(MaxFailed::Count(1)), ..FleetArgs::default() };
-    let args = RolloutArgs {
-        recommendation: RecommendationArgs { source, policy },
-        fleet,
-        yes: true,
-        ..RolloutArgs::default()
-    };
-    let exit = Box::pin(crate::commands::rollout::run_in(&args, &Clusters::single(session))).await?;
+    let exit = roll_out_file(session, file, policy, fleet).await?;
     let epilogue = "The workload that crashed was rolled back, and its values are denied until you allow them. The others continued, and \
                     rerunning the command would skip them.";
     finish_demo("rollout", epilogue, exit, Exit::PartiallyDone)

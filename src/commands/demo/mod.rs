@@ -17,7 +17,10 @@ use super::args::global::{KubeFlags, OutputFlags};
 use super::args::policy::PolicyFlags;
 use super::args::recommendation::{RecommendationArgs, SourceArgs};
 use super::args::workload::OptionalWorkloadArg;
+use super::fleet::FleetArgs;
+use super::pipeline::Clusters;
 use super::rollout::{self, RolloutArgs};
+use super::sandbox::{SCRAPE_INTERVAL, embedded_error};
 use super::session::{Session, write_stderr};
 use super::status::{self, StatusArgs};
 use super::ui::signals;
@@ -44,57 +47,49 @@ const MIN_READY: Duration = Duration::from_secs(2);
 const STEPS: &str = "10%,25%,100%";
 const LOOKBACK: Duration = Duration::from_secs(12);
 const COLLECTION_LAG: Duration = Duration::from_secs(2);
-const SCRAPE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
     tokio::spawn(signals::exit_demo_on_signal());
-    if args.scenario == Scenario::Fleet {
-        return fleet::run(output).await;
+    match (args.scenario, args.scenario.script()) {
+        (scenario, Some(script)) => run_script(scenario, &script, output).await,
+        (Scenario::Fleet, None) => fleet::run(output).await,
+        (Scenario::Recommend, None) => recommend::run(output).await,
+        (_, None) => evict::run(output).await,
     }
-    if args.scenario == Scenario::Recommend {
-        return recommend::run(output).await;
-    }
-    let Some(script) = args.scenario.script() else { return evict::run(output).await };
-    let cluster = DemoCluster::build(&script, args.scenario).await?;
+}
+
+/// Runs a scenario that rolls out one workload.
+async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -> CommandResult {
+    let cluster = DemoCluster::build(script, scenario).await?;
     write_stderr(&format!(
         "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
-        script.intro,
-        script.values,
-        match args.scenario {
-            Scenario::Persist => " \\\n        --persist=AdmissionOnNextPodTemplateChange",
-            Scenario::Startup => " --verify-startup",
-            Scenario::Adopt => " \\\n        --persist=adopt",
-            scenario if scenario.analyses() => {
-                " --analyze auto"
-            }
-            _ => "",
-        }
+        script.intro, script.values, script.extra_flags
     ));
-    if args.scenario.analyses() {
+    if scenario.analyses() {
         cluster.gather_metrics().await;
     }
-    let clusters = super::pipeline::Clusters::single(cluster.session(output).await?);
-    if args.scenario == Scenario::Deferred {
+    let clusters = Clusters::single(cluster.session(output).await?);
+    if scenario == Scenario::Deferred {
         tokio::spawn(free_capacity(cluster.sandbox.clone()));
     }
-    if args.scenario == Scenario::NoData {
+    if scenario == Scenario::NoData {
         tokio::spawn(stop_scraping(cluster.sandbox.clone()));
     }
     let pods_before = cluster.pod_uids();
-    let exit = rollout::run_in(&rollout_args(&script, args.scenario), &clusters).await?;
-    if args.scenario == Scenario::Persist && exit == Exit::Done {
+    let exit = rollout::run_in(&rollout_args(script, scenario), &clusters).await?;
+    if scenario == Scenario::Persist && exit == Exit::Done {
         cluster.deploy().await?;
         let workload = OptionalWorkloadArg { workload: vec!["deployment/web".to_owned()] };
         status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
     }
-    if args.scenario == Scenario::Adopt && exit == Exit::Done {
+    if scenario == Scenario::Adopt && exit == Exit::Done {
         cluster.apply_again(&pods_before).await?;
     }
     finish_demo("rollout", script.epilogue, exit, script.expected)
 }
 
 /// Prints the epilogue and checks the exit code against the expected one.
-pub(super) fn finish_demo(command: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
+fn finish_demo(command: &str, epilogue: &str, exit: Exit, expected: Exit) -> CommandResult {
     let scenarios = Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value);
     let scenarios = scenarios.map(|value| value.get_name().to_owned()).collect::<Vec<_>>().join(", ");
     write_stderr(&format!(
@@ -128,6 +123,14 @@ fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
     RolloutArgs { recommendation, yes: true, reason: Some("demo".to_owned()), ..RolloutArgs::default() }
 }
 
+/// Rolls out the recommendations in `file` as a fleet.
+async fn roll_out_file(session: Session, file: String, policy: PolicyFlags, fleet: FleetArgs) -> CommandResult {
+    let source = SourceArgs { filename: vec![file], ..SourceArgs::default() };
+    let recommendation = RecommendationArgs { source, policy };
+    let args = RolloutArgs { recommendation, fleet, yes: true, ..RolloutArgs::default() };
+    Box::pin(rollout::run_in(&args, &Clusters::single(session))).await
+}
+
 /// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.
 fn analysis() -> AnalysisFlags {
     AnalysisFlags {
@@ -140,8 +143,8 @@ fn analysis() -> AnalysisFlags {
 }
 
 /// The embedded cluster of a demo, served on a loopback port.
-pub(super) struct DemoCluster {
-    pub(super) sandbox: Sandbox,
+struct DemoCluster {
+    sandbox: Sandbox,
     /// The HTTP server, stopped on drop.
     _server: SandboxServer,
     folder: PathBuf,
@@ -169,19 +172,15 @@ impl DemoCluster {
     }
 
     /// Starts a cluster and waits until `pods` pods are ready.
-    pub(super) async fn open(
-        config: SandboxConfig,
-        manifest: &str,
-        pods: usize,
-        workloads: &str,
-    ) -> CommandResult<Self> {
-        let failed =
-            |problem: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {problem}"));
+    async fn open(config: SandboxConfig, manifest: &str, pods: usize, workloads: &str) -> CommandResult<Self> {
         let sandbox = Sandbox::start(config).await;
         sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
-        sandbox.apply_yaml(manifest).await.map_err(|error| failed(&format!("refused its manifest: {error:?}")))?;
+        sandbox
+            .apply_yaml(manifest)
+            .await
+            .map_err(|error| embedded_error(&format!("refused its manifest: {error:?}")))?;
         let ready = sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == pods).await;
-        ready.map_err(|_| failed("still has unready pods after 30s"))?;
+        ready.map_err(|_| embedded_error("still has unready pods after 30s"))?;
         let server = sandbox.serve(([127, 0, 0, 1], 0).into()).await?;
         let folder = std::env::temp_dir().join(format!("kapr-demo-{}", std::process::id()));
         std::fs::create_dir_all(&folder)?;
@@ -193,8 +192,11 @@ impl DemoCluster {
         Ok(Self { sandbox, _server: server, folder })
     }
 
-    pub(super) fn folder(&self) -> &std::path::Path {
-        &self.folder
+    /// Writes a file that is deleted with the cluster, and returns its path.
+    fn write_file(&self, name: &str, content: &str) -> CommandResult<String> {
+        let path = self.folder.join(name);
+        std::fs::write(&path, content)?;
+        Ok(path.display().to_string())
     }
 
     /// Waits for one lookback window of samples, which the analysis needs as its baseline.
@@ -219,10 +221,8 @@ impl DemoCluster {
         self.patch(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
         tokio::time::sleep(PAUSE).await;
         if self.pod_uids() != *before {
-            return Err(CommandError::from_message(
-                Exit::Unexpected,
-                "applying the manifest unexpectedly replaced pods in the embedded cluster",
-            ));
+            let message = "applying the manifest unexpectedly replaced pods in the embedded cluster";
+            return Err(CommandError::from_message(Exit::Unexpected, message));
         }
         write_stderr("Nothing rolls out: these are still the 11 pods from the beginning, and none was restarted.\n");
         Ok(())
@@ -233,8 +233,7 @@ impl DemoCluster {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         let body = format!(r#"{{"spec":{{"template":{{"spec":{{"containers":[{container}]}}}}}}}}"#);
         let applied = self.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", body.into()).await;
-        let failed = |error| format!("the embedded cluster refused the manifest: {error:?}");
-        applied.map_err(|error| CommandError::from_message(Exit::Unexpected, failed(error)))?;
+        applied.map_err(|error| embedded_error(&format!("refused the manifest: {error:?}")))?;
         Ok(())
     }
 
@@ -245,19 +244,17 @@ impl DemoCluster {
              kubectl apply -f web.yaml\n\n",
         );
         self.patch(r#"{"name":"app","image":"example.com/web:2","resources":{"requests":{"cpu":"100m"}}}"#).await?;
-        let failed =
-            |problem: &str| CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {problem}"));
         let rolled = self.sandbox.wait_until(Duration::from_mins(1), |view| {
             let pods = view.list("pods", "shop");
             let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "example.com/web:2").count();
             new == 11 && pods.len() == 11 && view.ready_pods("shop", "web") == 11
         });
-        rolled.await.map_err(|_| failed("did not finish the deploy"))?;
+        rolled.await.map_err(|_| embedded_error("did not finish the deploy"))?;
         write_stderr("The deploy replaced all 11 pods. The new pods were created with these values:\n\n");
         Ok(())
     }
 
-    pub(super) async fn session(&self, output: &OutputFlags) -> CommandResult<Session> {
+    async fn session(&self, output: &OutputFlags) -> CommandResult<Session> {
         let kube = KubeFlags {
             kubeconfig: Some(self.folder.join("kubeconfig")),
             namespace: Some("shop".to_owned()),

@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use super::{DemoCluster, analysis, finish_demo};
+use super::{DemoCluster, analysis, finish_demo, roll_out_file};
 use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
-use crate::commands::args::recommendation::{RecommendationArgs, SourceArgs};
 use crate::commands::fleet::FleetArgs;
-use crate::commands::pipeline::Clusters;
 use crate::commands::recommend::{self, RecommendArgs};
-use crate::commands::rollout::{self, RolloutArgs};
 use crate::commands::sandbox::{SHOP, SHOP_PODS};
 use crate::commands::session::write_stderr;
 use crate::core::exit::Exit;
@@ -37,8 +34,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     if output.output.name() != "json" {
         recommend::print_view(&session, &view)?;
     }
-    let file = cluster.folder().join("shop.yaml");
-    std::fs::write(&file, recommend::documents(&view))?;
+    let file = cluster.write_file("shop.yaml", &recommend::documents(&view))?;
     write_stderr(
         "\nNow the values are saved and rolled out, here with shorter steps:\n\n    \
          kubectl kapr recommend -n shop -o yaml > shop.yaml\n    \
@@ -53,15 +49,8 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
         analysis: analysis(),
         ..PolicyFlags::default()
     };
-    let source = SourceArgs { filename: vec![file.display().to_string()], ..SourceArgs::default() };
     let fleet = FleetArgs { parallel: Some(Parallel::Count(3)), ..FleetArgs::default() };
-    let args = RolloutArgs {
-        recommendation: RecommendationArgs { source, policy },
-        fleet,
-        yes: true,
-        ..RolloutArgs::default()
-    };
-    let exit = Box::pin(rollout::run_in(&args, &Clusters::single(session))).await?;
+    let exit = roll_out_file(session, file, policy, fleet).await?;
     let epilogue = "No pod was restarted. The memory limit of api still covers the peak of its last start, and worker \
                     got the CPU that it lacked. `kubectl kapr commit` or `adopt` keeps the values.";
     finish_demo("rollout", epilogue, exit, Exit::Done)

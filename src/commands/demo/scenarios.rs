@@ -39,6 +39,8 @@ pub enum Scenario {
 pub(crate) struct Script {
     pub intro: &'static str,
     pub values: &'static str,
+    /// Appended to the command line that the demo shows.
+    pub extra_flags: &'static str,
     pub nodes: Vec<NodeConfig>,
     /// The CPU limit of the pod template; empty for none.
     pub cpu_limit: &'static str,
@@ -73,6 +75,7 @@ impl Scenario {
         let defaults = Script {
             intro: "",
             values: "app=requests.cpu=250m",
+            extra_flags: "",
             nodes: vec![NodeConfig::new("node-a", "8", "32Gi"), NodeConfig::new("node-b", "8", "32Gi")],
             cpu_limit: "",
             annotations: "{}",
@@ -119,6 +122,7 @@ impl Scenario {
                 intro: "The 11 pods use little memory, so a limit of 140Mi looks safe. But the application \
                         needs 160Mi while it starts, which an in-place resize never tests.",
                 values: "app=limits.memory=140Mi",
+                extra_flags: " --verify-startup",
                 annotations: "{sandbox.kapr.dev/startup-memory: 160Mi}",
                 expected: Exit::RolledBack,
                 epilogue: "The trial pod was OOM-killed with the new limit and started with the old one. No live \
@@ -136,6 +140,7 @@ impl Scenario {
             return Script {
                 intro: "The 11 pods need 250m of CPU, and so does every pod created later. \
                         Changing the template would replace all of them. kapr changes it without replacing any.",
+                extra_flags: " \\\n        --persist=adopt",
                 epilogue: "Where git, Argo CD, Flux or Helm owns the manifest, `kubectl kapr commit` writes the \
                            values there, and `kubectl kapr adopt … -- COMMAND` keeps the pods while they are \
                            delivered. `rollback` also reverts the template.",
@@ -145,6 +150,7 @@ impl Scenario {
         Script {
             intro: "The 11 pods need 250m of CPU, and so does every pod created later. \
                     But the manifest in Git says 100m, and changing it would replace every pod.",
+            extra_flags: " \\\n        --persist=AdmissionOnNextPodTemplateChange",
             epilogue: "No controller was installed: an admission policy in the API server set the values. `kubectl kapr \
                        persist status` shows the policy, `persist clear` removes it, and `kubectl kapr export` \
                        prints the values for the manifest in Git.",
@@ -154,7 +160,8 @@ impl Scenario {
 
     /// The scenarios that query Prometheus.
     fn analysis_script(self, defaults: Script) -> Script {
-        let defaults = Script { cpu_limit: "400m", annotations: METRICS_ANNOTATIONS, ..defaults };
+        let defaults =
+            Script { extra_flags: " --analyze auto", cpu_limit: "400m", annotations: METRICS_ANNOTATIONS, ..defaults };
         if self == Self::NoData {
             return Script {
                 intro: "Raising the limit is harmless, but Prometheus stops scraping the pods \
