@@ -40,6 +40,7 @@ pub struct Session {
     pub output: OutputFlags,
     /// The namespace was named with `-n`.
     is_namespace_given: bool,
+    /// The command must write nothing, not even to a record.
     pub is_read_only: bool,
     /// `--field-manager`.
     pub field_manager: String,
@@ -224,6 +225,7 @@ impl Session {
     }
 }
 
+/// Whether the variable is set to anything but `false` or an empty string.
 pub(crate) fn is_env_set(name: &str) -> bool {
     std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "false")
 }

@@ -1,4 +1,4 @@
-//! Resource names for shell completion. Each lookup reads one page and returns nothing on failure.
+//! Names of objects and containers, for shell completion and `--set`. A list reads one page and is empty on failure.
 
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::ListParams;

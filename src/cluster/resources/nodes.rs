@@ -149,6 +149,7 @@ fn covers(budget: &PodDisruptionBudget, pod: &Meta) -> bool {
         && selector.zip(labels).is_some_and(|(selector, labels)| workloads::selects(selector, labels))
 }
 
+/// Whether a field has a value other than null, false or an empty list.
 fn is_set(value: &Value) -> bool {
     !matches!(value, Value::Null | Value::Bool(false)) && value.as_array().is_none_or(|list| !list.is_empty())
 }

@@ -47,6 +47,7 @@ pub(crate) fn has_complete_object(body: &[u8]) -> bool {
     object(body).is_ok()
 }
 
+/// The object inside a `runtime.Unknown` envelope.
 fn object(body: &[u8]) -> Result<Raw<'_>, Error> {
     let mut rest = body.strip_prefix(MAGIC).ok_or_else(|| Error::custom("the response is not Kubernetes protobuf"))?;
     while let Some((number, value)) = next_field(&mut rest)? {
@@ -57,6 +58,7 @@ fn object(body: &[u8]) -> Result<Raw<'_>, Error> {
     Err(Error::custom("the response contains no object"))
 }
 
+/// An undecoded field value, by wire type.
 #[derive(Clone, Copy)]
 enum Raw<'de> {
     Number(u64),
@@ -140,7 +142,7 @@ fn next_field<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Erro
     Ok(Some((u32::try_from(tag >> 3).map_err(Error::custom)?, value)))
 }
 
-/// Finds a field by number, with a linear scan.
+/// Finds a field by number, with a linear scan. If it is repeated, the last value wins.
 fn find(message: &[u8], field_number: u32) -> Result<Option<Raw<'_>>, Error> {
     let (mut rest, mut last_value) = (message, None);
     while let Some((number, value)) = next_field(&mut rest)? {

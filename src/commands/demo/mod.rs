@@ -65,8 +65,8 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
         "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
         script.intro, script.values, script.extra_flags
     ));
-    if scenario.analyses() {
-        cluster.gather_metrics().await;
+    if scenario.uses_analysis() {
+        cluster.wait_for_baseline().await;
     }
     let clusters = Clusters::single(cluster.session(output).await?);
     if scenario == Scenario::Deferred {
@@ -83,7 +83,7 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
         status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
     }
     if scenario == Scenario::Adopt && exit == Exit::Done {
-        cluster.apply_again(&pods_before).await?;
+        cluster.apply_adopted_manifest(&pods_before).await?;
     }
     finish_demo("rollout", script.epilogue, exit, script.expected)
 }
@@ -111,7 +111,7 @@ fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
         min_ready: Some(MIN_READY),
         persist: scenario.persist(),
         verify_startup: (scenario == Scenario::Startup).then_some(StartupMode::Pod),
-        analysis: if scenario.analyses() { analysis() } else { AnalysisFlags::default() },
+        analysis: if scenario.uses_analysis() { analysis() } else { AnalysisFlags::default() },
         ..PolicyFlags::default()
     };
     let source = SourceArgs {
@@ -163,7 +163,7 @@ impl DemoCluster {
         if scenario == Scenario::Deferred {
             manifest.push_str(BATCH);
         }
-        if scenario.analyses() {
+        if scenario.uses_analysis() {
             manifest.extend(["---", PROMETHEUS_SERVICE]);
         }
         let (pods, workloads) =
@@ -200,7 +200,7 @@ impl DemoCluster {
     }
 
     /// Waits for one lookback window of samples, which the analysis needs as its baseline.
-    async fn gather_metrics(&self) {
+    async fn wait_for_baseline(&self) {
         let wait = LOOKBACK + COLLECTION_LAG;
         write_stderr(&format!("The embedded Prometheus collects pod metrics for {}s first.\n\n", wait.as_secs()));
         tokio::time::sleep(wait).await;
@@ -213,12 +213,12 @@ impl DemoCluster {
     }
 
     /// Applies a manifest with the adopted value, and checks that no pod is replaced.
-    async fn apply_again(&self, before: &BTreeSet<String>) -> CommandResult<()> {
+    async fn apply_adopted_manifest(&self, before: &BTreeSet<String>) -> CommandResult<()> {
         write_stderr(
             "\nNow the manifest is updated with the new value and applied:\n\n    \
              kubectl apply -f web.yaml\n\n",
         );
-        self.patch(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
+        self.patch_container(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
         tokio::time::sleep(PAUSE).await;
         if self.pod_uids() != *before {
             let message = "applying the manifest unexpectedly replaced pods in the embedded cluster";
@@ -228,8 +228,7 @@ impl DemoCluster {
         Ok(())
     }
 
-    /// Patches the template's container.
-    async fn patch(&self, container: &str) -> CommandResult<()> {
+    async fn patch_container(&self, container: &str) -> CommandResult<()> {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         let body = format!(r#"{{"spec":{{"template":{{"spec":{{"containers":[{container}]}}}}}}}}"#);
         let applied = self.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", body.into()).await;
@@ -243,7 +242,8 @@ impl DemoCluster {
             "\nNow version 2 is deployed. Its manifest still requests 100m:\n\n    \
              kubectl apply -f web.yaml\n\n",
         );
-        self.patch(r#"{"name":"app","image":"example.com/web:2","resources":{"requests":{"cpu":"100m"}}}"#).await?;
+        self.patch_container(r#"{"name":"app","image":"example.com/web:2","resources":{"requests":{"cpu":"100m"}}}"#)
+            .await?;
         let rolled = self.sandbox.wait_until(Duration::from_mins(1), |view| {
             let pods = view.list("pods", "shop");
             let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "example.com/web:2").count();

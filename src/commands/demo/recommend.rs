@@ -40,7 +40,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
          kubectl kapr recommend -n shop -o yaml > shop.yaml\n    \
          kubectl kapr rollout -f shop.yaml --analyze auto --verify-startup \\\n        --parallel 3\n\n",
     );
-    cluster.gather_metrics().await;
+    cluster.wait_for_baseline().await;
     let policy = PolicyFlags {
         steps: "1,100%".parse().ok(),
         pause: Some(Duration::from_secs(1).into()),

@@ -66,7 +66,7 @@ impl Scenario {
     }
 
     /// Whether the scenario uses `--analyze`.
-    pub(crate) const fn analyses(self) -> bool {
+    pub(crate) const fn uses_analysis(self) -> bool {
         matches!(self, Self::Throttled | Self::NoData)
     }
 

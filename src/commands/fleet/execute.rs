@@ -27,7 +27,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::{plural, sanitize};
 use crate::render::{Reporter, fleet};
 
-/// The number of the signal that stops all runs.
+/// Receives the signal number when all runs must stop.
 type StopSignal = watch::Receiver<Option<i32>>;
 
 /// Forwards the events of one run to the fleet's view.

@@ -34,8 +34,9 @@ impl Surveyed<'_> {
     }
 }
 
-enum Status {
+enum SurveyResult {
     Pending,
+    /// There is nothing to do.
     Settled(WorkloadOutcome),
     NotFound(CommandError),
 }
@@ -50,16 +51,16 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
     let inspect = |(target, history): (Target<'a>, HistoryResult)| async move {
         let session = target.session;
         let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
-        let status = match &target.operation {
-            Operation::Rollout(args, spec) => rollout_status(session, args, spec, history, &mut member).await,
-            Operation::Control(request, _) => control_status(session, *request, &mut member).await,
+        let result = match &target.operation {
+            Operation::Rollout(args, spec) => survey_rollout(session, args, spec, history, &mut member).await,
+            Operation::Control(request, _) => survey_control(session, *request, &mut member).await,
         };
-        let outcome = match status {
-            Ok(Status::Pending) => None,
-            Ok(Status::Settled(outcome)) => Some(outcome),
-            Ok(Status::NotFound(_)) if clusters.sessions.len() > 1 => return None,
+        let outcome = match result {
+            Ok(SurveyResult::Pending) => None,
+            Ok(SurveyResult::Settled(outcome)) => Some(outcome),
+            Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
             Err(error) if error.exit == Exit::Unexpected => Some(not_tried(&error)),
-            Ok(Status::NotFound(error)) | Err(error) => Some(failed(&error)),
+            Ok(SurveyResult::NotFound(error)) | Err(error) => Some(failed(&error)),
         };
         Some(Surveyed { target, member, outcome })
     };
@@ -71,15 +72,15 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
     progress::during(mode, "planning", Some(total), surveyed.filter_map(std::future::ready).collect()).await
 }
 
-async fn rollout_status(
+async fn survey_rollout(
     session: &Session,
     args: &RolloutArgs,
     spec: &RunSpec,
     history: HistoryResult,
     member: &mut FleetMember,
-) -> CommandResult<Status> {
+) -> CommandResult<SurveyResult> {
     let report = match plan::inspect(session, args, spec, history).await {
-        Err(PreflightFailure::NotFound(reason)) => return Ok(Status::NotFound(reason.into())),
+        Err(PreflightFailure::NotFound(reason)) => return Ok(SurveyResult::NotFound(reason.into())),
         report => report?,
     };
     let changes = plan_view::changes(spec.recommendation.containers(), &report.plan);
@@ -90,26 +91,26 @@ async fn rollout_status(
     }
     match report.errors(spec).into_iter().next() {
         Some(first) => Err(first.into()),
-        None if report.has_work(spec) => Ok(Status::Pending),
-        None => Ok(Status::Settled(unchanged())),
+        None if report.has_work(spec) => Ok(SurveyResult::Pending),
+        None => Ok(SurveyResult::Settled(unchanged())),
     }
 }
 
-async fn control_status(
+async fn survey_control(
     session: &Session,
     request: ControlRequest<'_>,
     member: &mut FleetMember,
-) -> CommandResult<Status> {
+) -> CommandResult<SurveyResult> {
     require_permissions(session, &member.workload).await?;
     let Some(workload) = session.find(&member.workload).await? else {
-        return Ok(Status::NotFound(session.preflight().not_found_error(&member.workload).await.into()));
+        return Ok(SurveyResult::NotFound(session.preflight().not_found_error(&member.workload).await.into()));
     };
     let record = session.record(&workload).await?;
     member.uses_approval = approval::uses_approval(&record);
     // Preflight prints the warnings when the workload starts.
     let run = match request.select(session, &workload, &record, &|_| {}).await? {
         Ok(selected) => selected.run,
-        Err(reason) => return Ok(Status::Settled(nothing_to_do(&reason))),
+        Err(reason) => return Ok(SurveyResult::Settled(nothing_to_do(&reason))),
     };
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);
@@ -118,7 +119,7 @@ async fn control_status(
         ControlAction::Resume => RequestsDelta::resumed(&run),
         ControlAction::Abort => RequestsDelta::default(),
     };
-    Ok(Status::Pending)
+    Ok(SurveyResult::Pending)
 }
 
 pub(super) fn unchanged() -> WorkloadOutcome {

@@ -63,7 +63,7 @@ pub struct RolloutArgs {
     /// With server, the resize also passes through the API server's admission control.
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "MODE", value_enum, default_value_t, hide_default_value = true, hide_possible_values = true)]
     pub dry_run: DryRun,
-    /// `plan --history`.
+    /// The period of usage history to check. Only `plan --history` sets it.
     #[arg(skip)]
     pub history: Option<Duration>,
 }
@@ -110,6 +110,7 @@ impl RolloutArgs {
         Ok(specs)
     }
 
+    /// The guard for the Prometheus credentials of `spec`. Flags and local files are trusted; downloads are not.
     pub(crate) fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
         let is_named = !is_url(&spec.origin) || self.recommendation.policy.analysis.prometheus.source().is_some();

@@ -15,7 +15,7 @@ use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, Start
 use crate::core::rollout::types::outcome::StopReason;
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 
-/// The state that has been reported so far.
+/// Turns snapshots of a run into events. Its fields hold what has been reported so far.
 #[derive(Debug, Default)]
 pub(crate) struct RunWatcher {
     run: Option<u32>,

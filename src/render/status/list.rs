@@ -49,13 +49,13 @@ const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
 ];
 
 /// Renders the table. `columns` is the terminal width. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
-pub(crate) fn table(listed: &[StatusRow], all_namespaces: bool, wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, columns: usize, now: Timestamp) -> String {
     let columns = if wide { usize::MAX } else { columns };
     let mut page = Page::new(columns);
     // An error does not fit in a column, so it goes below the table when the width is limited.
     let errors_below = columns != usize::MAX;
     let mut table = Table::new(COLUMNS, wide);
-    for status in listed {
+    for status in rows {
         let [workload, run, revision, state, step, pods, holder, age, next] = row(status, wide, errors_below, now);
         let dash = || "-".to_owned();
         let context = status.context.clone().unwrap_or_else(dash);
@@ -66,7 +66,7 @@ pub(crate) fn table(listed: &[StatusRow], all_namespaces: bool, wide: bool, colu
     }
     table.fit(columns, &TRUNCATION_ORDER);
     page.table(&table);
-    for status in listed.iter().filter(|_| errors_below) {
+    for status in rows.iter().filter(|_| errors_below) {
         if let Err(reason) = &status.record {
             let (namespace, workload) = (&status.workload.namespace, status.workload.to_string());
             page.line(&text::sanitize(&format!("{namespace}/{workload}: {}", unreadable(reason))));
@@ -79,24 +79,24 @@ fn unreadable(reason: &str) -> String {
     format!("<unreadable: {reason}>")
 }
 
-fn row(listed: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [String; 9] {
+fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [String; 9] {
     let dash = || "-".to_owned();
-    let workload = listed.workload.to_string();
-    let holder = match &listed.holder {
+    let workload = status.workload.to_string();
+    let holder = match &status.holder {
         LeaseHolder::Vacant => dash(),
         LeaseHolder::Held { identity, expired_age: None, .. } => holder_name(identity),
         LeaseHolder::Held { identity, expired_age: Some(_), .. } => format!("{}?", holder_name(identity)),
         LeaseHolder::Unknown(_) => "<unknown>".to_owned(),
     };
-    let Ok(Record { run: Some(run), .. }) = &listed.record else {
-        let state = match &listed.record {
+    let Ok(Record { run: Some(run), .. }) = &status.record else {
+        let state = match &status.record {
             Ok(_) => "None".to_owned(),
             Err(_) if errors_below => "<unreadable>".to_owned(),
             Err(reason) => unreadable(reason),
         };
         return [workload, dash(), dash(), state, dash(), dash(), holder, dash(), dash()];
     };
-    let state = state_name(run, &listed.holder);
+    let state = state_name(run, &status.holder);
     let step = step_of(run).and_then(|step| run.started.policy.steps.shares().get(step));
     [
         workload,
@@ -106,8 +106,8 @@ fn row(listed: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         step.map_or_else(dash, ToString::to_string),
         format!("{}/{}", changed_count(run), run.started.eligible),
         holder,
-        text::age_at(state_since(run, &listed.holder), now),
-        next_verbs(&listed.workload, listed.managed_by, run, &listed.holder).first().copied().unwrap_or("-").to_owned(),
+        text::age_at(state_since(run, &status.holder), now),
+        next_verbs(&status.workload, status.managed_by, run, &status.holder).first().copied().unwrap_or("-").to_owned(),
     ]
 }
 
@@ -133,36 +133,36 @@ fn selected_count(run: &Run) -> usize {
     run.pods.values().filter(|pod| matches!(pod.disposition, PodDisposition::Selected { .. })).count()
 }
 
-pub(crate) fn json(listed: &[StatusRow]) -> Value {
-    json!({"kind": "StatusList", "items": listed.iter().map(item).collect::<Vec<_>>()})
+pub(crate) fn json(rows: &[StatusRow]) -> Value {
+    json!({"kind": "StatusList", "items": rows.iter().map(item).collect::<Vec<_>>()})
 }
 
 /// One record as JSON; also what `-w -o json` prints for each change.
-pub(crate) fn item(listed: &StatusRow) -> Value {
-    let mut out = json!({"workload": listed.workload});
-    if let Some(context) = &listed.context {
+pub(crate) fn item(status: &StatusRow) -> Value {
+    let mut out = json!({"workload": status.workload});
+    if let Some(context) = &status.context {
         out["context"] = context.as_str().into();
     }
-    out["holder"] = match &listed.holder {
+    out["holder"] = match &status.holder {
         LeaseHolder::Vacant => Value::Null,
         LeaseHolder::Unknown(reason) => json!({"unknown": reason}),
         LeaseHolder::Held { identity, since, expired_age, .. } => {
             json!({"name": format_holder(identity), "since": since, "atWork": expired_age.is_none()})
         }
     };
-    match &listed.record {
+    match &status.record {
         Err(reason) => out["unreadable"] = reason.as_str().into(),
         Ok(record) => {
             out["run"] = record.run.as_ref().map_or(Value::Null, |run| {
                 json!({
                     "run": run.started.run,
                     "revision": run.started.revision,
-                    "state": state_name(run, &listed.holder),
-                    "since": state_since(run, &listed.holder),
+                    "state": state_name(run, &status.holder),
+                    "since": state_since(run, &status.holder),
                     "step": step_of(run),
                     "taken": selected_count(run),
                     "eligible": run.started.eligible,
-                    "next": next_verbs(&listed.workload, listed.managed_by, run, &listed.holder),
+                    "next": next_verbs(&status.workload, status.managed_by, run, &status.holder),
                 })
             });
             out["lastFinished"] = record.compacted.runs.last().map_or(
