@@ -3,6 +3,7 @@
 
 mod helm;
 mod kustomize;
+mod owners;
 mod without_tools;
 
 use std::process::Command;
@@ -43,15 +44,16 @@ struct WorkTree {
     names: std::collections::BTreeSet<String>,
     tools: Tools,
     live: LiveSource,
+    remotes: Vec<String>,
     choice: PlacementOptions,
     name: &'static str,
 }
 
 impl WorkTree {
     fn new(files: &[(&str, &str)]) -> Self {
-        let (names, live, choice) = Default::default();
+        let (names, live, remotes, choice) = Default::default();
         let tools = Tools { is_offline: true, ..Tools::default() };
-        Self { directory: tempfile::tempdir().unwrap(), names, tools, live, choice, name: "web" }.with(files)
+        Self { directory: tempfile::tempdir().unwrap(), names, tools, live, remotes, choice, name: "web" }.with(files)
     }
 
     fn with(mut self, files: &[(&str, &str)]) -> Self {
@@ -113,7 +115,7 @@ impl WorkTree {
 
     fn place(&self) -> Result<Placement, PlacementError> {
         let files = Files::read(self.directory.path(), self.names.clone());
-        let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &[]);
+        let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.name.into() };
         repository.place(&workload, &self.live, &containers(&[("app", "requests.cpu=250m")]), &self.choice)
     }

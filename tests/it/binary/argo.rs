@@ -8,7 +8,7 @@ use super::process::{Cluster, CommandOutput, TestDir};
 
 const PATH: &str = "/apis/argoproj.io/v1alpha1/namespaces/shop/rollouts/web";
 
-fn as_rollout(manifest: &str) -> String {
+pub(super) fn as_rollout(manifest: &str) -> String {
     let kind = "apiVersion: argoproj.io/v1alpha1\nkind: Rollout";
     let steps = "spec:\n  strategy: {canary: {steps: [{setWeight: 34}, {pause: {}}]}}\n  replicas: 3";
     manifest.replace("apiVersion: apps/v1\nkind: Deployment", kind).replace("spec:\n  replicas: 3", steps)

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::argo::as_rollout;
 use super::process::{Cluster, CommandOutput, TestDir};
 
 const WORKLOADS: usize = 20;
@@ -420,4 +421,16 @@ async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
     let web = &serde_saphyr::from_multiple::<Value>(&tree.text("web.yaml")).unwrap()[1];
     let want = json!({"requests": {"memory": "128Mi"}, "limits": {"memory": "256Mi"}});
     assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["resources"], want);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_argo_rollout_is_deployed_through_adopt() {
+    let workdir = TestDir::new();
+    let _cluster = Cluster::with(&workdir, as_rollout).await;
+    let tree = Tree::new(&workdir, "repo", &[("web.yaml", &as_rollout(crate::runs::harness::WEB))]);
+    let rollout = "rollout rollout/web -n shop --set=requests.cpu=150m --steps=100% --pause=0s --min-ready=0s -y";
+    assert_eq!(workdir.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));
+
+    let committed = commit(&workdir, &tree.root, &["rollout/web", "--yes"]);
+    assert!(committed.stderr.contains("kubectl kapr adopt rollout/web -n shop -- kubectl apply -f "), "{committed:?}");
 }

@@ -1,0 +1,34 @@
+//! What the live owner and labels of a workload say about its source.
+
+use rstest::rstest;
+
+use super::*;
+
+/// A clone of the repository `shop`, which the live Application deploys from these `spec.sources`.
+fn multi_source(sources: &str) -> WorkTree {
+    let mut tree = WorkTree::new(&[("app/web.yaml", WEB)]).without_tools().argo("web");
+    tree.remotes = vec!["git@example.invalid:team/shop.git".to_owned()];
+    tree.live.owners = json_documents(&application("web", sources).replace("source:", "sources:"));
+    tree
+}
+
+#[rstest]
+#[case::this_repository("[{repoURL: x/lib, path: lib}, {repoURL: x/shop, path: app}]", false)]
+#[case::another_repository("[{repoURL: x/fork, path: app}]", true)]
+#[case::chart_repository_of_the_same_name("[{repoURL: x/shop, chart: db}, {repoURL: x/fork, path: app}]", true)]
+fn an_edit_is_verified_only_if_a_source_is_this_repository(#[case] sources: &str, #[case] is_foreign: bool) {
+    let reason = "Argo CD syncs from fork, which is not a remote of this work tree";
+    assert_eq!(multi_source(sources).edit(&["app/web.yaml"]).unverified.as_deref(), is_foreign.then_some(reason));
+}
+
+#[test]
+fn an_artifact_directory_matches_whole_path_components() {
+    let generator = "apiVersion: source.extensions.fluxcd.io/v1beta1\nkind: ArtifactGenerator\nmetadata: {name: all}\n\
+        spec:\n  artifacts:\n  - name: all\n    copy:\n    - {from: '@git/other/**', to: '@artifact/app/'}\n    \
+        - {from: '@git/prod/**', to: '@artifact/apps/'}\n";
+    let owner = flux_kustomization("web", "apps") + "  sourceRef: {kind: ExternalArtifact, name: all}\n";
+    // As a string prefix, `app` would map `apps` to `other/s`.
+    let files =
+        [("prod/web.yaml", WEB), ("other/s/web.yaml", WEB), ("generator.yaml", generator), ("flux.yaml", &owner)];
+    WorkTree::new(&files).without_tools().flux("kustomize", "web").edit(&["prod/web.yaml"]);
+}
