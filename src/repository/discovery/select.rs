@@ -17,7 +17,7 @@ use crate::repository::files::{Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, leaves, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests};
-use crate::repository::render::helm::user_values;
+use crate::repository::render::helm::{is_name_with_version, user_values};
 use crate::repository::render::objects;
 
 /// One workload to find in the repository.
@@ -273,18 +273,11 @@ impl<'a> Lookup<'a> {
 
     /// The charts in the work tree with the name of the workload's chart.
     fn local_charts(&self) -> Vec<&'a str> {
-        let stored = self.live.release.as_ref().map(|release| &release["chart"]["metadata"]["name"]);
-        let label = self.live.label("helm.sh/chart").or_else(|| self.live.label("chart"));
-        if stored.is_none() && label.is_none() {
-            return Vec::new();
+        match (&self.live.release, self.live.label("helm.sh/chart").or_else(|| self.live.label("chart"))) {
+            (Some(release), _) => self.catalog.charts(|chart| chart["name"] == release["chart"]["metadata"]["name"]),
+            (None, Some(label)) => self.catalog.charts(|chart| is_name_with_version(label, string(&chart["name"]))),
+            (None, None) => Vec::new(),
         }
-        self.catalog.charts(|chart| {
-            let version = label.and_then(|label| label.strip_prefix(string(&chart["name"]))?.strip_prefix('-'));
-            stored.map_or(
-                version.is_some_and(|version| version.starts_with(|first: char| first.is_ascii_digit())),
-                |name| *name == chart["name"],
-            )
-        })
     }
 
     /// The workload's release with one values file.

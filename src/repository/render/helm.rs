@@ -123,10 +123,8 @@ impl Renderer {
         for dependency in dependencies(files, source) {
             let name = &dependency.name;
             let target = to.join("charts").join(name);
-            let archive = format!("{prefix}charts/{name}-");
-            let is_version =
-                |rest: &str| rest.trim_start_matches('v').starts_with(|first: char| first.is_ascii_digit());
-            let is_vendored = |file: &str| file.strip_prefix(&archive).is_some_and(is_version);
+            let archive = format!("{prefix}charts/{name}");
+            let is_vendored = |file: &str| is_name_with_version(file, &archive);
             if depth >= MAX_DEPTH || !is_relative(name) || files.under(source).any(is_vendored) {
                 continue;
             }
@@ -168,6 +166,12 @@ impl Renderer {
         let pull = || pull().ok_or_else(|| format!("helm could not download chart {name}"));
         self.downloads.borrow_mut().entry(source.clone()).or_insert_with(pull).clone()
     }
+}
+
+/// Whether `text` starts with `NAME-VERSION`, like a chart's label and archive. The version may have a `v` prefix.
+pub(crate) fn is_name_with_version(text: &str, name: &str) -> bool {
+    let version = text.strip_prefix(name).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
+    version.trim_start_matches('v').split('.').next().is_some_and(|major| major.parse::<u64>().is_ok())
 }
 
 /// The lowest version that a dependency allows. Helm drops an aliased dependency whose version does not match.

@@ -32,3 +32,16 @@ fn an_artifact_directory_matches_whole_path_components() {
         [("prod/web.yaml", WEB), ("other/s/web.yaml", WEB), ("generator.yaml", generator), ("flux.yaml", &owner)];
     WorkTree::new(&files).without_tools().flux("kustomize", "web").edit(&["prod/web.yaml"]);
 }
+
+#[rstest]
+#[case("web-1.0.0", true)]
+#[case("web-v1.0.0", true)]
+#[case("web-v2-1.0.0", false)]
+#[case("web-2fa-1.0.0", false)]
+fn the_chart_label_selects_a_local_chart(#[case] label: &str, #[case] is_match: bool) {
+    let mut tree = WorkTree::new(&[("chart/Chart.yaml", "name: web\n")]).without_tools();
+    tree.live.workload["metadata"]["labels"]["helm.sh/chart"] = json!(label);
+    let refusal = tree.refusal();
+    let want = if is_match { "helm is not installed" } else { "no tracked file produces" };
+    assert!(refusal.contains(want), "{refusal}");
+}
