@@ -128,14 +128,8 @@ impl LiveSource {
         self.workload["metadata"]["annotations"]["meta.helm.sh/release-name"].as_str()
     }
 
-    /// The branch that Argo CD or Flux syncs from.
-    pub(crate) fn synced_branch(&self) -> Option<&str> {
-        self.owners.iter().find_map(|owner| {
-            let argo = owner["spec"]["source"]["targetRevision"].as_str().filter(|revision| *revision != "HEAD");
-            let revision =
-                argo.or_else(|| Some(owner["status"]["lastAppliedRevision"].as_str()?.split_once('@')?.0))?;
-            Some(revision.trim_start_matches("refs/heads/"))
-        })
+    pub(crate) fn release_namespace(&self) -> Option<&str> {
+        self.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str()
     }
 
     pub fn label(&self, key: &str) -> Option<&str> {

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) mod deploy;
 mod discovery;
 mod edit;
 pub(crate) mod error;

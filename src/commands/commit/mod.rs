@@ -1,13 +1,15 @@
 //! `kubectl kapr commit`: writes validated values to the manifests in a git work tree, one commit per workload.
 
-pub(crate) mod output;
-pub(crate) mod planner;
+mod next_steps;
+mod output;
+mod planner;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueHint};
 
+use self::next_steps::{Checkout, Committed};
 use self::output::CommitItem;
 use self::planner::{Planner, interrupted, interruptible};
 use super::args::formats;
@@ -26,7 +28,7 @@ use crate::core::journal::Record;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::CommitEvidence;
-use crate::render::term::text::plural;
+use crate::render::term::text::{plural, shell_quote};
 use crate::repository::error::PlacementError;
 use crate::repository::git::{Git, GitError, Write};
 use crate::repository::{Placement, PlacementOptions, Repository, Tools};
@@ -130,7 +132,9 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let committed = commit(session, &git, &planner, &mut items, &mut signals).await;
     output::print(session, &git, &items, || output::lines(&items))?;
     committed?;
-    write_stderr(&output::next(&items, &args.repo, branch.as_deref(), git.default_branch().await.as_deref()));
+    let (default_branch, current_dir) = (git.default_branch().await, std::env::current_dir().unwrap_or_default());
+    let checkout = Checkout { root: git.root, current_dir, branch, default_branch };
+    write_stderr(&checkout.next_steps(&items.iter().filter_map(Committed::of).collect::<Vec<_>>()));
     Ok(exit)
 }
 
@@ -219,17 +223,8 @@ async fn item(
         let added = add_defaulted_requests(session, live, &mut recommendation).await;
         added.or_else(|error| if args.allow_unhealthy { Ok(()) } else { Err(error) })?;
     }
-    let delivery = live.as_ref().and_then(|live| live.managed_by);
     let is_adopted = live.is_some_and(|live| live.new_pods_have(recommendation.containers()));
-    Ok(CommitItem {
-        recommendation,
-        evidence,
-        is_adopted,
-        delivery,
-        synced_branch: None,
-        placement: Placement::default(),
-        commit: None,
-    })
+    Ok(CommitItem { recommendation, evidence, is_adopted, placement: Placement::default(), commit: None })
 }
 
 fn workload_label(workload: &WorkloadRef) -> String {
@@ -248,12 +243,12 @@ async fn plan(
 ) -> CommandResult<bool> {
     let (mut some_skipped, mut not_in_repository) = (false, Vec::new());
     let dirty = interruptible(signals, git.dirty()).await??;
-    for mut item in std::mem::take(items) {
-        let (name, placement) =
-            (workload_label(&item.recommendation.workload), planner.place(session, &mut item, signals).await?);
+    for item in std::mem::take(items) {
+        let name = workload_label(&item.recommendation.workload);
+        let placement = planner.place(session, &item.recommendation, signals).await?;
         progress::advance();
         let placement = match placement {
-            Ok(placement) => reject_dirty(&dirty, &placement).map(|()| placement),
+            Ok(placement) => reject_dirty(git, &dirty, &placement).map(|()| placement),
             // A repository need not contain everything that runs in a cluster.
             Err(PlacementError::Absent { .. }) if args.workloads.is_empty() => {
                 not_in_repository.push(name);
@@ -294,12 +289,16 @@ fn refusal(error: PlacementError, item: &CommitItem) -> CommandError {
 
 /// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
 /// input of the render, because the edit would be verified against contents that git does not have.
-fn reject_dirty(dirty: &[String], placement: &Placement) -> CommandResult<()> {
+fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandResult<()> {
     let is_used = |file: &&str| placement.files.contains_key(*file) || placement.inputs.contains(*file);
     let dirty = dirty.iter().map(String::as_str).filter(is_used).collect::<Vec<_>>();
-    let Some(first) = dirty.first() else { return Ok(()) };
+    if dirty.is_empty() {
+        return Ok(());
+    }
+    let files = dirty.iter().copied().map(shell_quote).collect::<Vec<_>>().join(" ");
+    let stash = format!("git -C {} stash push -- {files}", shell_quote(&git.root.to_string_lossy()));
     let message = format!("{} has uncommitted changes", dirty.join(", "));
-    Err(CommandError::refused(message).hint(format!("commit or stash them first: git stash push -- {first}")))
+    Err(CommandError::refused(message).hint(format!("commit or stash them first: {stash}")))
 }
 
 /// Commits each workload in turn, and stops at the first failure.
@@ -320,7 +319,8 @@ async fn commit(
         };
         // A hook may have reformatted a file in an earlier commit.
         if commits > 0 && item.placement.before.iter().any(|(file, text)| git.read(file).as_ref() != Some(text)) {
-            item.placement = planner.place(session, item, signals).await?.map_err(|error| failed(error.into()))?;
+            let placement = planner.place(session, &item.recommendation, signals).await?;
+            item.placement = placement.map_err(|error| failed(error.into()))?;
         }
         let placement = &item.placement;
         if placement.files.is_empty() {

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use serde_json::Value;
 
-use super::output::CommitItem;
 use crate::cluster::gitops;
 use crate::commands::session::Session;
 use crate::commands::ui::signals::Signals;
 use crate::core::exit::Exit;
+use crate::core::model::recommendation::Recommendation;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::repository::error::PlacementError;
@@ -84,16 +84,14 @@ impl Planner {
     pub(crate) async fn place(
         &self,
         session: &Session,
-        item: &mut CommitItem,
+        recommendation: &Recommendation,
         signals: &mut Signals,
     ) -> CommandResult<Result<Placement, PlacementError>> {
         let live = tokio::select! {
             signal = signals.next() => return Err(interrupted(signal, "interrupted")),
-            live = self.live_source(session, &item.recommendation.workload) => live?,
+            live = self.live_source(session, &recommendation.workload) => live?,
         };
-        item.synced_branch = live.synced_branch().map(str::to_owned);
-        let (repository, desired, options) =
-            (self.repository.clone(), item.recommendation.clone(), self.options.clone());
+        let (repository, desired, options) = (self.repository.clone(), recommendation.clone(), self.options.clone());
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
             repository.place(&desired.workload, &live, desired.containers(), &options)
@@ -117,15 +115,16 @@ impl Planner {
         }
         // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
         let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
-        let release_namespace = live.workload["metadata"]["annotations"]["meta.helm.sh/release-namespace"].as_str();
         let owner_namespace = owner
             .as_ref()
             .filter(|owner| owner.kind == OwnerKind::HelmRelease)
             .and_then(|owner| owner.namespace.as_deref());
         // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
         let is_helm = owner.as_ref().is_none_or(|owner| owner.kind == OwnerKind::HelmRelease);
-        if let Some((name, namespace)) =
-            live.release_name().zip(storage_namespace.or(owner_namespace).or(release_namespace)).filter(|_| is_helm)
+        if let Some((name, namespace)) = live
+            .release_name()
+            .zip(storage_namespace.or(owner_namespace).or(live.release_namespace()))
+            .filter(|_| is_helm)
         {
             live.release = gitops::helm_release(&session.connection, namespace, name).await;
         }

@@ -1,6 +1,6 @@
 //! Rendering of the candidate pipelines of a workload, and the choice among those that produce it.
 
-use super::evidence::{build_distance, distance, keep_closest, workload_distance};
+use super::evidence::{build_distance, distance, keep_closest, prefer, workload_distance};
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use super::select::{Lookup, SelectedSource};
 use crate::repository::error::PlacementError;
@@ -155,13 +155,4 @@ impl Lookup<'_> {
         };
         live.filter_map(closest).sum::<usize>() + release_distance
     }
-}
-
-/// Keeps only the candidates that satisfy `is_better`, unless none does. Returns whether any does.
-fn prefer<T>(candidates: &mut Vec<T>, is_better: impl Fn(&T) -> bool) -> bool {
-    let has_better = candidates.iter().any(&is_better);
-    if has_better {
-        candidates.retain(is_better);
-    }
-    has_better
 }

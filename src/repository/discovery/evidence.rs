@@ -81,3 +81,12 @@ pub(crate) fn keep_closest<T>(candidates: &mut Vec<T>, distance: impl Fn(&T) -> 
     let mut distances = distances.into_iter();
     candidates.retain(|_| distances.next().is_some_and(|distance| distance <= 2 * best));
 }
+
+/// Keeps only the candidates that satisfy `is_better`, unless none does. Returns whether any does.
+pub(crate) fn prefer<T>(candidates: &mut Vec<T>, is_better: impl Fn(&T) -> bool) -> bool {
+    let has_better = candidates.iter().any(&is_better);
+    if has_better {
+        candidates.retain(is_better);
+    }
+    has_better
+}

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
+use super::evidence::prefer;
 use crate::manifest::path::{json_documents, segments};
+use crate::repository::deploy::HEAD;
 use crate::repository::files::{Files, ancestors, base_name, child, folder, is_template, is_yaml, join};
 use crate::repository::json::{self, items, merge, string};
 use crate::repository::live::OwnerKind;
@@ -48,6 +50,21 @@ impl SourceResolver {
 
     fn is_foreign(&self, url: &Value) -> bool {
         self.references_own_remote && self.is_other_repository(string(url))
+    }
+
+    /// The revisions of this repository that an Application or Flux Kustomization syncs; empty if it does not say.
+    pub(crate) fn synced_revisions(&self, owner: &Value) -> BTreeSet<String> {
+        let branch = |revision: &str| revision.trim_start_matches("refs/heads/").to_owned();
+        if OwnerKind::of(owner) != Some(OwnerKind::Application) {
+            // Flux reports a git revision as `BRANCH@sha1:COMMIT`, and an OCI artifact as `TAG@sha256:DIGEST`.
+            let applied = string(&owner["status"]["lastAppliedRevision"]).split_once("@sha1:");
+            return applied.into_iter().map(|(revision, _)| branch(revision)).collect();
+        }
+        let mut sources = application_sources(owner).iter().collect::<Vec<_>>();
+        sources.retain(|source| source["chart"].is_null() && !self.is_foreign(&source["repoURL"]));
+        prefer(&mut sources, |source| !self.is_other_repository(string(&source["repoURL"])));
+        let revisions = sources.iter().map(|source| string(&source["targetRevision"]));
+        revisions.map(|revision| branch(if revision.is_empty() { HEAD } else { revision })).collect()
     }
 
     /// The spec of a Flux source, preferring one among the owner's siblings.

@@ -14,6 +14,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::inject::{InjectedChange, above_limit};
 use crate::manifest::path::{self, Segment, Shape, dotted, segments};
 use crate::manifest::{chart_template, gotmpl};
+use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::narrow;
 use crate::repository::discovery::select::{Lookup, SelectedSource};
 use crate::repository::error::PlacementError;
@@ -38,8 +39,7 @@ pub struct Placement {
     pub unverified: Option<String>,
     /// Other environments and fields that change too, which `--allow-shared` permits.
     pub shared_with: BTreeSet<String>,
-    /// The source is applied with `kubectl apply -k`.
-    pub is_kustomization: bool,
+    pub deploy: DeployMethod,
 }
 
 struct Search<'a> {
@@ -99,8 +99,8 @@ pub(crate) fn place(
     let builds = selected.resolved.parents.iter().map(|stage| &stage.build).chain([&leaf]);
     let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone());
     let inputs = inputs.chain(lookup.override_files(&selected.resolved)).collect();
-    let is_kustomization = is_kustomization(&leaf.label());
-    Ok(Placement { files, before, inputs, changes, unverified, shared_with, is_kustomization })
+    let deploy = DeployMethod::of(&lookup, &selected, &leaf);
+    Ok(Placement { files, before, inputs, changes, unverified, shared_with, deploy })
 }
 
 /// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,

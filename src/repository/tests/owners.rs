@@ -3,6 +3,7 @@
 use rstest::rstest;
 
 use super::*;
+use crate::repository::deploy::DeployMethod;
 
 /// A clone of the repository `shop`, which the live Application deploys from these `spec.sources`.
 fn multi_source(sources: &str) -> WorkTree {
@@ -44,4 +45,40 @@ fn the_chart_label_selects_a_local_chart(#[case] label: &str, #[case] is_match: 
     let refusal = tree.refusal();
     let want = if is_match { "helm is not installed" } else { "no tracked file produces" };
     assert!(refusal.contains(want), "{refusal}");
+}
+
+#[rstest]
+#[case::branch("[{repoURL: x/shop, path: app, targetRevision: refs/heads/prod}]", "prod")]
+#[case::default_branch("[{repoURL: x/shop, path: app}]", "HEAD")]
+#[case::beside_a_chart("[{chart: db, targetRevision: 1.0.0}, {repoURL: x/shop, path: app, targetRevision: a}]", "a")]
+#[case::beside_another_repository("[{repoURL: x/lib}, {repoURL: x/shop, path: app, targetRevision: a}]", "a")]
+fn the_synced_revision_is_that_of_the_source_in_this_repository(#[case] sources: &str, #[case] want: &str) {
+    assert_eq!(multi_source(sources).place().unwrap().deploy, DeployMethod::Sync([want.to_owned()].into()));
+}
+
+#[rstest]
+#[case::git("prod@sha1:0a1b", "prod")]
+#[case::oci("latest@sha256:0a1b", "HEAD")]
+fn flux_syncs_the_branch_of_its_last_applied_revision(#[case] applied: &str, #[case] want: &str) {
+    let mut tree = WorkTree::new(&[("app/web.yaml", WEB)]).without_tools().flux("kustomize", "web");
+    tree.live.owners = json_documents(&flux_kustomization("web", "app"));
+    tree.live.owners[0]["status"]["lastAppliedRevision"] = json!(applied);
+    assert_eq!(tree.place().unwrap().deploy, DeployMethod::Sync([want.to_owned()].into()));
+}
+
+#[test]
+fn a_release_is_upgraded_only_from_a_local_chart() {
+    let mut tree =
+        WorkTree::new(&[("chart/prod.yaml", RESOURCES)]).without_tools().values("chart/prod.yaml", "resources");
+    tree.live.workload["metadata"]["annotations"] =
+        json!({"meta.helm.sh/release-name": "store", "meta.helm.sh/release-namespace": "ops"});
+    assert_eq!(tree.place().unwrap().deploy, DeployMethod::Unknown);
+    tree.put("chart/Chart.yaml", "name: web\n");
+    let want = DeployMethod::HelmUpgrade {
+        release: "store".into(),
+        namespace: "ops".into(),
+        chart: "chart".into(),
+        values_files: vec!["chart/prod.yaml".into()],
+    };
+    assert_eq!(tree.place().unwrap().deploy, want);
 }

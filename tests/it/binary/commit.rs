@@ -195,7 +195,8 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     // Uncommitted changes in the same file.
     let tree = Tree::new(&workdir, "dirty", &[("web.yaml", &old)]);
     tree.put("web.yaml", &format!("{old}# mine\n"));
-    commit(&workdir, &tree.root, &["deploy/web", "--yes"]).assert_error(7, &["web.yaml has uncommitted changes"]);
+    commit(&workdir, &tree.root, &["deploy/web", "--yes"])
+        .assert_error(7, &["web.yaml has uncommitted changes", "/dirty stash push -- web.yaml"]);
     assert_eq!((tree.text("web.yaml"), tree.commits()), (format!("{old}# mine\n"), 1));
 
     // A killed `commit` left its edit in the work tree, uncommitted.
@@ -246,9 +247,9 @@ async fn unusual_paths_submodules_and_new_files() {
     assert!(prompted.stderr.contains("This makes 1 commit on a detached HEAD"), "{prompted:?}");
     let done = commit(&workdir, &tree.root.join("the apps"), &["deploy", "web", "--yes"]);
     assert_eq!((done.code, tree.text(path)), (Some(0), old.replace("cpu: 100m", "cpu: 150m")), "{done:?}");
-    let push = format!("next  git -C '{}' push origin HEAD:BRANCH", tree.root.join("the apps").display());
-    let adopt = "kubectl kapr adopt deployment/web -n shop -- kubectl apply -f FILE";
-    assert!(done.stderr.ends_with(&format!("{push}\n      {adopt}\n")), "{done:?}");
+    let push = "next  git -C './a b' push origin HEAD:refs/heads/kapr-";
+    let adopt = "kubectl kapr adopt deployment/web -n shop -- kubectl apply -f './a b/the apps/[web] *.yaml'\n";
+    assert!(done.stderr.contains(push) && done.stderr.contains(adopt), "{done:?}");
     assert_eq!(tree.text("built/web.yaml"), manifest("web"));
 
     // A submodule is a separate repository.
@@ -278,7 +279,7 @@ async fn unusual_paths_submodules_and_new_files() {
     let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!((done.code, tree.status()), (Some(0), String::new()), "{done:?}");
     assert_eq!(tree.git(&["show", "--format=", "--name-only"]), "prod/kustomization.yaml\nprod/web-resources.yaml\n");
-    assert!(done.stderr.ends_with("-- kubectl apply -k DIRECTORY\n"), "{done:?}");
+    assert!(done.stderr.ends_with("-- kubectl apply -k ./more/prod\n"), "{done:?}");
     let chart = ["deploy/web", "--yes", "--values-file=chart/values.yaml", "--values-path=app=web.resources"];
     let done = commit(&workdir, &tree.root, &chart);
     assert_eq!((done.code, tree.status()), (Some(0), String::new()), "{done:?}");
@@ -307,7 +308,8 @@ async fn a_topic_branch_is_merged_through_adopt() {
         .assert_error(7, &[reason, "app: requests.cpu=150m"]);
     assert_eq!((tree.commits(), tree.status()), (1, String::new()));
     let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
-    for phrase in [&format!("not verified: {reason}"), " push -u origin resize\n", "-n shop -- MERGE-COMMAND\n"] {
+    let merge = "-n shop -- sh -c 'cd ./topic && gh pr merge resize --merge'\n";
+    for phrase in [&format!("not verified: {reason}"), " push -u origin resize\n", merge] {
         assert!(done.stderr.contains(phrase), "{done:?}");
     }
     assert!(tree.git(&["log", "-1", "--format=%B"]).contains("The edit was not verified: the source of"));

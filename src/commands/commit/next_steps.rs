@@ -1,0 +1,228 @@
+//! The commands that deploy the commits without replacing pods. The push, merge or apply that changes a pod template
+//! must run while `adopt` holds the workload.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use super::output::CommitItem;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::render::term::text::{sanitize, shell_quote};
+use crate::repository::deploy::{DeployMethod, HEAD};
+
+/// The work tree that has the commits, and the directory from which the user runs the commands.
+pub(super) struct Checkout {
+    pub root: PathBuf,
+    pub current_dir: PathBuf,
+    /// `None` for a detached HEAD.
+    pub branch: Option<String>,
+    pub default_branch: Option<String>,
+}
+
+/// A workload whose values were committed.
+pub(super) struct Committed<'a> {
+    workload: &'a WorkloadRef,
+    commit: &'a str,
+    deploy: &'a DeployMethod,
+    /// Deploying the commit would replace the pods.
+    needs_adopt: bool,
+}
+
+impl<'a> Committed<'a> {
+    pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
+        let workload = &item.recommendation.workload;
+        let needs_adopt = !item.is_adopted && !matches!(workload.kind, WorkloadKind::ReplicaSet | WorkloadKind::Job);
+        Some(Self { workload, commit: item.short_commit()?, deploy: &item.placement.deploy, needs_adopt })
+    }
+}
+
+impl Checkout {
+    pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
+        let root = (self.current_dir != self.root).then(|| self.path(""));
+        let push = root.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
+        let mut synced = BTreeSet::new();
+        for item in items {
+            if let DeployMethod::Sync(revisions) = item.deploy {
+                synced.extend(revisions.iter().map(String::as_str));
+            }
+        }
+        if self.is_on_deployed_branch(&synced) {
+            return format_steps(&self.deploy_steps(items, &push));
+        }
+
+        let new_branch = || format!("kapr-{}", items.last().map(|item| item.commit).unwrap_or_default());
+        let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
+        let target = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
+        let base = synced.iter().find(|revision| **revision != HEAD);
+        let base = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
+        let mut merge = format!("gh pr merge {branch} --merge");
+        if let Some(root) = root {
+            // gh has no flag for the directory.
+            merge = format!("sh -c {}", shell_quote(&format!("cd {root} && {merge}")));
+        }
+        let mut steps =
+            vec![format!("{push} {target}{branch}"), format!("open a pull request{base}; once it is approved:")];
+        steps.extend(self.deploy_steps(items, &merge));
+        steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
+        if items.iter().any(|item| item.needs_adopt) {
+            steps.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());
+        }
+        format_steps(&steps)
+    }
+
+    /// Whether a push of the current branch is deployed. The default branch counts unless only others are `synced`.
+    fn is_on_deployed_branch(&self, synced: &BTreeSet<&str>) -> bool {
+        let Some(branch) = self.branch.as_deref() else { return false };
+        let is_default = match &self.default_branch {
+            Some(default) => default == branch,
+            None => ["main", "master", "trunk"].contains(&branch),
+        };
+        synced.contains(branch) || is_default && (synced.is_empty() || synced.contains(HEAD))
+    }
+
+    /// First `publish`, the push or merge that triggers the syncs, then the commands for all other workloads.
+    fn deploy_steps(&self, items: &[Committed<'_>], publish: &str) -> Vec<String> {
+        let (mut synced, mut by_command) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for item in items.iter().filter(|item| item.needs_adopt) {
+            match item.deploy {
+                DeployMethod::Sync(_) => synced.push(item.workload),
+                _ => by_command.entry(self.deploy_command(item)).or_default().push(item.workload),
+            }
+        }
+        let manual = by_command.iter().flat_map(|(command, workloads)| adopt_steps(workloads, command.as_deref()));
+        adopt_steps(&synced, Some(publish)).into_iter().chain(manual).collect()
+    }
+
+    fn deploy_command(&self, item: &Committed<'_>) -> Option<String> {
+        match item.deploy {
+            DeployMethod::KubectlApply { path, is_kustomization, needs_namespace } => {
+                let flag = if *is_kustomization { "-k" } else { "-f" };
+                let namespace = needs_namespace.then(|| format!(" -n {}", item.workload.namespace));
+                Some(format!("kubectl apply {flag} {}{}", self.path(path), namespace.unwrap_or_default()))
+            }
+            DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
+                let (release, namespace, chart) = (shell_quote(release), shell_quote(namespace), self.path(chart));
+                let files = values_files.iter().map(|file| format!(" -f {}", self.path(file))).collect::<Vec<_>>();
+                // The edit was verified with these layers: the chart's defaults, the installed values, then the files.
+                Some(format!(
+                    "helm upgrade {release} {chart} -n {namespace} --reset-then-reuse-values{}",
+                    files.concat()
+                ))
+            }
+            DeployMethod::Sync(_) | DeployMethod::Unknown => None,
+        }
+    }
+
+    /// A path in the work tree as a shell word: relative if it is below the current directory.
+    fn path(&self, path: &str) -> String {
+        let absolute = self.root.join(path);
+        let path = match absolute.strip_prefix(&self.current_dir) {
+            Ok(relative) => Path::new(".").join(relative),
+            Err(_) => absolute.clone(),
+        };
+        shell_quote(&path.components().as_path().to_string_lossy())
+    }
+}
+
+/// The steps that run `command` while the workloads are held. One `adopt` command covers only one namespace.
+fn adopt_steps(workloads: &[&WorkloadRef], command: Option<&str>) -> Vec<String> {
+    let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
+    for workload in workloads {
+        by_namespace.entry(&workload.namespace).or_default().push(workload.to_string());
+    }
+    let adopts =
+        by_namespace.iter().map(|(namespace, names)| format!("kubectl kapr adopt {} -n {namespace}", names.join(" ")));
+    if let (Some(command), 1) = (command, by_namespace.len()) {
+        return adopts.map(|adopt| format!("{adopt} -- {command}")).collect();
+    }
+    let command = command.unwrap_or("while the workloads are held, deploy the commit with your usual command");
+    adopts.map(|adopt| format!("{adopt} --hold")).chain([command.to_owned()]).collect()
+}
+
+fn format_steps(steps: &[String]) -> String {
+    format!("next  {}\n", steps.iter().map(|step| sanitize(step)).collect::<Vec<_>>().join("\n      "))
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    /// The steps for `deployment/web` in each of the namespaces, in the work tree `/src/shop`.
+    fn steps(current_dir: &str, branch: Option<&str>, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
+        let workload = |namespace: &&str| WorkloadRef {
+            kind: WorkloadKind::Deployment,
+            namespace: (*namespace).into(),
+            name: "web".into(),
+        };
+        let workloads = namespaces.iter().map(workload).collect::<Vec<_>>();
+        let items = workloads.iter().map(|workload| Committed { workload, commit: "0a1b", deploy, needs_adopt: true });
+        let checkout = Checkout {
+            root: "/src/shop".into(),
+            current_dir: current_dir.into(),
+            branch: branch.map(str::to_owned),
+            default_branch: Some("main".to_owned()),
+        };
+        checkout.next_steps(&items.collect::<Vec<_>>()).lines().map(|line| line["next  ".len()..].to_owned()).collect()
+    }
+
+    fn sync(revision: &str) -> DeployMethod {
+        DeployMethod::Sync([revision.to_owned()].into())
+    }
+
+    #[rstest]
+    #[case::default_branch(Some("main"), HEAD, "kubectl kapr adopt deployment/web -n shop -- git push")]
+    #[case::synced_branch(Some("prod"), "prod", "kubectl kapr adopt deployment/web -n shop -- git push")]
+    #[case::default_branch_that_is_not_synced(Some("main"), "prod", "git push -u origin main")]
+    #[case::topic_branch(Some("a;b"), HEAD, "git push -u origin 'a;b'")]
+    #[case::detached(None, HEAD, "git push origin HEAD:refs/heads/kapr-0a1b")]
+    fn only_a_synced_branch_is_deployed_by_a_push(
+        #[case] branch: Option<&str>,
+        #[case] synced: &str,
+        #[case] want: &str,
+    ) {
+        assert_eq!(steps("/src/shop", branch, &sync(synced), &["shop"])[0], want);
+    }
+
+    #[test]
+    fn a_pull_request_is_merged_in_the_work_tree() {
+        let want = [
+            "git -C ./shop push -u origin resize",
+            "open a pull request against prod, which the cluster syncs; once it is approved:",
+            "kubectl kapr adopt deployment/web -n shop -- sh -c 'cd ./shop && gh pr merge resize --merge'",
+        ];
+        assert_eq!(steps("/src", Some("resize"), &sync("prod"), &["shop"])[..3], want);
+    }
+
+    #[rstest]
+    #[case::file(
+        DeployMethod::KubectlApply { path: "my apps/web.yaml".into(), is_kustomization: false, needs_namespace: true },
+        "-- kubectl apply -f './my apps/web.yaml' -n shop"
+    )]
+    #[case::kustomization_at_the_root(
+        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
+        "-- kubectl apply -k ."
+    )]
+    #[case::release(
+        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec!["prod.yaml".into()] },
+        "-- helm upgrade web ./chart -n ops --reset-then-reuse-values -f ./prod.yaml"
+    )]
+    #[case::unknown(DeployMethod::Unknown, "--hold")]
+    fn a_deploy_command_has_no_placeholder(#[case] deploy: DeployMethod, #[case] want: &str) {
+        let want = ["git push".to_owned(), format!("kubectl kapr adopt deployment/web -n shop {want}")];
+        assert_eq!(steps("/src/shop", Some("main"), &deploy, &["shop"])[..2], want);
+    }
+
+    #[test]
+    fn all_namespaces_are_held_before_a_command_that_deploys_them_together() {
+        let deploy =
+            DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
+        let want = [
+            "git -C /src/shop push",
+            "kubectl kapr adopt deployment/web -n a --hold",
+            "kubectl kapr adopt deployment/web -n b --hold",
+            "kubectl apply -f /src/shop/all.yaml",
+        ];
+        assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
+    }
+}

@@ -1,0 +1,68 @@
+//! How a commit reaches the cluster. `commit` derives its suggested commands from this.
+
+use std::collections::BTreeSet;
+
+use super::discovery::select::{Lookup, SelectedSource};
+use super::files::{folder, is_kustomization, is_template};
+use super::json;
+use super::render::build::{Build, ChartSource, HelmBuild};
+use crate::core::persist::ManagedBy;
+
+/// The revision that stands for the default branch of a repository.
+pub(crate) const HEAD: &str = "HEAD";
+
+/// Paths are relative to the root of the work tree.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum DeployMethod {
+    /// Argo CD or Flux syncs these revisions of the repository: [`HEAD`] if they are not known.
+    Sync(BTreeSet<String>),
+    KubectlApply {
+        path: String,
+        is_kustomization: bool,
+        /// The manifest sets no namespace.
+        needs_namespace: bool,
+    },
+    HelmUpgrade {
+        release: String,
+        namespace: String,
+        chart: String,
+        values_files: Vec<String>,
+    },
+    /// For example, a release whose chart is not in the work tree.
+    #[default]
+    Unknown,
+}
+
+impl DeployMethod {
+    /// `leaf` is the last build of `selected`, narrowed to the entries that define the workload.
+    pub(super) fn of(lookup: &Lookup<'_>, selected: &SelectedSource, leaf: &Build) -> Self {
+        let live = lookup.live;
+        if matches!(ManagedBy::of(&live.workload["metadata"]), Some(ManagedBy::ArgoCd | ManagedBy::Flux)) {
+            let declared = selected.resolved.parents.iter().rev().map(|stage| &stage.owner);
+            let mut revisions =
+                live.owners.iter().chain(declared).map(|owner| lookup.catalog.sources.synced_revisions(owner));
+            return Self::Sync(revisions.find(|found| !found.is_empty()).unwrap_or_else(|| [HEAD.to_owned()].into()));
+        }
+        match (leaf, live.release_name()) {
+            (Build::Manifests(manifests), None) if manifests.entries.len() == 1 => {
+                let entry = manifests.entries[0].as_str();
+                let is_kustomization = is_kustomization(entry);
+                let path = if is_kustomization { folder(entry) } else { entry }.to_owned();
+                let needs_namespace = selected.rendered.as_ref().and_then(json::namespace).is_none();
+                Self::KubectlApply { path, is_kustomization, needs_namespace }
+            }
+            // Only Helmfile can evaluate a templated values file.
+            (Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files, .. }), Some(release))
+                if !files.iter().any(|file| is_template(file)) =>
+            {
+                Self::HelmUpgrade {
+                    release: release.to_owned(),
+                    namespace: live.release_namespace().unwrap_or(&lookup.workload.namespace).to_owned(),
+                    chart: chart.clone(),
+                    values_files: files.clone(),
+                }
+            }
+            _ => Self::Unknown,
+        }
+    }
+}
