@@ -16,6 +16,20 @@ pub(crate) struct Edit {
     pub text: String,
 }
 
+/// Applies edits. Those at the same offset keep their order.
+pub(crate) fn apply(text: &str, mut edits: Vec<Edit>) -> String {
+    edits.sort_by_key(|edit| edit.bytes.start);
+    let mut out = String::with_capacity(text.len() + edits.iter().map(|edit| edit.text.len()).sum::<usize>());
+    let mut at = 0;
+    for edit in edits {
+        out.push_str(&text[at..edit.bytes.start]);
+        out.push_str(&edit.text);
+        at = edit.bytes.end;
+    }
+    out.push_str(&text[at..]);
+    out
+}
+
 /// `requests` and `limits`, each with its keys.
 const SECTIONS: [(&str, [ResourceKey; 2]); 2] = [
     ("requests", [ResourceKey::RequestsCpu, ResourceKey::RequestsMemory]),
@@ -27,28 +41,33 @@ const INDENT: usize = 2;
 
 /// The container's resources. An invalid quantity counts as absent and is replaced.
 pub(crate) fn read(container: &Node) -> Result<Resources, InputError> {
-    field(container, "resources")?.map_or(Ok(Resources::default()), read_block)
-}
-
-/// Reads a map of `requests` and `limits`.
-pub(crate) fn read_block(block: &Node) -> Result<Resources, InputError> {
     let mut current = Resources::default();
+    let Some(block) = field(container, "resources")? else { return Ok(current) };
     for (section, keys) in SECTIONS {
         let Some(amounts) = field(block, section)? else { continue };
         for key in keys {
             let text = field(amounts, resource_name(key))?.and_then(Node::text);
-            current.set(key, text.and_then(|text| parse(key, text)));
+            current.set(key, text.and_then(|text| parse_quantity(key, text)));
         }
     }
     Ok(current)
 }
 
-fn parse(key: ResourceKey, text: &str) -> Option<u64> {
+/// A quantity in millicores or bytes.
+pub(crate) fn parse_quantity(key: ResourceKey, text: &str) -> Option<u64> {
     if key.is_cpu() {
         Millicores::parse(text).ok().map(Millicores::get)
     } else {
         Bytes::parse(text).ok().map(Bytes::get)
     }
+}
+
+/// The sections in which `changes` sets a value, each with those values.
+fn changed_sections(changes: &Resources) -> impl Iterator<Item = (&'static str, Vec<(ResourceKey, u64)>)> {
+    SECTIONS.into_iter().filter_map(|(section, keys)| {
+        let values = changes.present().filter(|(key, _)| keys.contains(key)).collect::<Vec<_>>();
+        (!values.is_empty()).then_some((section, values))
+    })
 }
 
 const fn resource_name(key: ResourceKey) -> &'static str {
@@ -76,22 +95,13 @@ impl Writer<'_> {
         self.reject_if_aliased(map)?;
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
         let json = uses_json_style(map);
-        let is_flow = matches!(map.value, Value::Map { flow: true, .. });
-        let as_flow_map = |keys: &[&str]| {
-            keys.iter()
-                .rev()
-                .fold(flow_resources(changes, json), |inner, key| format!("{{{}: {inner}}}", quote_if_json(key, json)))
-        };
+        let nested = in_flow_maps(rest, flow_resources(changes, json), json);
         match map.entry(first) {
             Some(entry) if rest.is_empty() => self.edit_resources(entry, changes, json),
             Some(entry) if !entry.value.entries().is_empty() => self.edits_below(&entry.value, rest, changes),
-            Some(entry) if entry.value.value == Value::Null || entry.value.is_empty_map() => {
-                Ok(vec![self.replace_empty(entry, &as_flow_map(rest))])
-            }
+            Some(entry) if entry.value.is_empty() => Ok(vec![self.replace_empty(entry, &nested)]),
             Some(entry) => Err(InputError::at(entry.value.place, format!("{first} is not a map"))),
-            None if is_flow => {
-                Ok(vec![self.append(map, &format!("{}: {}", quote_if_json(first, json), as_flow_map(rest)))])
-            }
+            None if map.is_flow_map() => Ok(vec![self.append(map, &flow_entry(first, &nested, json))]),
             None => Ok(vec![self.append(map, &block_below(path, changes, column(map), self.newline()))]),
         }
     }
@@ -104,14 +114,8 @@ impl Writer<'_> {
             }
             return Ok(vec![self.replace_empty(block, &flow_resources(changes, json))]);
         }
-        let mut edits = Vec::new();
-        let mut additions = Vec::new();
-        for (section, keys) in SECTIONS {
-            let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
-            let values = values.collect::<Vec<_>>();
-            if values.is_empty() {
-                continue;
-            }
+        let (mut edits, mut additions) = (Vec::new(), Vec::new());
+        for (section, values) in changed_sections(changes) {
             match block.value.entry(section) {
                 None => additions.push(self.insert_section(&block.value, section, &values, json)),
                 Some(entry) => {
@@ -150,7 +154,7 @@ impl Writer<'_> {
         for &(key, value) in values {
             let text = key.exact(value);
             let Some(entry) = section.value.entry(resource_name(key)) else {
-                let entry = format!("{}: {}", quote_if_json(resource_name(key), json), quote_if_json(&text, json));
+                let entry = flow_entry(resource_name(key), &quote_if_json(&text, json), json);
                 additions.push(self.append(&section.value, &entry));
                 continue;
             };
@@ -186,8 +190,8 @@ impl Writer<'_> {
     }
 
     fn insert_section(&self, block: &Node, section: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
-        if matches!(block.value, Value::Map { flow: true, .. }) {
-            return self.append(block, &format!("{}: {}", quote_if_json(section, json), flow_amounts(values, json)));
+        if block.is_flow_map() {
+            return self.append(block, &flow_entry(section, &flow_amounts(values, json), json));
         }
         let indent = column(block) + INDENT;
         self.append(block, &block_section(section, values, indent, self.newline()))
@@ -195,26 +199,27 @@ impl Writer<'_> {
 
     /// Inserts `resources` after `image`, or else after `name`.
     fn insert_resources(&self, container: &Node, changes: &Resources) -> Result<Edit, InputError> {
-        let Value::Map { entries, flow: false } = &container.value else {
+        if !matches!(container.value, Value::Map { flow: false, .. }) {
             let json = uses_json_style(container);
-            let entry = format!("{}: {}", quote_if_json("resources", json), flow_resources(changes, json));
-            return Ok(self.append(container, &entry));
+            return Ok(self.append(container, &flow_entry("resources", &flow_resources(changes, json), json)));
+        }
+        let is_single_line = |node: &&Node| match &node.value {
+            Value::Scalar { style, text } => *style != Quotes::Block && !text.contains('\n'),
+            _ => false,
         };
-        let is_single_line = |entry: &&Entry| matches!(&entry.value.value, Value::Scalar { style, text } if *style != Quotes::Block && !text.contains('\n'));
-        let preceding =
-            ["image", "name"].iter().find_map(|name| entries.iter().find(|e| e.name() == *name).filter(is_single_line));
+        let preceding = ["image", "name"].iter().find_map(|name| container.get(name).filter(is_single_line));
         let preceding =
             preceding.ok_or_else(|| InputError::at(container.place, "this container has no single-line name"))?;
         let indent = column(container);
         let text = block_below(&["resources"], changes, indent, self.newline());
-        Ok(self.new_line(preceding.value.bytes.end, indent, &text))
+        Ok(self.new_line(preceding.bytes.end, indent, &text))
     }
 
     /// Appends an entry to a non-empty map.
     pub(super) fn append(&self, map: &Node, entry: &str) -> Edit {
         let end = map.entries().last().and_then(|last| last.value.end().or_else(|| last.key.end().map(|end| end + 1)));
         let end = end.unwrap_or(map.bytes.end);
-        if matches!(map.value, Value::Map { flow: true, .. }) {
+        if map.is_flow_map() {
             return Edit { bytes: end..end, text: format!(", {entry}") };
         }
         self.new_line(end, column(map), entry)
@@ -240,14 +245,10 @@ pub(crate) fn newline(text: &str) -> &'static str {
     if text.find('\n').is_some_and(|at| text[..at].ends_with('\r')) { "\r\n" } else { "\n" }
 }
 
-pub(crate) fn uses_json_style(map: &Node) -> bool {
-    map.entries().first().is_some_and(|entry| is_json(map, entry))
-}
-
 /// A flow map with double-quoted keys is JSON, and must stay valid JSON.
-fn is_json(map: &Node, entry: &Entry) -> bool {
-    matches!(map.value, Value::Map { flow: true, .. })
-        && matches!(entry.key.value, Value::Scalar { style: Quotes::Double, .. })
+pub(crate) fn uses_json_style(map: &Node) -> bool {
+    let is_quoted = |entry: &Entry| matches!(entry.key.value, Value::Scalar { style: Quotes::Double, .. });
+    map.is_flow_map() && map.entries().first().is_some_and(is_quoted)
 }
 
 /// The indentation of the keys in a block map.
@@ -260,37 +261,45 @@ pub(crate) fn quote_if_json(text: &str, json: bool) -> String {
     if json { format!("\"{text}\"") } else { text.to_owned() }
 }
 
+/// `key: value` in a flow map.
+pub(super) fn flow_entry(key: &str, value: &str, json: bool) -> String {
+    format!("{}: {value}", quote_if_json(key, json))
+}
+
+/// `{a: {b: value}}` for the keys `a` and `b`.
+pub(super) fn in_flow_maps(keys: &[&str], value: String, json: bool) -> String {
+    keys.iter().rev().fold(value, |inner, key| format!("{{{}}}", flow_entry(key, &inner, json)))
+}
+
 fn flow_resources(changes: &Resources, json: bool) -> String {
-    let parts = SECTIONS.into_iter().filter_map(|(section, keys)| {
-        let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
-        let values = values.collect::<Vec<_>>();
-        (!values.is_empty()).then(|| format!("{}: {}", quote_if_json(section, json), flow_amounts(&values, json)))
-    });
-    format!("{{{}}}", parts.collect::<Vec<_>>().join(", "))
+    let entries =
+        changed_sections(changes).map(|(section, values)| flow_entry(section, &flow_amounts(&values, json), json));
+    format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 
 fn flow_amounts(values: &[(ResourceKey, u64)], json: bool) -> String {
-    let values = values.iter().map(|&(key, value)| {
-        format!("{}: {}", quote_if_json(resource_name(key), json), quote_if_json(&key.exact(value), json))
-    });
-    format!("{{{}}}", values.collect::<Vec<_>>().join(", "))
+    let entries = values
+        .iter()
+        .map(|&(key, value)| flow_entry(resource_name(key), &quote_if_json(&key.exact(value), json), json));
+    format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
+}
+
+/// Keys in block style, each nested in the one before, at `indent`. The caller indents the first line.
+pub(super) fn nested_keys(keys: &[&str], indent: usize, newline: &str) -> String {
+    let line = |(depth, key): (usize, &&str)| match depth {
+        0 => format!("{key}:"),
+        _ => format!("{newline}{}{key}:", " ".repeat(indent + depth * INDENT)),
+    };
+    keys.iter().enumerate().map(line).collect()
 }
 
 /// A resources block nested under `path`, at `indent`. The caller indents the first line.
 pub(crate) fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
-    let mut text = String::new();
-    for (depth, key) in path.iter().enumerate() {
-        let gap = if depth == 0 { String::new() } else { format!("{newline}{}", " ".repeat(indent + depth * INDENT)) };
-        let _ = write!(text, "{gap}{key}:");
-    }
+    let mut text = nested_keys(path, indent, newline);
     let indent = indent + path.len() * INDENT;
-    for (section, keys) in SECTIONS {
-        let values = keys.into_iter().filter_map(|key| changes.get(key).map(|value| (key, value)));
-        let values = values.collect::<Vec<_>>();
-        if !values.is_empty() {
-            let inner = block_section(section, &values, indent + INDENT, newline);
-            let _ = write!(text, "{newline}{}{inner}", " ".repeat(indent));
-        }
+    for (section, values) in changed_sections(changes) {
+        let inner = block_section(section, &values, indent + INDENT, newline);
+        let _ = write!(text, "{newline}{}{inner}", " ".repeat(indent));
     }
     text
 }

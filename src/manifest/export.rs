@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 use super::inject::checked_resources;
 use super::tree::{Node, Value, parse};
-use super::workloads::{WorkloadNode, container_named, containers, field, workloads};
+use super::workloads::{container_named, containers, field, find_workload};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::Resources;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::WorkloadRef;
 use crate::source::diagnostic::InputError;
 
 /// A container's position in the pod template, and which of its resource fields exist.
@@ -35,20 +35,14 @@ pub struct TemplateLayout {
 impl TemplateLayout {
     /// Locates the recommended containers in the workload's manifest; `None` if the workload is not in the text.
     pub fn find(text: &str, recommendation: &Recommendation, any_namespace: bool) -> Result<Option<Self>, InputError> {
-        for document in parse(text)? {
-            let mut candidates = workloads(&document).into_iter();
-            if let Some(workload) = candidates.find(|workload| workload.is(&recommendation.workload, any_namespace)) {
-                return Self::of(&workload, recommendation).map(Some);
-            }
-        }
-        Ok(None)
-    }
-
-    fn of(workload: &WorkloadNode<'_>, recommendation: &Recommendation) -> Result<Self, InputError> {
-        let present = containers(workload)?;
+        let documents = parse(text)?;
+        let Some(workload) = find_workload(&documents, &recommendation.workload, any_namespace) else {
+            return Ok(None);
+        };
+        let present = containers(&workload)?;
         let mut recommended = BTreeMap::new();
         for (name, values) in recommendation.containers() {
-            let container = container_named(workload, &present, name)?;
+            let container = container_named(&workload, &present, name)?;
             checked_resources(container, values)?;
             let block = field(container.node, "resources")?;
             let has_section = |section| block.and_then(|block| block.get(section)).is_some_and(is_map);
@@ -67,7 +61,7 @@ impl TemplateLayout {
             let names = items.iter().map(|item| item.get("name").and_then(Node::text).unwrap_or_default().to_owned());
             (list, names.collect())
         };
-        Ok(Self { recommended, order: LISTS.map(names).into() })
+        Ok(Some(Self { recommended, order: LISTS.map(names).into() }))
     }
 }
 
@@ -105,7 +99,15 @@ impl Export<'_> {
             UnchangedContainers::Omitted => json!({"name": name, "namespace": namespace}),
             UnchangedContainers::Named => json!({"name": name}),
         };
-        partial_manifest(*kind, &metadata, LISTS.map(|list| (list, self.list(list, unchanged))))
+        let mut pod_spec = json!({});
+        for list in LISTS {
+            let entries = self.list(list, unchanged);
+            if !entries.is_empty() {
+                pod_spec[list] = entries.into();
+            }
+        }
+        let spec = json!({"template": {"spec": pod_spec}});
+        json!({"apiVersion": kind.api_version(), "kind": kind.name(), "metadata": metadata, "spec": spec})
     }
 
     /// The recommendation file itself (docs/reference/recommendation.md).
@@ -113,9 +115,7 @@ impl Export<'_> {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         let entry = |(name, values): (&String, &Resources)| {
             let mut entry = json!({"name": name});
-            if let (Json::Object(entry), Json::Object(values)) = (&mut entry, resources_json(values)) {
-                entry.extend(values);
-            }
+            merge(&mut entry, &resources_json(values));
             entry
         };
         let containers = self.recommendation.containers().iter().map(entry).collect::<Vec<_>>();
@@ -133,7 +133,10 @@ impl Export<'_> {
     /// The entries of one container list, in the template's order if it is known.
     fn list(&self, list: &'static str, unchanged: UnchangedContainers) -> Vec<Json> {
         let target = self.recommendation.containers();
-        let entry = |name: &String| entry(name, target.get(name));
+        let entry = |name: &String| match target.get(name) {
+            Some(values) => json!({"name": name, "resources": resources_json(values)}),
+            None => json!({"name": name}),
+        };
         let Some(template) = self.template else {
             return if list == "containers" { target.keys().map(entry).collect() } else { Vec::new() };
         };
@@ -184,7 +187,7 @@ impl Export<'_> {
             let default_path = if containers.len() == 1 { "resources".to_owned() } else { format!("{name}.resources") };
             let path = paths.get(name).unwrap_or(&default_path);
             let inner = path.rsplit('.').fold(resources_json(values), |value, key| json!({key: value}));
-            merge(&mut root, inner);
+            merge(&mut root, &inner);
         }
         root
     }
@@ -215,26 +218,6 @@ pub fn component(exports: &[Export<'_>]) -> Json {
     })
 }
 
-/// A partial manifest with only these containers.
-fn partial_manifest(kind: WorkloadKind, metadata: &Json, lists: [(&str, Vec<Json>); 2]) -> Json {
-    let lists = lists.into_iter().filter(|(_, entries)| !entries.is_empty());
-    let lists = lists.map(|(list, entries)| (list.to_owned(), Json::Array(entries))).collect::<Map<_, _>>();
-    json!({
-        "apiVersion": kind.api_version(),
-        "kind": kind.name(),
-        "metadata": metadata,
-        "spec": {"template": {"spec": lists}},
-    })
-}
-
-/// A container entry, with or without resources.
-fn entry(name: &str, values: Option<&Resources>) -> Json {
-    match values {
-        Some(values) => json!({"name": name, "resources": resources_json(values)}),
-        None => json!({"name": name}),
-    }
-}
-
 /// The `requests` and `limits` maps, with quantities as strings.
 fn resources_json(values: &Resources) -> Json {
     let mut resources = json!({});
@@ -246,14 +229,15 @@ fn resources_json(values: &Resources) -> Json {
     resources
 }
 
-fn merge(into: &mut Json, from: Json) {
+/// Merges like Helm: maps recursively, while anything else replaces.
+pub(crate) fn merge(into: &mut Json, from: &Json) {
     match (into, from) {
         (Json::Object(into), Json::Object(from)) => {
             for (key, value) in from {
                 merge(into.entry(key).or_insert(Json::Null), value);
             }
         }
-        (into, from) => *into = from,
+        (into, from) => *into = from.clone(),
     }
 }
 

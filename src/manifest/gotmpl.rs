@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use super::inject::apply;
+use super::edit::apply;
 use super::path::{self, Segment, Shape};
 use crate::core::model::resources::Resources;
 use crate::source::diagnostic::InputError;

@@ -2,9 +2,11 @@
 //!
 //! Idempotent: equal quantities are left as written. Objects that are not workloads pass through.
 
-use super::edit::{self, Edit, Writer};
+use super::edit::{self, Edit, Writer, apply};
 use super::tree::parse;
-use super::workloads::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
+use super::workloads::{
+    ContainerNode, WorkloadNode, container_named, containers, find_workload, is_resource_list, workloads,
+};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::WorkloadRef;
@@ -22,7 +24,7 @@ pub(crate) struct Injection<'a> {
 }
 
 /// The result of an injection.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Injected {
     pub text: String,
     pub changes: Vec<InjectedChange>,
@@ -80,10 +82,9 @@ pub(crate) fn is_function_input(text: &str) -> bool {
 
 /// Writes each recommendation into the manifests of its workload.
 pub(crate) fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injected, InputError> {
-    let documents = parse(text)?;
-    let mut matched = vec![false; injections.len()];
-    let mut state = InjectionState::default();
-    for document in &documents {
+    let mut injected = Injected { found: vec![false; injections.len()], ..Injected::default() };
+    let mut edits = Vec::new();
+    for document in &parse(text)? {
         let writer = Writer { text, document };
         for workload in workloads(document) {
             let matching =
@@ -93,28 +94,20 @@ pub(crate) fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injecte
             if let Some((_, other)) = matching.next() {
                 return Err(ambiguous_namespace(&workload, injection, other));
             }
-            matched[index] = true;
-            inject_workload(&writer, &workload, injection, &mut state)?;
+            injected.found[index] = true;
+            edits.extend(inject_workload(&writer, &workload, injection, &mut injected)?);
         }
     }
-    let InjectionState { edits, changes, skipped, applied } = state;
-    Ok(Injected { text: apply(text, edits), changes, found: matched, skipped, applied })
+    Ok(Injected { text: apply(text, edits), ..injected })
 }
 
-#[derive(Default)]
-struct InjectionState {
-    edits: Vec<Edit>,
-    changes: Vec<InjectedChange>,
-    skipped: Vec<SkippedContainer>,
-    applied: usize,
-}
-
+/// Returns the edits for one workload, and adds its changed and skipped containers to `injected`.
 fn inject_workload(
     writer: &Writer<'_>,
     workload: &WorkloadNode<'_>,
     injection: &Injection<'_>,
-    state: &mut InjectionState,
-) -> Result<(), InputError> {
+    injected: &mut Injected,
+) -> Result<Vec<Edit>, InputError> {
     let present = containers(workload)?;
     let reference = format!("{}/{}", workload.kind.singular(), workload.name);
     let skipped_container = |container: &str, reason| SkippedContainer {
@@ -125,24 +118,25 @@ fn inject_workload(
     let applicable = applicable_values(&present, injection);
     for missing in injection.recommendation.containers().keys().filter(|name| !applicable.contains_key(*name)) {
         let reason = InputError::at(workload.node.place, "the manifest has no such container");
-        state.skipped.push(skipped_container(missing, reason));
+        injected.skipped.push(skipped_container(missing, reason));
     }
+    let mut all_edits = Vec::new();
     for (name, values) in &applicable {
         // A container that the user named must exist.
         let container = container_named(workload, &present, name)?;
         match inject_container(writer, workload, container, values) {
             Ok((before, changed, edits)) => {
-                state.applied += 1;
-                state.edits.extend(edits);
+                injected.applied += 1;
+                all_edits.extend(edits);
                 if !changed.is_empty() {
                     let (workload, container) = (reference.clone(), name.clone());
-                    state.changes.push(InjectedChange { workload, container, before, changed });
+                    injected.changes.push(InjectedChange { workload, container, before, changed });
                 }
             }
-            Err(reason) => state.skipped.push(skipped_container(name, reason)),
+            Err(reason) => injected.skipped.push(skipped_container(name, reason)),
         }
     }
-    Ok(())
+    Ok(all_edits)
 }
 
 /// Returns the container's current resources, the values that change, and the edits.
@@ -154,17 +148,10 @@ fn inject_container(
 ) -> Result<(Resources, Resources, Vec<Edit>), InputError> {
     let before = checked_resources(container, values)?;
     let changed = values.changes_from(&before);
-    let edits = if changed.is_empty() { Vec::new() } else { edits(writer, workload, container, &changed)? };
-    Ok((before, changed, edits))
-}
-
-/// The edits for one container. Fails if a YAML alias refers to one of the container's parent nodes.
-fn edits(
-    writer: &Writer<'_>,
-    workload: &WorkloadNode<'_>,
-    container: &ContainerNode<'_>,
-    changed: &Resources,
-) -> Result<Vec<Edit>, InputError> {
+    if changed.is_empty() {
+        return Ok((before, changed, Vec::new()));
+    }
+    // An alias of any parent node would change too.
     let spec = workload.node.get("spec");
     let template = spec.and_then(|node| node.get("template"));
     let pod = template.and_then(|node| node.get("spec"));
@@ -172,7 +159,7 @@ fn edits(
     for node in [Some(workload.node), spec, template, pod, list].into_iter().flatten() {
         writer.reject_if_aliased(node)?;
     }
-    writer.edits(container.node, changed)
+    Ok((before, changed, writer.edits(container.node, &changed)?))
 }
 
 /// The recommended values that apply to these containers.
@@ -188,14 +175,10 @@ fn applicable_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -
 /// A recommender's output restricted to what applies to the manifest; `None` if the workload is not in the text.
 pub(crate) fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<Recommendation>, InputError> {
     let workload = &injection.recommendation.workload;
-    for document in parse(text)? {
-        let mut candidates = workloads(&document).into_iter();
-        let Some(node) = candidates.find(|node| node.is(workload, injection.any_namespace)) else { continue };
-        let applicable = applicable_values(&containers(&node)?, injection);
-        let adapted = Recommendation::new(workload.clone(), applicable);
-        return adapted.map(Some).map_err(|error| InputError::at(node.node.place, error.to_string()));
-    }
-    Ok(None)
+    let documents = parse(text)?;
+    let Some(node) = find_workload(&documents, workload, injection.any_namespace) else { return Ok(None) };
+    let adapted = Recommendation::new(workload.clone(), applicable_values(&containers(&node)?, injection));
+    adapted.map(Some).map_err(|error| InputError::at(node.node.place, error.to_string()))
 }
 
 /// The container's current resources. Fails if `values` would put a request above its limit.
@@ -226,20 +209,6 @@ fn ambiguous_namespace(workload: &WorkloadNode<'_>, first: &Injection<'_>, other
         quote(workload.name)
     );
     InputError::at(workload.node.place, text)
-}
-
-/// Applies edits. Those at the same offset keep their order.
-pub(super) fn apply(text: &str, mut edits: Vec<Edit>) -> String {
-    edits.sort_by_key(|edit| edit.bytes.start);
-    let mut out = String::with_capacity(text.len() + edits.iter().map(|edit| edit.text.len()).sum::<usize>());
-    let mut at = 0;
-    for edit in edits {
-        out.push_str(&text[at..edit.bytes.start]);
-        out.push_str(&edit.text);
-        at = edit.bytes.end;
-    }
-    out.push_str(&text[at..]);
-    out
 }
 
 #[cfg(test)]

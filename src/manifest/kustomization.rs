@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::edit::{Edit, Writer, quote_if_json, uses_json_style};
-use super::inject::apply;
+use super::edit::{Edit, Writer, apply, quote_if_json, uses_json_style};
 use super::tree::{Entry, Node, Value, parse};
 use crate::source::diagnostic::InputError;
 
@@ -105,7 +104,7 @@ pub(crate) fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
     let json = uses_json_style(root);
     let patch_entry = format!("{{{}: {}}}", quote_if_json("path", json), quote_if_json(file, json));
     let edit = match root.entry("patches") {
-        None if matches!(root.value, Value::Map { flow: true, .. }) => {
+        None if root.is_flow_map() => {
             writer.append(root, &format!("{}: [{patch_entry}]", quote_if_json("patches", json)))
         }
         None => writer.append(root, &format!("patches:{}{line}", writer.newline())),

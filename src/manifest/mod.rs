@@ -3,7 +3,7 @@
 //! Pure: text in, text out, with no cluster access. Unchanged text is preserved byte for byte.
 
 pub(crate) mod chart_template;
-mod edit;
+pub(crate) mod edit;
 mod embedded;
 pub mod export;
 pub(crate) mod gotmpl;

@@ -6,9 +6,11 @@ use std::fmt::Write as _;
 use serde_json::Value as Json;
 use serde_saphyr::DuplicateKeyPolicy;
 
-use super::edit::{Edit, Writer, block_below, column, newline, quote_if_json, uses_json_style};
+use super::edit::{
+    Edit, Writer, apply, block_below, column, flow_entry, in_flow_maps, nested_keys, newline, quote_if_json,
+    uses_json_style,
+};
 use super::embedded::EmbeddedYaml;
-use super::inject::apply;
 use super::tree::{Node, Quotes, Value, parse};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::source::diagnostic::{InputError, quote};
@@ -81,9 +83,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     let required_len = if shape == Shape::Container { path.len() } else { required_len };
     let keys = path[required_len..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
     let keys = keys.iter().map(String::as_str).collect::<Vec<_>>();
-    let Some(document) =
-        document.filter(|document| document.root.value != Value::Null && !document.root.is_empty_map())
-    else {
+    let Some(document) = document.filter(|document| !document.root.is_empty()) else {
         let empty_map =
             document.filter(|document| document.root.is_empty_map()).map(|document| document.root.bytes.clone());
         let can_create = required_len == 0 && parsed.len() <= 1;
@@ -128,7 +128,7 @@ fn embedded_edits(
 /// Fails if the existing part of the path leads to an alias.
 fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), InputError> {
     for key in keys {
-        if node.entries().is_empty() && node.value != Value::Null && !node.is_empty_map() {
+        if node.entries().is_empty() && !node.is_empty() {
             break;
         }
         let Some(next) = node.get(key) else { return Ok(()) };
@@ -155,7 +155,7 @@ fn insert_first_entry(
 ) -> Edit {
     let newline = newline(text);
     let entry = match shape {
-        Shape::Quantity(key) => nested_maps(keys, &quantity_text(key, values), 0, newline),
+        Shape::Quantity(key) => format!("{} {}", nested_keys(keys, 0, newline), quantity_text(key, values)),
         Shape::Container | Shape::Block => block_below(keys, values, 0, newline),
     };
     if let Some(bytes) = empty_map {
@@ -165,15 +165,6 @@ fn insert_first_entry(
     Edit { bytes: text.len()..text.len(), text: format!("{gap}{entry}{newline}") }
 }
 
-/// Block-style maps down to a scalar. The first line is not indented.
-fn nested_maps(keys: &[&str], value: &str, indent: usize, newline: &str) -> String {
-    let line = |(depth, key): (usize, &&str)| match depth {
-        0 => format!("{key}:"),
-        _ => format!("{newline}{}{key}:", " ".repeat(indent + 2 * depth)),
-    };
-    format!("{} {value}", keys.iter().enumerate().map(line).collect::<String>())
-}
-
 fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, InputError> {
     writer.reject_if_aliased(map)?;
     let Some((first, rest)) = keys.split_first().filter(|_| !map.entries().is_empty()) else {
@@ -181,19 +172,17 @@ fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> R
     };
     let (json, unquoted) = (uses_json_style(map), value.trim_matches('"'));
     let leaf = if json { quote_if_json(unquoted, true) } else { value.to_owned() };
-    let flow = rest.iter().rev().fold(leaf, |inner, key| format!("{{{}: {inner}}}", quote_if_json(key, json)));
+    let flow = in_flow_maps(rest, leaf, json);
     let Some(entry) = map.entry(first) else {
         let text = match map.value {
-            Value::Map { flow: true, .. } => format!("{}: {flow}", quote_if_json(first, json)),
-            _ => nested_maps(keys, value, column(map), writer.newline()),
+            Value::Map { flow: true, .. } => flow_entry(first, &flow, json),
+            _ => format!("{} {value}", nested_keys(keys, column(map), writer.newline())),
         };
         return Ok(writer.append(map, &text));
     };
     writer.reject_if_aliased(&entry.value)?;
     let text = match &entry.value.value {
-        _ if entry.value.value == Value::Null || entry.value.is_empty_map() => {
-            return Ok(writer.replace_empty(entry, &flow));
-        }
+        _ if entry.value.is_empty() => return Ok(writer.replace_empty(entry, &flow)),
         _ if !rest.is_empty() => return scalar_edit(writer, &entry.value, rest, value),
         Value::Scalar { style: Quotes::Single, .. } => format!("'{unquoted}'"),
         Value::Scalar { style: Quotes::Double, .. } => quote_if_json(unquoted, true),

@@ -94,6 +94,15 @@ impl Node {
         }
     }
 
+    /// Whether the node is `null` or `{}`.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.value == Value::Null || self.is_empty_map()
+    }
+
+    pub(crate) const fn is_flow_map(&self) -> bool {
+        matches!(self.value, Value::Map { flow: true, .. })
+    }
+
     pub(crate) fn is_empty_map(&self) -> bool {
         matches!(&self.value, Value::Map { entries, .. } if entries.is_empty())
     }
@@ -117,7 +126,7 @@ impl Node {
 pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
     let mut parsed = Vec::new();
     for document in documents(text) {
-        let mut builder = Builder { start: document.start, ..Builder::default() };
+        let mut builder = Builder::default();
         for event in Parser::new_from_str(document.text) {
             let (event, span) = event.map_err(|error| {
                 let mark = error.marker();
@@ -133,8 +142,6 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
 
 #[derive(Default)]
 struct Builder {
-    /// The offset of the document in the text.
-    start: usize,
     root: Option<Node>,
     /// The stack of open collections.
     open: Vec<OpenCollection>,
@@ -150,7 +157,7 @@ struct OpenCollection {
 impl Builder {
     fn on_event(&mut self, event: Event<'_>, span: Span, document: &TextDocument<'_>) -> Result<(), InputError> {
         let bytes = span.byte_range().unwrap_or_default();
-        let bytes = self.start + bytes.start..self.start + bytes.end;
+        let bytes = document.start + bytes.start..document.start + bytes.end;
         let (start, end) = (span.start, span.end);
         let width = if start.line() == end.line() { end.col().saturating_sub(start.col()).max(1) } else { 1 };
         let location = document.to_absolute(SourceSpan { line: start.line(), column: start.col() + 1, width });

@@ -42,11 +42,19 @@ pub(crate) fn workloads(document: &Document) -> Vec<WorkloadNode<'_>> {
     workloads
 }
 
+/// The first manifest of `workload`.
+pub(crate) fn find_workload<'a>(
+    documents: &'a [Document],
+    workload: &WorkloadRef,
+    any_namespace: bool,
+) -> Option<WorkloadNode<'a>> {
+    documents.iter().flat_map(workloads).find(|node| node.is(workload, any_namespace))
+}
+
 fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
     let field = |name| node.get(name).and_then(Node::text).unwrap_or_default();
     let (version, kind) = (field("apiVersion"), field("kind"));
-    let is_list = (version == "v1" && kind.ends_with("List")) || is_resource_list(node);
-    if is_list || (version == WorkloadKind::API_VERSION && kind.ends_with("List")) {
+    if ["v1", WorkloadKind::API_VERSION].contains(&version) && kind.ends_with("List") || is_resource_list(node) {
         for item in node.get("items").map(Node::items).unwrap_or_default() {
             collect(item, workloads);
         }
@@ -67,14 +75,6 @@ pub(crate) fn is_resource_list(node: &Node) -> bool {
 
 /// The containers and sidecars of a workload's template.
 pub(crate) fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
-    let mut containers = all_containers(workload)?;
-    let is_sidecar = |node: &Node| node.get("restartPolicy").and_then(Node::text) == Some("Always");
-    containers.retain(|container| container.list == "containers" || is_sidecar(container.node));
-    Ok(containers)
-}
-
-/// All containers, including ordinary init containers.
-fn all_containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'a>>, InputError> {
     let mut node = workload.node;
     for (name, path) in [("spec", "spec"), ("template", "spec.template"), ("spec", "spec.template.spec")] {
         let child = field(node, name)?;
@@ -85,7 +85,9 @@ fn all_containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<ContainerNode<'
         for (index, item) in field(node, list)?.map(Node::items).unwrap_or_default().iter().enumerate() {
             // Only the container to be edited is parsed strictly.
             let Some(name) = item.get("name").and_then(Node::text) else { continue };
-            containers.push(ContainerNode { name, list, index, node: item });
+            if list == "containers" || item.get("restartPolicy").and_then(Node::text) == Some("Always") {
+                containers.push(ContainerNode { name, list, index, node: item });
+            }
         }
     }
     Ok(containers)

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::manifest::edit::parse_quantity;
+use crate::manifest::export::merge;
 use crate::manifest::path::Segment;
 
 pub(crate) type JsonPath = Vec<Segment>;
@@ -13,6 +14,11 @@ pub(crate) type JsonPath = Vec<Segment>;
 /// A string, or `""` for anything else.
 pub(crate) fn string(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
+}
+
+/// A string without its quotes, or any other value as JSON.
+pub(crate) fn scalar_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 pub(crate) fn items(value: &Value) -> &[Value] {
@@ -68,16 +74,9 @@ pub(crate) fn set(value: &mut Value, path: &[Segment], new: Value) {
     }
 }
 
-/// Merges like Helm: maps recursively, while anything else replaces.
-pub(crate) fn merge(into: &mut Value, from: &Value) {
-    match (into, from) {
-        (Value::Object(into), Value::Object(from)) => {
-            for (key, value) in from {
-                merge(into.entry(key).or_insert(Value::Null), value);
-            }
-        }
-        (into, from) => *into = from.clone(),
-    }
+/// Merges the documents that are maps into Helm values, in order.
+pub(crate) fn merge_maps(values: &mut Value, documents: &[Value]) {
+    documents.iter().filter(|document| document.is_object()).for_each(|document| merge(values, document));
 }
 
 /// Replaces the placeholders between `delimiters` in every string. Those that `resolve` does not know stay.
@@ -132,12 +131,7 @@ pub(crate) fn differences(left: &Value, right: &Value) -> BTreeSet<JsonPath> {
 }
 
 pub(crate) fn quantity(key: ResourceKey, value: &Value) -> Option<u64> {
-    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    if key.is_cpu() {
-        Millicores::parse(&text).ok().map(Millicores::get)
-    } else {
-        Bytes::parse(&text).ok().map(Bytes::get)
-    }
+    parse_quantity(key, &scalar_text(value))
 }
 
 /// `requests.cpu` as a path.

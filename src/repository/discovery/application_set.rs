@@ -109,8 +109,7 @@ fn matching<'a>(entries: &Value, paths: impl Iterator<Item = &'a str>) -> Vec<&'
 }
 
 fn flatten(element: &Value) -> Parameters {
-    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    leaves(element).into_iter().map(|(path, value)| (dotted(&path), text(value))).collect()
+    leaves(element).into_iter().map(|(path, value)| (dotted(&path), json::scalar_text(value))).collect()
 }
 
 fn path_parameters(path: &str) -> Parameters {

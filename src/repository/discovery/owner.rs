@@ -8,7 +8,7 @@ use super::evidence::prefer;
 use crate::manifest::path::{json_documents, segments};
 use crate::repository::deploy::HEAD;
 use crate::repository::files::{Files, ancestors, base_name, child, folder, is_template, is_yaml, join};
-use crate::repository::json::{self, items, merge, string};
+use crate::repository::json::{self, items, merge_maps, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests, plugin_reason};
 use crate::repository::render::objects;
@@ -209,10 +209,6 @@ impl SourceResolver {
 /// Whether an entry of `valuesFrom` refers to this object.
 pub(crate) fn is_values_source(reference: &Value, object: &Value) -> bool {
     reference["kind"] == object["kind"] && reference["name"] == json::name(object)
-}
-
-fn merge_maps(values: &mut Value, documents: &[Value]) {
-    documents.iter().filter(|document| document.is_object()).for_each(|document| merge(values, document));
 }
 
 /// The `.argocd-source.yaml` and `.argocd-source-APPLICATION.yaml` in a source's directory, lowest precedence first.

@@ -10,9 +10,10 @@ use serde_json::{Value, json};
 use super::build::{Build, ChartSource, HelmBuild, dependencies};
 use super::tool::ToolError;
 use super::{Output, Renderer, copy, objects, write};
+use crate::manifest::export::merge;
 use crate::manifest::path::{json_documents, segments};
 use crate::repository::files::{Snapshot, child, default_values, is_template};
-use crate::repository::json::{self, items, merge, string};
+use crate::repository::json::{self, items, merge_maps, string};
 
 const SCHEMA: &str = "values.schema.json";
 
@@ -23,7 +24,7 @@ const MAX_DEPTH: usize = 8;
 pub(crate) fn user_values(snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
     let mut values = json!({});
     let documents = helm.files.iter().flat_map(|file| snapshot.documents(file)).chain([helm.values.clone()]);
-    documents.filter(Value::is_object).for_each(|document| merge(&mut values, &document));
+    merge_maps(&mut values, &documents.collect::<Vec<_>>());
     for (path, value) in &helm.parameters {
         json::set(&mut values, &segments(path), value.clone());
     }
@@ -32,12 +33,11 @@ pub(crate) fn user_values(snapshot: Snapshot<'_>, helm: &HelmBuild) -> Value {
 
 /// The defaults of the chart, as far as they are known, with the user's values merged over them.
 pub(crate) fn effective_values(snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Value {
-    let mut values = json!({});
-    match (&helm.chart, release.map(|release| &release["chart"]["values"])) {
-        (ChartSource::Local(directory), _) => values = defaults(snapshot, directory, 0),
-        (_, Some(stored)) if stored.is_object() => values = stored.clone(),
-        _ => {}
-    }
+    let mut values = match (&helm.chart, release.map(|release| &release["chart"]["values"])) {
+        (ChartSource::Local(directory), _) => defaults(snapshot, directory, 0),
+        (_, Some(stored)) if stored.is_object() => stored.clone(),
+        _ => json!({}),
+    };
     if let Some(config) = inherited(helm, release) {
         merge(&mut values, config);
     }
@@ -56,17 +56,17 @@ fn defaults(snapshot: Snapshot<'_>, chart: &str, depth: usize) -> Value {
             values[&dependency.alias] = defaults(snapshot, directory, depth + 1);
         }
     }
-    let own = snapshot.documents(&default_values(chart));
-    own.iter().filter(|own| own.is_object()).for_each(|own| merge(&mut values, own));
+    merge_maps(&mut values, &snapshot.documents(&default_values(chart)));
     values
 }
 
 impl Renderer {
-    pub(super) fn helm(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Output {
-        self.template(snapshot, helm, release).unwrap_or_else(|error| Output::failed(&error))
-    }
-
-    fn template(&self, snapshot: Snapshot<'_>, helm: &HelmBuild, release: Option<&Value>) -> Result<Output, ToolError> {
+    pub(super) fn helm_template(
+        &self,
+        snapshot: Snapshot<'_>,
+        helm: &HelmBuild,
+        release: Option<&Value>,
+    ) -> Result<Output, ToolError> {
         let directory = self.copy(snapshot, &[])?;
         let (mut chart, mut incomplete_reasons) = (directory.path().join("chart"), Vec::new());
         // A release does not store subcharts.

@@ -143,7 +143,9 @@ impl Renderer {
                 }
                 output
             }
-            Build::Helm(helm) => self.helm(snapshot, helm, release),
+            Build::Helm(helm) => {
+                self.helm_template(snapshot, helm, release).unwrap_or_else(|error| Output::failed(&error))
+            }
             Build::Unsupported(reason) => Output::unavailable(reason.clone()),
         }
     }
