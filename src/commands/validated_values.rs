@@ -8,6 +8,7 @@ use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::exit::Exit;
 use crate::core::journal::{Record, Validated};
 use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::with_earlier_values;
 use crate::core::status::command;
@@ -30,8 +31,12 @@ pub(crate) fn validated_values<'a>(
         .hint(command("denied", workload)));
     }
     let values = with_earlier_values(&run.started.target, &run.baselines, &record.values_left_on_pods());
-    let recommendation = Recommendation::new(workload.clone(), values);
-    Ok((recommendation.map_err(|error| CommandError::new(Exit::Unexpected, error))?, run))
+    Ok((recommendation_of(workload, values)?, run))
+}
+
+/// The values come from a valid recommendation, so an error is unexpected.
+fn recommendation_of(workload: &WorkloadRef, values: ContainerResources) -> CommandResult<Recommendation> {
+    Recommendation::new(workload.clone(), values).map_err(|error| CommandError::new(Exit::Unexpected, error))
 }
 
 /// Drops injected sidecars, which are not in the workload's manifest. Returns the workload if it exists.
@@ -58,8 +63,7 @@ pub(crate) async fn drop_injected_sidecars(
         return Err(CommandError::refused(message).hint("set their resources in the injector's configuration"));
     }
     write_stderr(&format!("skipped: {message}; set their resources in the injector's configuration\n"));
-    *recommendation =
-        Recommendation::new(workload.clone(), target).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    *recommendation = recommendation_of(workload, target)?;
     Ok(Some(view))
 }
 
@@ -70,13 +74,9 @@ pub(crate) async fn add_defaulted_requests(
     recommendation: &mut Recommendation,
 ) -> CommandResult<()> {
     let pods = session.cluster.cached_pods(workload).await?;
-    let values = with_live_requests(
-        recommendation.containers().clone(),
-        &workload.template,
-        pods.iter().filter(|pod| workload.owns(pod)),
-    );
-    *recommendation = Recommendation::new(recommendation.workload.clone(), values)
-        .map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    let owned = pods.iter().filter(|pod| workload.owns(pod));
+    let values = with_live_requests(recommendation.containers().clone(), &workload.template, owned);
+    *recommendation = recommendation_of(&recommendation.workload, values)?;
     Ok(())
 }
 

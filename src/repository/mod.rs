@@ -18,8 +18,9 @@ mod render;
 
 use self::discovery::catalog::Catalog;
 use self::discovery::select::Lookup;
+use self::edit::generated::Generators;
 pub(crate) use self::edit::search::Placement;
-use self::edit::search::{Generators, place};
+use self::edit::search::place;
 use self::error::PlacementError;
 use self::files::{Edits, Files, Snapshot};
 use self::live::LiveSource;

@@ -97,10 +97,8 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
     if items.is_empty() {
-        write_stderr(&format!(
-            "nothing to commit: {}, or none was validated\n",
-            none_recorded(session, args.all_namespaces)
-        ));
+        let none = none_recorded(session, args.all_namespaces);
+        write_stderr(&format!("nothing to commit: {none}, or none was validated\n"));
     }
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
     let mut signals = Signals::listen()?;

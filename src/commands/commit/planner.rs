@@ -87,10 +87,7 @@ impl Planner {
         recommendation: &Recommendation,
         signals: &mut Signals,
     ) -> CommandResult<Result<Placement, PlacementError>> {
-        let live = tokio::select! {
-            signal = signals.next() => return Err(interrupted(signal, "interrupted")),
-            live = self.live_source(session, &recommendation.workload) => live?,
-        };
+        let live = interruptible(signals, self.live_source(session, &recommendation.workload)).await??;
         let (repository, desired, options) = (self.repository.clone(), recommendation.clone(), self.options.clone());
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
@@ -115,17 +112,12 @@ impl Planner {
         }
         // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
         let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
-        let owner_namespace = owner
-            .as_ref()
-            .filter(|owner| owner.kind == OwnerKind::HelmRelease)
-            .and_then(|owner| owner.namespace.as_deref());
+        let helm_release = owner.as_ref().filter(|owner| owner.kind == OwnerKind::HelmRelease);
+        let owner_namespace = helm_release.and_then(|owner| owner.namespace.as_deref());
+        let namespace = storage_namespace.or(owner_namespace).or(live.release_namespace());
         // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
-        let is_helm = owner.as_ref().is_none_or(|owner| owner.kind == OwnerKind::HelmRelease);
-        if let Some((name, namespace)) = live
-            .release_name()
-            .zip(storage_namespace.or(owner_namespace).or(live.release_namespace()))
-            .filter(|_| is_helm)
-        {
+        let is_helm = owner.is_none() || helm_release.is_some();
+        if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| is_helm) {
             live.release = gitops::helm_release(&session.connection, namespace, name).await;
         }
         Ok(live)

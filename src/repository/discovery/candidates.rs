@@ -64,7 +64,7 @@ impl Lookup<'_> {
     fn render_candidates(&self, pipelines: Vec<Pipeline>) -> (Vec<SelectedSource>, Vec<RenderFailure>) {
         let (mut candidates, mut sources, mut failures) = (Vec::new(), Vec::new(), Vec::new());
         for pipeline in pipelines {
-            match pipeline.try_resolve(self.catalog, self.snapshot) {
+            match pipeline.resolve(self.catalog, self.snapshot) {
                 Ok(resolved) => {
                     let failure = |reason| RenderFailure::new(&pipeline, Some(&resolved), reason, true);
                     failures.extend(resolved.incomplete_reason().map(failure));

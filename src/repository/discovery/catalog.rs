@@ -126,18 +126,16 @@ impl Catalog {
         };
         let generated = generated_owners(&self.files, &rendered).collect::<Vec<_>>();
         for object in rendered.iter().chain(&generated) {
-            let Some(mut owner) = GitOpsOwner::identity(object).filter(|owner| owner.kind != OwnerKind::HelmRelease)
-            else {
-                continue;
-            };
+            let owner = GitOpsOwner::identity(object).filter(|owner| owner.kind != OwnerKind::HelmRelease);
+            let Some(mut owner) = owner else { continue };
             // Treat the namespace as unknown if a kustomization or Helm may override it.
             owner.namespace.take_if(|_| {
                 owner.kind == OwnerKind::Application || !inputs.has_transformers && inputs.files.len() > 1
             });
             for (source, leaf) in self.sources.builds(&self.files, object, &rendered).into_iter().enumerate() {
                 let Some(leaf) = leaf else { continue };
-                let (pipeline, chain) =
-                    (pipeline.then(owner.clone(), source), [upstream, std::slice::from_ref(&inputs)].concat());
+                let pipeline = pipeline.then(owner.clone(), source);
+                let chain = [upstream, std::slice::from_ref(&inputs)].concat();
                 if let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), .. }) = &leaf
                     && charts.contains(chart)
                     && pipeline.hops.len() < MAX_HOPS

@@ -3,7 +3,7 @@
 mod application_set;
 mod candidates;
 pub(crate) mod catalog;
-mod evidence;
+pub(crate) mod evidence;
 mod owner;
 pub(crate) mod pipeline;
 pub(crate) mod release;

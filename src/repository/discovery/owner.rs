@@ -69,9 +69,11 @@ impl SourceResolver {
 
     /// The spec of a Flux source, preferring one among the owner's siblings.
     fn spec<'a>(&'a self, reference: &Value, siblings: &'a [Value]) -> &'a Value {
-        let is_referenced =
-            |object: &&Value| object["kind"] == reference["kind"] && reference["name"] == json::name(object);
-        siblings.iter().chain(&self.objects).find(is_referenced).map_or(&Value::Null, |object| &object["spec"])
+        siblings
+            .iter()
+            .chain(&self.objects)
+            .find(|object| refers_to(reference, object))
+            .map_or(&Value::Null, |object| &object["spec"])
     }
 
     /// A path in a Flux source as a path in the work tree.
@@ -172,12 +174,10 @@ impl SourceResolver {
                 items(&spec["chart"]["spec"]["valuesFiles"]).iter().filter_map(|file| join("", string(file))).collect();
         }
         for reference in items(&spec["valuesFrom"]) {
-            let is_referenced = |object: &&Value| object["kind"] == "ConfigMap" && is_values_source(reference, object);
+            let is_referenced = |object: &&Value| object["kind"] == "ConfigMap" && refers_to(reference, object);
             let key = reference["valuesKey"].as_str().unwrap_or("values.yaml");
-            match (
-                siblings.iter().find(is_referenced).map(|object| &object["data"][key]),
-                reference["targetPath"].as_str(),
-            ) {
+            let data = siblings.iter().find(is_referenced).map(|object| &object["data"][key]);
+            match (data, reference["targetPath"].as_str()) {
                 (Some(value), Some(path)) => json::set(&mut helm.values, &segments(path), value.clone()),
                 (Some(text), None) => merge_maps(&mut helm.values, &json_documents(string(text))),
                 (None, _) => helm.inherits = true,
@@ -206,8 +206,8 @@ impl SourceResolver {
     }
 }
 
-/// Whether an entry of `valuesFrom` refers to this object.
-pub(crate) fn is_values_source(reference: &Value, object: &Value) -> bool {
+/// Whether a `sourceRef` or an entry of `valuesFrom` refers to this object.
+pub(crate) fn refers_to(reference: &Value, object: &Value) -> bool {
     reference["kind"] == object["kind"] && reference["name"] == json::name(object)
 }
 

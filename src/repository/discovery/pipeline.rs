@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::application_set::{expand, is_application_set};
 use super::catalog::Catalog;
-use super::owner::is_values_source;
+use super::owner::refers_to;
 use crate::repository::files::{Files, Snapshot, is_kustomization};
 use crate::repository::json::items;
 use crate::repository::live::GitOpsOwner;
@@ -69,13 +69,9 @@ impl Pipeline {
         }
     }
 
-    /// Renders the parent stages. `None` if a stage does not render the owner of the next one.
-    pub(crate) fn resolve(&self, catalog: &Catalog, snapshot: Snapshot<'_>) -> Option<ResolvedPipeline> {
-        self.try_resolve(catalog, snapshot).ok()
-    }
-
-    /// Like `resolve`, but the error says why the failing stage's render is incomplete, if it is.
-    pub(crate) fn try_resolve(
+    /// Renders the parent stages. Fails if a stage does not render the owner of the next one; the error says why that
+    /// stage's render is incomplete, if it is.
+    pub(crate) fn resolve(
         &self,
         catalog: &Catalog,
         snapshot: Snapshot<'_>,
@@ -108,7 +104,7 @@ impl ParentStage {
         let (objects, identity) = (&self.output.objects, GitOpsOwner::identity(&self.owner));
         let is_owner = |object: &Value| identity.as_ref().is_some_and(|identity| identity.is(object));
         let reads = |reader: &Value, object| {
-            items(&reader["spec"]["valuesFrom"]).iter().any(|reference| is_values_source(reference, object))
+            items(&reader["spec"]["valuesFrom"]).iter().any(|reference| refers_to(reference, object))
         };
         let is_private =
             |object| reads(&self.owner, object) && objects.iter().filter(|reader| reads(reader, object)).count() == 1;

@@ -6,8 +6,7 @@ use serde_json::Value;
 
 use super::catalog::{Catalog, DeclaredOwner};
 use super::evidence::{contradictions, is_closer_to_base};
-use super::owner::application_sources;
-use super::owner::{override_files, repository_name};
+use super::owner::{application_sources, override_files, repository_name};
 use super::pipeline::{Pipeline, ResolvedPipeline};
 use super::release::InstalledValues;
 use crate::core::model::workload::WorkloadRef;
@@ -47,10 +46,8 @@ impl<'a> Lookup<'a> {
         let has_explicit_path = self.choice.path().is_some();
         let unverified_reason = match self.select_among(owned) {
             Ok(selected) => {
-                return Ok(SelectedSource {
-                    unverified_reason: self.other_repository().or_else(|| self.missing_parent()),
-                    ..selected
-                });
+                let unverified_reason = self.other_repository().or_else(|| self.missing_parent());
+                return Ok(SelectedSource { unverified_reason, ..selected });
             }
             // With --file or --values-file, continue even if the source cannot be traced from the owner.
             Err(PlacementError::Unrenderable { reason, .. }) if has_explicit_path => Some(reason),
@@ -87,10 +84,8 @@ impl<'a> Lookup<'a> {
             let (workload, origin) = (self.workload.clone(), selected.pipeline.label());
             return Err(PlacementError::Unconfirmed { workload, origin, reason });
         }
-        Ok(SelectedSource {
-            unverified_reason: unverified_reason.or_else(|| self.label_mismatch(&selected)),
-            ..selected
-        })
+        let unverified_reason = unverified_reason.or_else(|| self.label_mismatch(&selected));
+        Ok(SelectedSource { unverified_reason, ..selected })
     }
 
     pub(crate) fn installed_values(&self) -> Option<InstalledValues<'a>> {
@@ -108,14 +103,13 @@ impl<'a> Lookup<'a> {
     /// The `.argocd-source*.yaml` files that apply to a pipeline.
     pub(crate) fn override_files(&self, resolved: &ResolvedPipeline) -> Vec<String> {
         let owner = resolved.parents.last().map(|stage| &stage.owner).or_else(|| self.live.owners.first());
-        match (owner.filter(|owner| OwnerKind::of(owner) == Some(OwnerKind::Application)), &resolved.leaf) {
-            (
-                Some(owner),
-                Build::Manifests(Manifests { path, .. })
-                | Build::Helm(HelmBuild { chart: ChartSource::Local(path), .. }),
-            ) => override_files(self.snapshot.files, owner, path),
-            _ => Vec::new(),
-        }
+        let (Build::Manifests(Manifests { path, .. }) | Build::Helm(HelmBuild { chart: ChartSource::Local(path), .. })) =
+            &resolved.leaf
+        else {
+            return Vec::new();
+        };
+        let application = owner.filter(|owner| OwnerKind::of(owner) == Some(OwnerKind::Application));
+        application.map(|application| override_files(self.snapshot.files, application, path)).unwrap_or_default()
     }
 
     /// Whether an object has the workload's kind and name.

@@ -99,17 +99,13 @@ fn collect(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<Sourc
 fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) -> Vec<EditLocation> {
     let segment = |part: &str| part.parse().map_or_else(|_| key(part), Segment::Index);
     let mut locations = Vec::new();
-    for (index, operation) in
-        items(&document.value).iter().enumerate().rev().filter(|(_, operation)| operation["op"] != "test")
-    {
+    let operations = items(&document.value).iter().enumerate().rev();
+    for (index, operation) in operations.filter(|(_, operation)| operation["op"] != "test") {
         let pointer = string(&operation["path"]).split('/').skip(1).map(segment).collect::<Vec<_>>();
         let mut add = |path: &[Segment], shape| {
             if let Some(rest) = path.strip_prefix(pointer.as_slice()).filter(|_| !operation["value"].is_null()) {
-                locations.push(document.location(
-                    &[&[Segment::Index(index), key("value")], rest].concat(),
-                    shape,
-                    Preference::Existing,
-                ));
+                let path = [&[Segment::Index(index), key("value")], rest].concat();
+                locations.push(document.location(&path, shape, Preference::Existing));
             }
         };
         if pointer.len() <= target.len() {
@@ -198,15 +194,11 @@ fn new_patches(
         }
         let name = json::name(object).strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
         let name = name.unwrap_or_else(|| json::name(object));
-        let defined = documents
-            .iter()
-            .rev()
-            .filter(|document| document.value["kind"] == object["kind"])
-            .map(|document| &document.value);
-        let defined = defined
-            .filter(|manifest| may_become(json::name(manifest), name))
-            .map(|manifest| (json::name(manifest), json::namespace(manifest)));
-        for (name, namespace) in defined.take(1).chain([(name, None), (name, json::namespace(object))]) {
+        let mut manifests = documents.iter().rev().map(|document| &document.value);
+        let defined =
+            manifests.find(|manifest| manifest["kind"] == object["kind"] && may_become(json::name(manifest), name));
+        let defined = defined.map(|manifest| (json::name(manifest), json::namespace(manifest)));
+        for (name, namespace) in defined.into_iter().chain([(name, None), (name, json::namespace(object))]) {
             let names = (1..)
                 .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
             let patch =
@@ -222,10 +214,8 @@ fn new_patches(
             }
             let patch = child(folder(file), &patch);
             let location = EditLocation::new(&patch, [&[Segment::Document(0)], path].concat(), shape, Preference::New);
-            locations.push(EditLocation {
-                setup: [(file.clone(), updated_kustomization), (patch, yaml(&skeleton))].into(),
-                ..location
-            });
+            let setup = [(file.clone(), updated_kustomization), (patch, yaml(&skeleton))].into();
+            locations.push(EditLocation { setup, ..location });
         }
     }
     locations
@@ -260,6 +250,30 @@ pub(crate) fn in_values(
     layers.locations
 }
 
+/// Locations for a `--values-path`: in each layer of values that it leads into, then in each document of `file`.
+pub(crate) fn at_values_path(
+    lookup: &Lookup<'_>,
+    resolved: &ResolvedPipeline,
+    file: &str,
+    given: &str,
+) -> Vec<EditLocation> {
+    let in_layer = |layer: EditLocation| {
+        let path = [layer.path.clone(), path_below_layer(&layer.path, given)?].concat();
+        Some(EditLocation { path, ..layer })
+    };
+    let in_document = |index| {
+        let path = [vec![Segment::Document(index)], segments(given)].concat();
+        EditLocation::new(file, path, Shape::Block, Preference::LastResort)
+    };
+    let layers = in_values(lookup, resolved, &[], Shape::Block).into_iter().filter_map(in_layer);
+    layers.chain((0..lookup.snapshot.documents(file).len().max(1)).map(in_document)).collect()
+}
+
+/// The rest of a `--values-path` after the path of a values layer.
+pub(crate) fn path_below_layer(layer: &[Segment], given: &str) -> Option<JsonPath> {
+    segments(given).strip_prefix(segments(&dotted(layer)).as_slice()).filter(|rest| !rest.is_empty()).map(<[_]>::to_vec)
+}
+
 /// The existing values files of a build, highest precedence first.
 fn values_files(lookup: &Lookup<'_>, helm: &HelmBuild) -> Vec<String> {
     let defaults = match &helm.chart {
@@ -283,11 +297,8 @@ impl Layers<'_> {
     fn add(&mut self, file: &str, prefix: &[Segment], values: &Value) {
         if let Some(text) = values.as_str() {
             let inner = json_documents(text).into_iter().next().unwrap_or_default();
-            return self.add(
-                file,
-                &[prefix, &[Segment::Document(0)]].concat(),
-                if inner.is_string() { &Value::Null } else { &inner },
-            );
+            let inner = if inner.is_string() { Value::Null } else { inner };
+            return self.add(file, &[prefix, &[Segment::Document(0)]].concat(), &inner);
         }
         let preference = match (values.is_null() && prefix.len() > 1, json::get(values, self.path).is_null()) {
             (true, _) => Preference::New,
@@ -295,6 +306,11 @@ impl Layers<'_> {
             (false, false) => Preference::Existing,
         };
         self.locations.push(EditLocation::new(file, [prefix, self.path].concat(), self.shape, preference));
+    }
+
+    /// Adds the layer at `prefix` in a document.
+    fn add_in(&mut self, document: &SourceDocument, prefix: &[Segment]) {
+        self.add(&document.file, &[&document.path[..], prefix].concat(), json::get(&document.value, prefix));
     }
 
     fn file(&mut self, file: &str, is_defaults: bool) {
@@ -321,11 +337,7 @@ impl Layers<'_> {
                 self.locations.extend(in_json_patch(document, &[prefix, self.path].concat(), self.shape));
                 if document.may_define(owner) {
                     self.parameters(document, &prefix[..prefix.len() - 1]);
-                    self.add(
-                        &document.file,
-                        &[&document.path[..], prefix].concat(),
-                        json::get(&document.value, prefix),
-                    );
+                    self.add_in(document, prefix);
                 }
             }
             // The sources of a ConfigMap in `valuesFrom`: a generator's file, or a literal.
@@ -334,27 +346,19 @@ impl Layers<'_> {
                 && document.value["kind"].is_null()
                 && !is_kustomization(&document.file)
             {
-                self.add(&document.file, &document.path, &document.value);
+                self.add_in(document, &[]);
             }
             let references = items(&owner["spec"]["valuesFrom"])
                 .iter()
                 .filter(|reference| reference["name"] == json::name(&document.value));
             for reference in references.filter(|_| document.value["kind"] == "ConfigMap") {
-                let data = [key("data"), key(reference["valuesKey"].as_str().unwrap_or("values.yaml"))];
-                self.add(&document.file, &[&document.path[..], &data].concat(), json::get(&document.value, &data));
+                self.add_in(document, &[key("data"), key(reference["valuesKey"].as_str().unwrap_or("values.yaml"))]);
             }
         }
         if OwnerKind::of(owner) == Some(OwnerKind::HelmRelease) {
             let path = [&segments("spec.values"), self.path].concat();
-            self.locations.extend(new_patches(
-                lookup,
-                &parent.build,
-                &documents,
-                owner,
-                &Value::Null,
-                &path,
-                self.shape,
-            ));
+            let patches = new_patches(lookup, &parent.build, &documents, owner, &Value::Null, &path, self.shape);
+            self.locations.extend(patches);
         }
     }
 

@@ -1,6 +1,6 @@
 //! The search for an edit that gives one workload its values and changes nothing else.
 
-mod generated;
+pub(crate) mod generated;
 mod locations;
 mod probe;
 pub(crate) mod search;

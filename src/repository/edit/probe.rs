@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted, segments};
+use crate::repository::discovery::evidence::prefer;
 use crate::repository::discovery::select::Lookup;
 use crate::repository::json::{self, JsonPath, key, last_key};
 use crate::repository::render::build::{Build, HelmBuild};
@@ -189,11 +190,7 @@ pub(crate) fn matching_block(
         path.iter().any(|segment| matches!(segment, Segment::Key(key) if is_match(key)))
     };
     let name = &lookup.workload.name;
-    let is_workload = |key: &str| name == key || name.ends_with(&format!("-{key}"));
-    for is_match in [&is_workload as &dyn Fn(&str) -> bool, &|key| key == container] {
-        if blocks.iter().any(|path| has_key(path, is_match)) {
-            blocks.retain(|path| has_key(path, is_match));
-        }
-    }
+    prefer(&mut blocks, |path| has_key(path, &|key| name == key || name.ends_with(&format!("-{key}"))));
+    prefer(&mut blocks, |path| has_key(path, &|key| key == container));
     blocks.pop().filter(|_| blocks.is_empty())
 }

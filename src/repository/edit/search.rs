@@ -4,15 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-pub(crate) use super::generated::Generators;
-use super::generated::has_generated_header;
-use super::locations::{EditLocation, Preference, in_manifests, in_values};
+use super::generated::{Generators, has_generated_header};
+use super::locations::{EditLocation, at_values_path, in_manifests, in_values, path_below_layer};
 use super::probe::{is_block, matching_block, probe};
 use super::templates::{in_templates, is_hard_coded};
 use super::verify::{Verdict, Verifier};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::inject::{InjectedChange, above_limit};
-use crate::manifest::path::{self, Segment, Shape, dotted, segments};
+use crate::manifest::path::{self, Shape, dotted, segments};
 use crate::manifest::{chart_template, gotmpl};
 use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::narrow;
@@ -81,13 +80,11 @@ pub(crate) fn place(
             return Err(PlacementError::AboveLimit { origin: selected.pipeline.label(), reason });
         }
         verifier.goal.insert(name.clone(), before.overlaid(desired));
-        let (workload, changed) = (lookup.workload.to_string(), desired.changes_from(before));
-        changes.extend((!changed.is_empty()).then(|| InjectedChange {
-            workload,
-            container: name.clone(),
-            before: *before,
-            changed,
-        }));
+        let changed = desired.changes_from(before);
+        if !changed.is_empty() {
+            let (workload, container) = (lookup.workload.to_string(), name.clone());
+            changes.push(InjectedChange { workload, container, before: *before, changed });
+        }
     }
     let edits = lookup.snapshot.edits.clone();
     let mut search = Search { verifier, generators, desired, edits, current, shared_with: BTreeSet::new(), unverified };
@@ -149,11 +146,8 @@ fn block_path(
         let holds_block =
             |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
         let path = path.filter(|path| holds_block(json::get(object, path)));
-        return path.ok_or_else(|| PlacementError::NoEffect {
-            container: name,
-            origin: format!("{given} of {origin}"),
-            is_hard_coded: false,
-        });
+        let origin = format!("{given} of {origin}");
+        return path.ok_or(PlacementError::NoEffect { container: name, origin, is_hard_coded: false });
     }
     let conventional =
         segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
@@ -161,15 +155,8 @@ fn block_path(
         (lookup.choice.values_file.is_some() && json::get(object, &conventional).is_object()).then_some(conventional);
     let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release.as_str() } else { "" };
     let path = matching_block(lookup, release, object, container, &desired[container]).or(conventional);
-    path.ok_or_else(|| PlacementError::UnknownKey {
-        container: name,
-        reason: incomplete_reason.unwrap_or_default().to_owned(),
-    })
-}
-
-/// The rest of a `--values-path` after the path of a values layer.
-fn path_below_layer(layer: &[Segment], given: &str) -> Option<JsonPath> {
-    segments(given).strip_prefix(segments(&dotted(layer)).as_slice()).filter(|rest| !rest.is_empty()).map(<[_]>::to_vec)
+    let reason = incomplete_reason.unwrap_or_default().to_owned();
+    path.ok_or(PlacementError::UnknownKey { container: name, reason })
 }
 
 impl Search<'_> {
@@ -226,37 +213,20 @@ impl Search<'_> {
         let (selected, choice) = (self.verifier.selected, self.verifier.lookup.choice);
         let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
-        let mut candidates =
-            match (&resolved.leaf, &selected.rendered, choice.values_paths.get(container).zip(choice.path())) {
-                (_, None, _) => in_values(lookup, resolved, &self.verifier.blocks[container], Shape::Block),
-                (_, _, Some((given, file))) => {
-                    let layers = in_values(lookup, resolved, &[], Shape::Block).into_iter();
-                    let layers = layers.filter_map(|layer| {
-                        Some(EditLocation {
-                            path: [layer.path.clone(), path_below_layer(&layer.path, given)?].concat(),
-                            ..layer
-                        })
-                    });
-                    let path = |index| [vec![Segment::Document(index)], segments(given)].concat();
-                    let documents = 0..snapshot.documents(file).len().max(1);
-                    layers
-                        .chain(
-                            documents.map(|index| {
-                                EditLocation::new(file, path(index), Shape::Block, Preference::LastResort)
-                            }),
-                        )
-                        .collect()
+        let given = choice.values_paths.get(container).zip(choice.path());
+        let mut candidates = match (&resolved.leaf, &selected.rendered, given) {
+            (_, None, _) => in_values(lookup, resolved, &self.verifier.blocks[container], Shape::Block),
+            (_, _, Some((path, file))) => at_values_path(lookup, resolved, file, path),
+            (Build::Helm(helm), ..) => {
+                let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
+                if keys.is_empty() {
+                    in_templates(lookup, resolved, &self.current[container])
+                } else {
+                    keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
                 }
-                (Build::Helm(helm), ..) => {
-                    let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
-                    if keys.is_empty() {
-                        in_templates(lookup, resolved, &self.current[container])
-                    } else {
-                        keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
-                    }
-                }
-                (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container, self.desired),
-            };
+            }
+            (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container, self.desired),
+        };
         // `--file` may also just select the environment, by naming a file that holds no resources.
         if let Some(file) = choice.path().filter(|file| !is_kustomization(file))
             && (choice.values_file.is_some() || candidates.iter().any(|location| location.file == file))
@@ -287,11 +257,7 @@ impl Search<'_> {
         while !values.is_empty() {
             let edits = self.write(location, &values)?;
             let base = self.verifier.lookup.snapshot.edits;
-            let edited = edits
-                .iter()
-                .filter(|(file, text)| base.get(*file) != Some(text))
-                .map(|(file, _)| file.as_str())
-                .collect();
+            let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
             let (current, shared) = match self.verifier.check(&edits, &edited) {
                 Verdict::Clean(current, shared) => (current, shared),
                 Verdict::Broken => return Ok(()),

@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
-use crate::repository::discovery::pipeline::{ParentStage, ResolvedPipeline, narrow};
+use crate::repository::discovery::pipeline::{ParentStage, narrow};
 use crate::repository::discovery::select::{Lookup, SelectedSource};
 use crate::repository::files::{Edits, Snapshot, child, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, differences, string};
@@ -51,7 +51,7 @@ impl Verifier<'_> {
     pub(crate) fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Verdict {
         let Lookup { catalog, snapshot: before, .. } = self.lookup;
         let (after, old) = (Snapshot { edits, ..before }, &self.selected.resolved);
-        let Some(new) = self.selected.pipeline.resolve(catalog, after) else { return Verdict::Broken };
+        let Ok(new) = self.selected.pipeline.resolve(catalog, after) else { return Verdict::Broken };
         for (old, new) in
             old.parents.iter().zip(&new.parents).filter(|(old, new)| !Arc::ptr_eq(&old.output, &new.output))
         {
@@ -145,9 +145,7 @@ impl Verifier<'_> {
         after: Snapshot<'_>,
         edited: &BTreeSet<&str>,
     ) -> Result<bool, String> {
-        let resolve = |snapshot| {
-            owner.pipeline.try_resolve(self.lookup.catalog, snapshot).map(|ResolvedPipeline { leaf, .. }| leaf)
-        };
+        let resolve = |snapshot| owner.pipeline.resolve(self.lookup.catalog, snapshot).map(|resolved| resolved.leaf);
         // A sibling from the same parent build has already been compared.
         let (ours, theirs) = (&self.selected.pipeline, &owner.pipeline);
         let is_sibling = ours.root == theirs.root && ours.hops.starts_with(&theirs.hops[..theirs.hops.len() - 1]);
@@ -210,12 +208,11 @@ impl Verifier<'_> {
     /// through a symbolic link.
     fn undeclared_releases(&self, helm: &HelmBuild, file: &str) -> Vec<Build> {
         let (catalog, files) = (self.lookup.catalog, &self.lookup.catalog.files);
-        let (chart, release, namespace) = (&helm.chart, &helm.release, &helm.namespace);
         let mut candidates = BTreeSet::new();
         if helm.files.iter().any(|values| files.resolve(values) == file) {
             candidates.extend(files.links_to(file).into_iter().filter(|link| !files.is_chart_testing_link(link)));
         }
-        if let ChartSource::Local(chart) = chart
+        if let ChartSource::Local(chart) = &helm.chart
             && (files.resolve(&default_values(chart)) == file || file.starts_with(&child(chart, "templates/")))
         {
             candidates.extend(values_variants(files, chart));
@@ -224,21 +221,18 @@ impl Verifier<'_> {
                 candidates.extend(catalog.values_outside_chart(chart));
             }
         }
-        let uses_values = |build: &Build, values: &str| matches!(build, Build::Helm(helm) if helm.files.iter().any(|file| file == values));
-        let is_declared = |values: &&str| {
-            let declared = catalog.owners.iter().flat_map(|owner| [&owner.pipeline.root, &owner.leaf]);
-            self.selected.resolved.builds().chain(declared).any(|build| uses_values(build, values))
-        };
+        let declared = catalog.owners.iter().flat_map(|owner| [&owner.pipeline.root, &owner.leaf]);
+        for build in self.selected.resolved.builds().chain(declared) {
+            if let Build::Helm(declared) = build {
+                candidates.retain(|values| !declared.files.iter().any(|file| file == values));
+            }
+        }
         let build = |layers: &[&str]| {
-            let (chart, release, namespace) = (chart.clone(), release.clone(), namespace.clone());
+            let (chart, release, namespace) = (helm.chart.clone(), helm.release.clone(), helm.namespace.clone());
             let files = layers.iter().map(|layer| (*layer).to_owned()).collect();
             Build::Helm(HelmBuild { chart, release, namespace, files, ..HelmBuild::default() })
         };
-        let mut builds = candidates
-            .into_iter()
-            .filter(|values| !is_declared(values))
-            .map(|values| build(&[values]))
-            .collect::<Vec<_>>();
+        let mut builds = candidates.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
         if self.selected.pipeline.hops.is_empty() && helm.inherits && helm.files == [file] {
             builds.extend(catalog.values_on_top_of(file).into_iter().map(|values| build(&[file, values])));
         }
