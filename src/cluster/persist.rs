@@ -252,9 +252,8 @@ fn pod_from_template(
     let kind = reference.kind.pod_owner();
     let mut spec = template["spec"].clone();
     for container in overrides.into_iter().flat_map(|template| &template.containers) {
-        let list = if container.init { "initContainers" } else { "containers" };
         // The template may have changed since `overrides` was read.
-        if let Some(target) = spec[list].get_mut(container.position) {
+        if let Some(target) = spec[container.list].get_mut(container.position) {
             target["resources"] = json!(container.block);
         }
     }

@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::cluster::ClusterError;
-use crate::cluster::persist::{AdmissionRejection, PolicyClient};
+use crate::cluster::persist::{AdmissionFuture, AdmissionRejection, PolicyClient};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::{
     self, InstalledPolicy, PersistDecision, PersistOutcome, PersistRequest, PolicyBlocks, PolicyManifest, PolicyRole,
@@ -94,7 +93,9 @@ async fn verify_active(
         (PolicyType::Warning, _) | (PolicyType::Pods, None) => Ok(Ok(())),
         (PolicyType::Template, _) => {
             let send_probe = || probe(policies, workload, &manifest.blocks);
-            probe_until(send_probe, |response| persist::has_desired_blocks(response, want, &manifest.revision)).await
+            let revision = Some(manifest.revision.as_str());
+            probe_until(send_probe, |response| response.revision.as_deref() == revision && response.has_blocks(want))
+                .await
         }
         (PolicyType::Pods, Some(owner)) => {
             probe_until(|| policies.dry_run_create_pod(workload, owner, None), |response| response.has_blocks(want))
@@ -103,7 +104,7 @@ async fn verify_active(
     }
 }
 
-type ProbeFuture<'a> = BoxFuture<'a, Result<Result<TemplateResources, AdmissionRejection>, ClusterError>>;
+type ProbeFuture<'a> = AdmissionFuture<'a, TemplateResources>;
 
 fn probe<'a>(policies: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: &'a PolicyBlocks) -> ProbeFuture<'a> {
     Box::pin(async move {
@@ -140,18 +141,28 @@ async fn probe_until<'a>(
     }
 }
 
-/// A workload's policies. Without read permission, assumes there are none unless a dry run shows one.
+/// A workload's policies. Without read permission, assumes there are none, but fails if a dry run shows a pending one.
 pub(crate) async fn read_policies(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,
     recorded: Option<&str>,
 ) -> Result<Vec<InstalledPolicy>, ClusterError> {
     match policies.installed(Some(workload)).await {
-        Err(ClusterError::Forbidden { .. }) => {
-            ensure_none_pending(policies, workload, recorded).await.map(|()| Vec::new())
-        }
-        response => response,
+        Err(ClusterError::Forbidden { .. }) => {}
+        response => return response,
     }
+    let Some(template) = policies.template(workload).await? else { return Ok(Vec::new()) };
+    let revision = match policies.probe(workload, &Probe::new(&template, &BTreeMap::new())).await {
+        Ok(Ok(response)) => response.revision.filter(|revision| template.revision.as_ref() != Some(revision)),
+        // The dry run failed, so trust the record.
+        Ok(Err(_)) | Err(_) => recorded.map(str::to_owned),
+    };
+    let Some(revision) = revision else { return Ok(Vec::new()) };
+    let name = persist::policy_name(PolicyType::Template, workload);
+    Err(ClusterError::Forbidden {
+        operation: format!("the admission policy for pending revision {revision} of {workload} must be removed first"),
+        reason: format!("an administrator can remove it: kubectl delete mutatingadmissionpolicybinding {name}"),
+    })
 }
 
 /// Removes the policy of a pending revision and returns that revision. Values that are already in the template stay
@@ -202,27 +213,6 @@ pub(crate) async fn remove_pending_policy(
     }
 }
 
-/// Fails if a policy is pending. Uses a dry run, for users who cannot read policies.
-async fn ensure_none_pending(
-    policies: &dyn PolicyClient,
-    workload: &WorkloadRef,
-    recorded: Option<&str>,
-) -> Result<(), ClusterError> {
-    let Some(template) = policies.template(workload).await? else { return Ok(()) };
-    let response = policies.probe(workload, &Probe::new(&template, &BTreeMap::new())).await;
-    let revision = match response {
-        Ok(Ok(response)) => response.revision.filter(|revision| template.revision.as_ref() != Some(revision)),
-        // The dry run failed, so trust the record.
-        Ok(Err(_)) | Err(_) => recorded.map(str::to_owned),
-    };
-    let Some(revision) = revision else { return Ok(()) };
-    let name = persist::policy_name(PolicyType::Template, workload);
-    Err(ClusterError::Forbidden {
-        operation: format!("the admission policy for pending revision {revision} of {workload} must be removed first"),
-        reason: format!("an administrator can remove it: kubectl delete mutatingadmissionpolicybinding {name}"),
-    })
-}
-
 /// The revision that a template update would write now, according to a dry run. `None` if there is none or the dry run
 /// failed.
 pub(crate) async fn pending_revision(
@@ -248,10 +238,12 @@ pub(crate) async fn remove_policies(
         && policies.template(workload).await?.is_some()
     {
         let base = blocks.base();
-        let verified =
-            probe_until(|| probe(policies, workload, blocks), |response| persist::has_base_blocks(response, &base))
-                .await?;
-        if let Err(AdmissionRejection(reason)) = verified {
+        // Containers that are no longer in the template are ignored.
+        let is_unmutated = |response: &TemplateResources| {
+            base.iter().all(|(name, block)| response.get(name).is_none_or(|current| current == block))
+        };
+        if let Err(AdmissionRejection(reason)) = probe_until(|| probe(policies, workload, blocks), is_unmutated).await?
+        {
             let operation = format!("cannot verify removal of the admission policy of {workload}");
             return Err(ClusterError::Unknown { operation, reason });
         }

@@ -89,12 +89,8 @@ fn min_collision_count(set: &ReplicaSet) -> Option<i64> {
 
 /// The write that retires the hash label of an edited ReplicaSet, or `None` if it is already retired.
 pub(super) fn retire_hash(snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
-    let count = snapshot
-        .replica_sets
-        .iter()
-        .filter_map(min_collision_count)
-        .max()
-        .filter(|count| *count > collision_count(snapshot))?;
+    let needed = snapshot.replica_sets.iter().filter_map(min_collision_count).max();
+    let count = needed.filter(|count| *count > collision_count(snapshot))?;
     let operation = json!({"op": "add", "path": "/status/collisionCount", "value": count});
     Some(AdoptionWrite::Status(with_resource_version(snapshot.resource_version(), vec![operation])))
 }
@@ -111,12 +107,8 @@ fn edit_stable_replica_set(
     let is_restored = adoption.is_undo && min_collision_count(stable).is_some_and(|needed| needed > count);
     let mut annotations = stable.meta("annotations").clone();
     annotations[MIN_COLLISION_COUNT] = (count + i64::from(!is_restored)).to_string().into();
-    copy_resources(
-        stable,
-        template,
-        &adoption.desired,
-        Some(json!({"op": "add", "path": "/metadata/annotations", "value": annotations})),
-    )
+    let annotate = json!({"op": "add", "path": "/metadata/annotations", "value": annotations});
+    copy_resources(stable, template, &adoption.desired, Some(annotate))
 }
 
 /// Makes the stable ReplicaSet the current one again, once the template has the values.

@@ -24,14 +24,12 @@ pub(crate) use canonical::quote_quantities;
 pub(crate) use defaulting::with_live_requests;
 pub(crate) use ownership::disown_strategy;
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::model::workload::WorkloadKind;
-use super::persist::{ResourceBlock, TemplateResources};
+use super::persist::{ResourceBlocks, TemplateResources};
 
 /// The planned template change. Recorded before the first write.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -39,10 +37,10 @@ use super::persist::{ResourceBlock, TemplateResources};
 pub struct Adoption {
     /// The desired resources, by container.
     #[serde(rename = "want")]
-    pub desired: BTreeMap<String, ResourceBlock>,
+    pub desired: ResourceBlocks,
     /// The previous resources.
     #[serde(rename = "had")]
-    pub previous: BTreeMap<String, ResourceBlock>,
+    pub previous: ResourceBlocks,
     /// `spec.updateStrategy` before the hold. Null for a Deployment or Rollout, which is paused instead.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub strategy: Value,
@@ -101,7 +99,7 @@ impl Adoption {
 
     /// Whether the template has the values.
     pub fn is_in_template(&self, snapshot: &WorkloadSnapshot) -> bool {
-        snapshot.template().is_some_and(|template| has_resources(&template, &self.desired))
+        snapshot.template().is_some_and(|template| template.has_equivalent_blocks(&self.desired))
     }
 
     /// Whether the template is unchanged apart from the adopted resources.
@@ -121,7 +119,7 @@ impl Adoption {
         response: &Value,
     ) -> bool {
         let has_values =
-            TemplateResources::of(response).is_some_and(|template| has_resources(&template, &self.desired));
+            TemplateResources::of(response).is_some_and(|template| template.has_equivalent_blocks(&self.desired));
         match write {
             AdoptionWrite::Workload(_) => {
                 !(has_values || self.manifest_deadline.is_some())
@@ -135,9 +133,4 @@ impl Adoption {
             AdoptionWrite::Status(_) | AdoptionWrite::DeleteReplicaSet { .. } | AdoptionWrite::Pod { .. } => false,
         }
     }
-}
-
-/// Whether the template has these resources, compared by value.
-fn has_resources(template: &TemplateResources, blocks: &BTreeMap<String, ResourceBlock>) -> bool {
-    blocks.iter().all(|(name, block)| template.get(name).is_some_and(|current| current.is_same(block)))
 }

@@ -1,14 +1,12 @@
 //! Planning an adoption, or refusing a workload that cannot be held safely.
 
-use std::collections::BTreeMap;
-
 use jiff::Timestamp;
 
 use super::snapshot::{WorkloadSnapshot, exact_template_digest};
-use super::{Adoption, argo, has_resources};
+use super::{Adoption, argo};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadKind;
-use crate::core::persist::ResourceBlock;
+use crate::core::persist::ResourceBlocks;
 
 /// The result of planning.
 #[derive(Clone, PartialEq, Debug)]
@@ -34,7 +32,7 @@ pub(crate) fn plan_adoption(
             "takes its template from another workload (workloadRef): change that workload".into(),
         );
     }
-    let (mut desired, mut previous) = (BTreeMap::new(), BTreeMap::new());
+    let (mut desired, mut previous) = (ResourceBlocks::new(), ResourceBlocks::new());
     for (name, values) in values {
         let Some(block) = template.get(name) else {
             return AdoptionPlan::Refused(format!("has no container {name} in its template"));
@@ -47,7 +45,7 @@ pub(crate) fn plan_adoption(
 
 /// Plans to undo a finished adoption. `None` if the template no longer has its values.
 pub(crate) fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionPlan> {
-    let template = snapshot.template().filter(|template| has_resources(template, &earlier.desired))?;
+    let template = snapshot.template().filter(|template| template.has_equivalent_blocks(&earlier.desired))?;
     if let Some(managed_by) = template.managed_by {
         let source = managed_by.source();
         let reason = format!(
@@ -63,8 +61,8 @@ pub(crate) fn plan_undo(earlier: &Adoption, snapshot: &WorkloadSnapshot) -> Opti
 
 fn plan_change(
     snapshot: &WorkloadSnapshot,
-    desired: BTreeMap<String, ResourceBlock>,
-    previous: BTreeMap<String, ResourceBlock>,
+    desired: ResourceBlocks,
+    previous: ResourceBlocks,
     manifest_deadline: Option<Timestamp>,
 ) -> AdoptionPlan {
     if let Some(reason) = unsupported_strategy(snapshot) {
@@ -84,14 +82,13 @@ fn plan_change(
     if let Some(reason) = rollout_in_progress(snapshot, &previous) {
         return AdoptionPlan::Refused(reason);
     }
-    let (template_digest, strategy) = (snapshot.template_digest(&desired), snapshot.strategy().clone());
-    let exact_digest = Some(exact_template_digest(snapshot.kind, &snapshot.workload["spec"]["template"], &desired));
+    let template = &snapshot.workload["spec"]["template"];
     let adoption = Adoption {
+        strategy: snapshot.strategy().clone(),
+        template_digest: snapshot.template_digest(&desired),
+        exact_template_digest: Some(exact_template_digest(snapshot.kind, template, &desired)),
         desired,
         previous,
-        strategy,
-        template_digest,
-        exact_template_digest: exact_digest,
         manifest_deadline,
         is_undo: false,
     };
@@ -116,15 +113,14 @@ fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
 /// Refuses a partitioned StatefulSet whose `currentRevision` cannot advance. Ordinals below the partition are created
 /// from that revision, so they would get the old values.
 fn stalled_partition(snapshot: &WorkloadSnapshot) -> Option<String> {
-    let has_partition =
-        snapshot.strategy()["rollingUpdate"]["partition"].as_i64().is_some_and(|partition| partition > 0);
+    let has_partition = snapshot.partition().is_some_and(|partition| partition > 0);
     (has_partition && !snapshot.is_complete()).then(|| {
         "has a partition and pods that are missing, not ready or terminating: wait until all are ready".to_owned()
     })
 }
 
 /// Refuses a rollout in progress: pods of an older template would count as up to date.
-fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &BTreeMap<String, ResourceBlock>) -> Option<String> {
+fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &ResourceBlocks) -> Option<String> {
     match snapshot.kind {
         WorkloadKind::Deployment => {
             let (template, digest) = (snapshot.template()?, snapshot.template_digest(changed));
@@ -142,10 +138,7 @@ fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &BTreeMap<String, R
             let older = snapshot.outdated_pods().map(|pod| &*pod.name).collect::<Vec<_>>();
             let first = older.first()?;
             let others = if older.len() > 1 { format!(" and {} more", older.len() - 1) } else { String::new() };
-            let reason = match (
-                snapshot.strategy()["type"].as_str(),
-                snapshot.strategy()["rollingUpdate"]["partition"].as_i64(),
-            ) {
+            let reason = match (snapshot.strategy()["type"].as_str(), snapshot.partition()) {
                 (Some("OnDelete"), _) => "with the OnDelete strategy, they stay until they are deleted",
                 (_, Some(1..)) => "its partition excludes them",
                 _ => "wait for the rollout with `kubectl rollout status`",

@@ -35,11 +35,11 @@ pub struct AdoptableValues {
 
 /// The values that may be adopted now.
 pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<AdoptableValues, PreflightError> {
-    let run =
-        record.run.as_ref().ok_or_else(|| PreflightError::Adoption(AdoptionError::NoValidatedRun(workload.clone())))?;
+    let refuse = |error| Err(PreflightError::Adoption(error));
+    let Some(run) = &record.run else { return refuse(AdoptionError::NoValidatedRun(workload.clone())) };
     let (number, started) = (run.started.run, &run.started);
     let Stage::Ended { outcome, .. } = &run.stage else {
-        return Err(PreflightError::Adoption(AdoptionError::RunUnfinished { workload: workload.clone(), run: number }));
+        return refuse(AdoptionError::RunUnfinished { workload: workload.clone(), run: number });
     };
     let (target, revision) = (started.target.clone(), started.revision.clone());
     let is_persisted = *outcome == RunOutcome::Persisted;
@@ -52,20 +52,13 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
     if let Some(values) = &restored
         && let Some(aborted) = record.unvalidated_run(values)
     {
-        return Err(PreflightError::Adoption(AdoptionError::RestoredValuesNotValidated {
-            workload: workload.clone(),
-            run: aborted,
-            values: values.clone(),
-        }));
+        let (workload, values) = (workload.clone(), values.clone());
+        return refuse(AdoptionError::RestoredValuesNotValidated { workload, run: aborted, values });
     }
     let restored = restored.and_then(|target| Recommendation::new(workload.clone(), target).ok());
     let Some(restored) = restored else {
         let outcome = outcome_name(outcome);
-        return Err(PreflightError::Adoption(AdoptionError::RunNotValidated {
-            workload: workload.clone(),
-            run: number,
-            outcome,
-        }));
+        return refuse(AdoptionError::RunNotValidated { workload: workload.clone(), run: number, outcome });
     };
     let (target, revision) = (restored.containers().clone(), Revision::of(&restored));
     let start = RunStarted {
@@ -155,21 +148,18 @@ pub(crate) fn check_workload(
     {
         return Some(error);
     }
-    if let Some(managed_by) = template.and_then(|template| template.managed_by).filter(|_| until.is_none()) {
-        return Some(PreflightError::Adoption(AdoptionError::ManagedByTool { workload: workload.clone(), managed_by }));
-    }
-    if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
-        return Some(PreflightError::Adoption(AdoptionError::ManifestSetsHoldField {
-            workload: workload.clone(),
-            field,
-        }));
-    }
-    match plan_adoption(snapshot, target, until) {
-        AdoptionPlan::Refused(reason) => {
-            Some(PreflightError::Adoption(AdoptionError::AdoptionRefused { workload: workload.clone(), reason }))
-        }
-        AdoptionPlan::Adoption(_) | AdoptionPlan::NotObserved => None,
-    }
+    let workload = workload.clone();
+    let error = if let Some(managed_by) = template.and_then(|template| template.managed_by).filter(|_| until.is_none())
+    {
+        AdoptionError::ManagedByTool { workload, managed_by }
+    } else if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
+        AdoptionError::ManifestSetsHoldField { workload, field }
+    } else if let AdoptionPlan::Refused(reason) = plan_adoption(snapshot, target, until) {
+        AdoptionError::AdoptionRefused { workload, reason }
+    } else {
+        return None;
+    };
+    Some(PreflightError::Adoption(error))
 }
 
 /// Warnings about tools that may release the workload early, where that cannot be checked.

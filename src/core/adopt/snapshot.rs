@@ -9,7 +9,7 @@ use super::{Adoption, argo};
 use crate::core::digest::hex_digest;
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadKind;
-use crate::core::persist::{ResourceBlock, TemplateResources};
+use crate::core::persist::{ResourceBlocks, TemplateResources};
 
 /// A partition above every possible ordinal.
 pub(super) const HOLD_PARTITION: i64 = i32::MAX as i64;
@@ -55,7 +55,7 @@ impl WorkloadSnapshot {
     pub(super) fn is_observed(&self) -> bool {
         let status = &self.workload["status"];
         let observed_generation = status["observedGeneration"].as_i64().or_else(|| argo::observed_generation(status));
-        observed_generation.is_some() && observed_generation >= self.workload["metadata"]["generation"].as_i64()
+        observed_generation.is_some() && observed_generation >= self.generation()
     }
 
     /// Whether the controller counts every pod as updated. Its cache may lag, so releasing the workload before then
@@ -81,13 +81,16 @@ impl WorkloadSnapshot {
         &self.workload["spec"]["updateStrategy"]
     }
 
+    pub(super) fn partition(&self) -> Option<i64> {
+        self.strategy()["rollingUpdate"]["partition"].as_i64()
+    }
+
     /// Whether a template change would replace no pod.
     pub fn is_held(&self) -> bool {
         match self.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => self.workload["spec"]["paused"] == true,
             WorkloadKind::StatefulSet => {
-                self.strategy()["type"] == "OnDelete"
-                    || self.strategy()["rollingUpdate"]["partition"].as_i64() == Some(HOLD_PARTITION)
+                self.strategy()["type"] == "OnDelete" || self.partition() == Some(HOLD_PARTITION)
             }
             WorkloadKind::DaemonSet => self.strategy()["type"] == "OnDelete",
             WorkloadKind::ReplicaSet | WorkloadKind::Job => true,
@@ -96,10 +99,9 @@ impl WorkloadSnapshot {
 
     /// Whether this adoption holds the workload. `OnDelete` may be the user's own strategy.
     pub(super) fn is_held_for(&self, adoption: &Adoption) -> bool {
-        let partition = |strategy: &Value| strategy["rollingUpdate"]["partition"].as_i64();
         match self.kind {
             WorkloadKind::Deployment | WorkloadKind::Rollout => self.is_held(),
-            WorkloadKind::StatefulSet => partition(self.strategy()) == Some(HOLD_PARTITION),
+            WorkloadKind::StatefulSet => self.partition() == Some(HOLD_PARTITION),
             WorkloadKind::DaemonSet => self.is_held() && adoption.strategy["type"] != "OnDelete",
             WorkloadKind::ReplicaSet | WorkloadKind::Job => false,
         }
@@ -136,7 +138,7 @@ impl WorkloadSnapshot {
         TemplateResources::of(&self.workload)
     }
 
-    pub(super) fn template_digest(&self, changed: &BTreeMap<String, ResourceBlock>) -> String {
+    pub(super) fn template_digest(&self, changed: &ResourceBlocks) -> String {
         template_digest(&self.workload["spec"]["template"], changed)
     }
 
@@ -179,31 +181,21 @@ impl ReplicaSet {
         &self,
         template: &TemplateResources,
         expected_digest: &str,
-        changed: &BTreeMap<String, ResourceBlock>,
+        changed: &ResourceBlocks,
     ) -> bool {
         self.differs_only_in_resources(expected_digest, changed) && self.has_resources_of(template, changed)
     }
 
-    pub(super) fn differs_only_in_resources(
-        &self,
-        expected_digest: &str,
-        changed: &BTreeMap<String, ResourceBlock>,
-    ) -> bool {
+    pub(super) fn differs_only_in_resources(&self, expected_digest: &str, changed: &ResourceBlocks) -> bool {
         template_digest(&self.0["spec"]["template"], changed) == expected_digest
     }
 
-    pub(super) fn has_resources_of(
-        &self,
-        template: &TemplateResources,
-        changed: &BTreeMap<String, ResourceBlock>,
-    ) -> bool {
+    pub(super) fn has_resources_of(&self, template: &TemplateResources, changed: &ResourceBlocks) -> bool {
         let current = TemplateResources::of(&self.0);
-        let is_same = |name: &String| match (current.as_ref().and_then(|current| current.get(name)), template.get(name))
-        {
-            (Some(current), Some(block)) => current.is_same(block),
-            _ => false,
-        };
-        changed.keys().all(is_same)
+        changed.keys().all(|name| {
+            let blocks = current.as_ref().and_then(|current| current.get(name)).zip(template.get(name));
+            blocks.is_some_and(|(current, block)| current.is_same(block))
+        })
     }
 }
 
@@ -214,7 +206,7 @@ fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
 }
 
 /// A template without the resources of these containers, and without the label that the Deployment controller adds.
-pub(super) fn without_resources(template: &Value, changed: &BTreeMap<String, ResourceBlock>) -> Value {
+pub(super) fn without_resources(template: &Value, changed: &ResourceBlocks) -> Value {
     let mut rest = template.clone();
     if let Some(labels) = rest.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(HASH);
@@ -230,16 +222,12 @@ pub(super) fn without_resources(template: &Value, changed: &BTreeMap<String, Res
 }
 
 /// A digest of [`without_resources`] that ignores empty fields.
-pub(super) fn template_digest(template: &Value, changed: &BTreeMap<String, ResourceBlock>) -> String {
+pub(super) fn template_digest(template: &Value, changed: &ResourceBlocks) -> String {
     digest(without_empty_fields(without_resources(template, changed)))
 }
 
 /// A digest of [`without_resources`] that changes whenever the workload's controller would see a change.
-pub(super) fn exact_template_digest(
-    kind: WorkloadKind,
-    template: &Value,
-    changed: &BTreeMap<String, ResourceBlock>,
-) -> String {
+pub(super) fn exact_template_digest(kind: WorkloadKind, template: &Value, changed: &ResourceBlocks) -> String {
     let mut rest = without_resources(template, changed);
     // Some API server versions write `creationTimestamp: null`.
     if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {

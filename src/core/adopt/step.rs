@@ -10,15 +10,13 @@
 //! A crash in between leaves a held workload with the validated template. If a user releases it, a normal rollout
 //! applies those values.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
 
 use super::snapshot::{HOLD_PARTITION, ReplicaSet, WorkloadSnapshot};
-use super::{Adoption, argo, has_resources};
+use super::{Adoption, argo};
 use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadKind;
-use crate::core::persist::{ResourceBlock, TemplateResources};
+use crate::core::persist::{ResourceBlocks, TemplateResources};
 
 /// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
 const REVISION_HASH: &str = "controller-revision-hash";
@@ -72,10 +70,10 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
         return release_for_rollout(adoption, snapshot, "its template cannot be read".to_owned());
     };
     let is_otherwise_unchanged = adoption.is_otherwise_unchanged(snapshot.kind, &snapshot.workload);
-    if is_otherwise_unchanged && has_resources(&template, &adoption.desired) {
+    if is_otherwise_unchanged && template.has_equivalent_blocks(&adoption.desired) {
         return settle(adoption, snapshot, &template);
     }
-    if !is_otherwise_unchanged || !has_resources(&template, &adoption.previous) {
+    if !is_otherwise_unchanged || !template.has_equivalent_blocks(&adoption.previous) {
         let change =
             if is_otherwise_unchanged { "the resources to other values" } else { "more than the validated values" };
         return release_for_rollout(adoption, snapshot, format!("its manifest changes {change}"));
@@ -90,10 +88,8 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
         (Some(_), false) => AdoptionStep::Write(vec![patch(snapshot, vec![hold(snapshot)])]),
         (None, is_held) => {
             let hold_operation = (!is_held).then(|| hold(snapshot));
-            AdoptionStep::Write(vec![patch(
-                snapshot,
-                hold_operation.into_iter().chain(resource_operations(&template, &adoption.desired)).collect(),
-            )])
+            let operations = hold_operation.into_iter().chain(resource_operations(&template, &adoption.desired));
+            AdoptionStep::Write(vec![patch(snapshot, operations.collect())])
         }
     }
 }
@@ -187,7 +183,7 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
 pub(super) fn copy_resources(
     set: &ReplicaSet,
     template: &TemplateResources,
-    changed: &BTreeMap<String, ResourceBlock>,
+    changed: &ResourceBlocks,
     extra_operation: Option<Value>,
 ) -> Option<AdoptionWrite> {
     let resources = changed.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
@@ -196,14 +192,12 @@ pub(super) fn copy_resources(
 
 fn patch_replica_set(
     set: &ReplicaSet,
-    desired: &BTreeMap<String, ResourceBlock>,
+    desired: &ResourceBlocks,
     extra_operation: Option<Value>,
 ) -> Option<AdoptionWrite> {
     let current = TemplateResources::of(&set.0)?;
-    let patch = with_resource_version(
-        set.meta("resourceVersion"),
-        resource_operations(&current, desired).chain(extra_operation).collect(),
-    );
+    let operations = resource_operations(&current, desired).chain(extra_operation).collect();
+    let patch = with_resource_version(set.meta("resourceVersion"), operations);
     Some(AdoptionWrite::ReplicaSet { name: set.name().to_owned(), patch })
 }
 
@@ -260,11 +254,10 @@ fn hold(snapshot: &WorkloadSnapshot) -> Value {
 /// JSON patch operations that replace the containers' `resources`.
 fn resource_operations<'a>(
     template: &'a TemplateResources,
-    desired: &'a BTreeMap<String, ResourceBlock>,
+    desired: &'a ResourceBlocks,
 ) -> impl Iterator<Item = Value> + 'a {
     template.containers.iter().filter_map(|container| {
-        let list = if container.init { "initContainers" } else { "containers" };
-        let path = format!("/spec/template/spec/{list}/{}/resources", container.position);
+        let path = format!("/spec/template/spec/{}/{}/resources", container.list, container.position);
         Some(json!({"op": "add", "path": path, "value": desired.get(&container.name)?}))
     })
 }

@@ -3,6 +3,8 @@
 pub(crate) mod preflight;
 pub(crate) mod recheck;
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::analysis::measurement::MeasurementOutcome;
@@ -87,19 +89,16 @@ impl Checks {
 /// Whether, in every step that added pods, the last measurement of each evaluator passed or did not apply, and at least
 /// one passed.
 fn metrics_passed(steps: &[StepRecord]) -> bool {
+    let has_passed = |step: &StepRecord| {
+        let outcomes = step.measurements.iter().map(|measurement| (&measurement.evaluator, &measurement.outcome));
+        let last = outcomes.collect::<BTreeMap<_, _>>();
+        last.values().all(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped)))
+            && last.values().any(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass)))
+    };
     let mut previous_pods = 0;
     let mut measured = steps
         .iter()
         .filter(|step| std::mem::replace(&mut previous_pods, step.pods) < step.pods || !step.measurements.is_empty())
         .peekable();
-    measured.peek().is_some()
-        && measured.all(|step| {
-            let last = step
-                .measurements
-                .iter()
-                .map(|measurement| (&measurement.evaluator, &measurement.outcome))
-                .collect::<std::collections::BTreeMap<_, _>>();
-            last.values().all(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped)))
-                && last.values().any(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass)))
-        })
+    measured.peek().is_some() && measured.all(has_passed)
 }

@@ -25,20 +25,13 @@ impl SafetyChecks {
         let lacks_adopt = policy.verify_startup == Some(StartupMode::Replace) && policy.persist != Persist::Adopt;
         let unhealthy = recheck::refusal(&spec.recommendation.workload, record, &self.unhealthy);
         let unhealthy = unhealthy.filter(|_| !policy.persist.is_none() && !policy.allow_unhealthy);
-        [
-            lacks_adopt.then_some(PreflightError::StartupCheck(StartupCheckError::ReplaceRequiresAdopt)),
-            self.startup_refusal.clone(),
-            unhealthy,
-        ]
-        .into_iter()
-        .flatten()
+        let lacks_adopt = lacks_adopt.then_some(PreflightError::StartupCheck(StartupCheckError::ReplaceRequiresAdopt));
+        [lacks_adopt, self.startup_refusal.clone(), unhealthy].into_iter().flatten()
     }
 
     pub fn notes(&self, spec: &RunSpec) -> impl Iterator<Item = String> {
-        self.startup_warning
-            .clone()
-            .into_iter()
-            .chain(recheck::describe(&self.unhealthy).filter(|_| spec.policy.allow_unhealthy))
+        let unhealthy = recheck::describe(&self.unhealthy).filter(|_| spec.policy.allow_unhealthy);
+        self.startup_warning.clone().into_iter().chain(unhealthy)
     }
 }
 

@@ -35,15 +35,10 @@ pub(crate) fn unhealthy_pods<'a>(
     let periods = values.iter().map(|(name, values)| (name, values, Period::of(runs, name))).collect::<Vec<_>>();
     let recheck = |pod: &PodView| {
         periods.iter().find_map(|(name, values, period)| {
-            let container = pod
-                .containers
-                .get(name.as_str())
-                .filter(|container| values.changes_from(&container.desired).is_empty())?;
-            Some(UnhealthyPod {
-                pod: pod.name.clone(),
-                container: (*name).clone(),
-                reason: crash_reason(container, period, now)?,
-            })
+            let container = pod.containers.get(name.as_str())?;
+            let has_values = values.changes_from(&container.desired).is_empty();
+            let reason = crash_reason(container, period, now).filter(|_| has_values)?;
+            Some(UnhealthyPod { pod: pod.name.clone(), container: (*name).clone(), reason })
         })
     };
     let mut unhealthy = pods.filter(|pod| !pod.terminating).filter_map(recheck).collect::<Vec<_>>();
@@ -57,10 +52,8 @@ pub(crate) fn since_validation<'a>(
     pods: impl Iterator<Item = &'a PodView>,
     now: Timestamp,
 ) -> Vec<UnhealthyPod> {
-    record
-        .validated()
-        .map(|run| unhealthy_pods(&record.summaries(now), &run.started.target, pods, now))
-        .unwrap_or_default()
+    let Some(run) = record.validated() else { return Vec::new() };
+    unhealthy_pods(&record.summaries(now), &run.started.target, pods, now)
 }
 
 /// Like [`since_validation`], except that a run that awaits approval is rechecked at its own values, from its start.

@@ -20,6 +20,9 @@ pub struct ResourceBlock {
     pub claims: Vec<BTreeMap<String, String>>,
 }
 
+/// Resource blocks by container name.
+pub type ResourceBlocks = BTreeMap<String, ResourceBlock>;
+
 /// Accepts numbers as well as strings, because a custom resource keeps `cpu: 1` as a JSON number.
 fn quantities<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {
     let text = |amount: serde_json::Value| amount.as_str().map_or_else(|| amount.to_string(), str::to_owned);

@@ -12,41 +12,24 @@ pub enum ManagedBy {
     Helm,
 }
 
-/// Each tool's labels, most specific first: Flux and Argo CD also deploy Helm charts.
-const LABELS: [(&str, Option<&str>, ManagedBy); 4] = [
-    ("kustomize.toolkit.fluxcd.io/name", None, ManagedBy::Flux),
-    ("helm.toolkit.fluxcd.io/name", None, ManagedBy::Flux),
-    ("argocd.argoproj.io/instance", None, ManagedBy::ArgoCd),
-    ("app.kubernetes.io/managed-by", Some("Helm"), ManagedBy::Helm),
-];
-const ANNOTATIONS: [(&str, Option<&str>, ManagedBy); 2] =
-    [("argocd.argoproj.io/tracking-id", None, ManagedBy::ArgoCd), ("meta.helm.sh/release-name", None, ManagedBy::Helm)];
-const MANAGERS: [(&str, ManagedBy); 5] = [
-    ("kustomize-controller", ManagedBy::Flux),
-    ("helm-controller", ManagedBy::Flux),
-    ("argocd-controller", ManagedBy::ArgoCd),
-    ("argocd-application-controller", ManagedBy::ArgoCd),
-    ("helm", ManagedBy::Helm),
-];
-
 impl ManagedBy {
     /// Detects the tool from the `metadata` of a workload.
     pub fn of(meta: &Value) -> Option<Self> {
-        let tools_in = |field: &str, markers: &[(&str, Option<&str>, Self)]| {
-            let candidates = markers.iter().filter_map(|(key, value, tool)| {
-                let text = meta[field][key].as_str()?;
-                value.is_none_or(|value| value == text).then_some(*tool)
-            });
-            candidates.collect::<Vec<_>>()
+        let has = |field: &str, keys: &[&str]| keys.iter().any(|key| meta[field][key].is_string());
+        let has_manager = |names: &[&str]| {
+            let mut entries = meta["managedFields"].as_array().into_iter().flatten();
+            entries.any(|entry| names.iter().any(|name| entry["manager"] == *name))
         };
-        let managers = meta["managedFields"].as_array().into_iter().flatten();
-        let managers = managers.filter_map(|entry| {
-            let name = entry["manager"].as_str()?;
-            MANAGERS.iter().find(|(manager, _)| *manager == name).map(|(_, tool)| *tool)
-        });
-        let detected =
-            [tools_in("labels", &LABELS), tools_in("annotations", &ANNOTATIONS), managers.collect()].concat();
-        [Self::Flux, Self::ArgoCd, Self::Helm].into_iter().find(|tool| detected.contains(tool))
+        let is_flux = has("labels", &["kustomize.toolkit.fluxcd.io/name", "helm.toolkit.fluxcd.io/name"])
+            || has_manager(&["kustomize-controller", "helm-controller"]);
+        let is_argo_cd = has("labels", &["argocd.argoproj.io/instance"])
+            || has("annotations", &["argocd.argoproj.io/tracking-id"])
+            || has_manager(&["argocd-controller", "argocd-application-controller"]);
+        let is_helm = meta["labels"]["app.kubernetes.io/managed-by"] == "Helm"
+            || has("annotations", &["meta.helm.sh/release-name"])
+            || has_manager(&["helm"]);
+        // Helm comes last, because Flux and Argo CD also deploy Helm charts.
+        is_flux.then_some(Self::Flux).or(is_argo_cd.then_some(Self::ArgoCd)).or(is_helm.then_some(Self::Helm))
     }
 
     /// When the tool next applies the manifest, as a phrase.

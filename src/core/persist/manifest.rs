@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::cel;
 use super::policy_blocks::PolicyBlocks;
 use super::request::PersistRequest;
 use crate::core::digest::fit_object_name;
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The types of policy for a workload. Each has a binding of the same name.
@@ -68,13 +68,8 @@ pub struct PolicyManifest {
 /// suffixed with a hash.
 pub(crate) fn policy_name(policy_type: PolicyType, workload: &WorkloadRef) -> String {
     // Namespaces contain no dots, so names cannot collide.
-    fit_object_name(format!(
-        "{}-{}.{}.{}",
-        policy_type.prefix(),
-        workload.namespace,
-        workload.kind.plural(),
-        workload.name
-    ))
+    let WorkloadRef { kind, namespace, name } = workload;
+    fit_object_name(format!("{}-{namespace}.{}.{name}", policy_type.prefix(), kind.plural()))
 }
 
 impl PolicyManifest {
@@ -131,7 +126,7 @@ const MAX_CONTAINERS: usize = 3;
 /// `app: requests.cpu 100m -> 250m`, for a warning. Names and quantities need no escaping.
 fn changes(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
     let base = blocks.base();
-    let format_container = |(name, values): (&String, &crate::core::model::resources::Resources)| {
+    let format_container = |(name, values): (&String, &Resources)| {
         let display = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
         let before = |key: ResourceKey| display(key, base.get(name).and_then(|block| block.value(key)));
         let values = values.present().map(|(key, after)| format!("{key} {}", show(&before(key), &key.exact(after))));
@@ -197,11 +192,6 @@ fn read_blocks(policy: &Value) -> Option<PolicyBlocks> {
         let matching = variables.iter().find(|variable| variable["name"] == name)?;
         cel::read(matching["expression"].as_str()?)
     };
-    let (want, from) = (variable("want")?, variable("from")?);
-    let kept = variable("kept").unwrap_or_else(|| Value::Object(serde_json::Map::new()));
-    Some(PolicyBlocks {
-        want: serde_json::from_value(want).ok()?,
-        from: serde_json::from_value(from).ok()?,
-        kept: serde_json::from_value(kept).ok()?,
-    })
+    let kept = variable("kept").unwrap_or_else(|| json!({}));
+    serde_json::from_value(json!({"want": variable("want")?, "from": variable("from")?, "kept": kept})).ok()
 }

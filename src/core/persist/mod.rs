@@ -22,10 +22,9 @@ pub(crate) use self::manifest::{InstalledPolicy, PolicyType, policy_name};
 pub(crate) use self::policy_blocks::PolicyBlocks;
 pub use self::request::{PersistDecision, PersistRequest, decide};
 pub(crate) use self::request::{earlier_revision_policy, unsupported_reason, with_earlier_values};
-pub(crate) use block::ResourceBlock;
+pub(crate) use block::{ResourceBlock, ResourceBlocks};
 pub(crate) use owner::OperatorOwner;
 pub use probe::Probe;
-pub(crate) use probe::{has_base_blocks, has_desired_blocks};
 pub(crate) use role::PolicyRole;
 pub use template::TemplateResources;
 

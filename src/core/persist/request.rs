@@ -67,19 +67,14 @@ pub fn decide(
     if let Some(refusal) = unsupported_reason(request.workload.kind, template) {
         return PersistDecision::Refused(refusal);
     }
-    // Ignore policies of an earlier workload with the same name.
-    let installed_blocks = |policy_type: PolicyType| {
+    let blocks_for = |policy_type: PolicyType, template: &TemplateResources| {
+        // Ignore policies of an earlier workload with the same name.
         let existing = installed.iter().find(|policy| policy.policy_type == policy_type && policy.uid == request.uid);
-        existing.and_then(|policy| policy.blocks.as_ref())
+        let values = with_validated(&request.target, &request.validated, template);
+        PolicyBlocks::new(template, &values, existing.and_then(|policy| policy.blocks.as_ref()))
     };
     let missing = || PersistDecision::Refused("a container in the recommendation is not in the template".to_owned());
-    let Some(blocks) = PolicyBlocks::new(
-        template,
-        &with_validated(&request.target, &request.validated, template),
-        installed_blocks(PolicyType::Template),
-    ) else {
-        return missing();
-    };
+    let Some(blocks) = blocks_for(PolicyType::Template, template) else { return missing() };
     if blocks.want.is_empty() {
         return PersistDecision::InTemplate;
     }
@@ -88,13 +83,7 @@ pub fn decide(
         drafts.push(PolicyManifest::new(PolicyType::Warning, request, &blocks));
     }
     if let Some(pod) = new_pod.filter(|_| request.mode == Persist::Pods) {
-        let Some(blocks) = PolicyBlocks::new(
-            pod,
-            &with_validated(&request.target, &request.validated, pod),
-            installed_blocks(PolicyType::Pods),
-        ) else {
-            return missing();
-        };
+        let Some(blocks) = blocks_for(PolicyType::Pods, pod) else { return missing() };
         if !blocks.want.is_empty() {
             drafts.push(PolicyManifest::new(PolicyType::Pods, request, &blocks));
         }

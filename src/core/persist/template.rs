@@ -1,12 +1,10 @@
 //! The parts of a pod template that persistence uses: complete resource blocks and kapr's annotations.
 
-use std::collections::BTreeMap;
-
 use serde_json::Value;
 
-use super::block::ResourceBlock;
+use super::block::{ResourceBlock, ResourceBlocks};
 use super::{ManagedBy, OPT_OUT, OperatorOwner, REVISION};
-use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::resources::ContainerResources;
 
 /// The annotation in which `kubectl apply` stores the manifest.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
@@ -15,8 +13,8 @@ const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ContainerBlock {
     pub name: String,
-    /// Listed under `initContainers` rather than `containers`.
-    pub init: bool,
+    /// `containers` or `initContainers`.
+    pub list: &'static str,
     /// The index in that list.
     pub position: usize,
     pub block: ResourceBlock,
@@ -34,7 +32,7 @@ pub struct TemplateResources {
     pub annotated: bool,
     pub opted_out: bool,
     /// The blocks of the last applied manifest; `None` if `kubectl apply` was never used.
-    pub manifest: Option<BTreeMap<String, ResourceBlock>>,
+    pub manifest: Option<ResourceBlocks>,
     /// The tool that manages the manifest.
     pub managed_by: Option<ManagedBy>,
     /// The operator resource that owns the workload.
@@ -74,17 +72,19 @@ impl TemplateResources {
     }
 
     /// Whether every container has exactly these blocks.
-    pub(crate) fn has_blocks(&self, blocks: &BTreeMap<String, ResourceBlock>) -> bool {
+    pub(crate) fn has_blocks(&self, blocks: &ResourceBlocks) -> bool {
         blocks.iter().all(|(name, block)| self.get(name) == Some(block))
     }
 
+    /// Whether every container has these blocks, in any form of their quantities.
+    pub(crate) fn has_equivalent_blocks(&self, blocks: &ResourceBlocks) -> bool {
+        blocks.iter().all(|(name, block)| self.get(name).is_some_and(|current| current.is_same(block)))
+    }
+
     /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed.
-    pub(crate) fn manifest_has(&self, blocks: &BTreeMap<String, ResourceBlock>) -> Option<bool> {
+    pub(crate) fn manifest_has(&self, blocks: &ResourceBlocks) -> Option<bool> {
         let manifest = self.manifest.as_ref()?;
-        let is_same = |block: &ResourceBlock, declared: &ResourceBlock| {
-            ResourceKey::ALL.into_iter().all(|key| block.value(key) == declared.value(key))
-        };
-        Some(blocks.iter().all(|(name, block)| manifest.get(name).is_some_and(|declared| is_same(block, declared))))
+        Some(blocks.iter().all(|(name, block)| manifest.get(name).map(ResourceBlock::values) == Some(block.values())))
     }
 
     /// The template with these values applied.
@@ -103,12 +103,12 @@ impl TemplateResources {
 /// `None` if a resource block is malformed.
 fn containers(spec: &Value) -> Option<Vec<ContainerBlock>> {
     let mut out = Vec::new();
-    for (list, init) in [("containers", false), ("initContainers", true)] {
+    for list in ["containers", "initContainers"] {
         for (position, container) in spec[list].as_array().into_iter().flatten().enumerate() {
             let resources = container.get("resources").filter(|resources| !resources.is_null());
             let block = resources.map(|resources| serde_json::from_value(resources.clone())).transpose().ok()?;
             let name = container["name"].as_str()?.to_owned();
-            out.push(ContainerBlock { name, init, position, block: block.unwrap_or_default() });
+            out.push(ContainerBlock { name, list, position, block: block.unwrap_or_default() });
         }
     }
     Some(out)

@@ -78,8 +78,7 @@ pub(crate) fn manifest(
     let template = TemplateResources::of(workload)?.with(values);
     let mut spec = workload["spec"]["template"]["spec"].clone();
     for container in &template.containers {
-        let list = if container.init { "initContainers" } else { "containers" };
-        spec[list][container.position]["resources"] = json!(container.block);
+        spec[container.list][container.position]["resources"] = json!(container.block);
     }
     // Replaces the template's gates: a load balancer controller registers unready pods that carry its gate.
     spec["readinessGates"] = json!([{"conditionType": TRIAL}]);
