@@ -2,17 +2,16 @@
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::header::{CONTENT_TYPE, HeaderValue};
-use k8s_openapi::api::apps::v1::ReplicaSet as KubeReplicaSet;
-use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, Preconditions};
-use kube::core::{Request as RequestBuilder, Resource as _};
+use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
+use kube::core::Request as RequestBuilder;
 use serde_json::Value;
 
 use super::cache::pod_watch::list_pods;
 use super::error_class::ApiErrorClass;
-use super::persist::{get, send_json, workloads as workload_requests};
+use super::persist::{
+    as_json_patch, core_api, get, get_workload, list_items, send_json, workloads as workload_requests,
+};
 use super::resources::workloads;
 use super::wire::convert::pod_view;
 use super::wire::pods_api::PodsApi;
@@ -64,9 +63,7 @@ impl AdoptionApi for KubeCluster {
         workload: &'a WorkloadRef,
     ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>> {
         async move {
-            let operation = format!("cannot read {workload}");
-            let object = get(&self.read, workload_requests(workload).get(&workload.name, &GetParams::default())).await;
-            let Some(object) = object.map_err(|error| ClusterError::of(&operation, &error))? else { return Ok(None) };
+            let Some(object) = get_workload(&self.read, workload).await? else { return Ok(None) };
             // Read after `object`, so that the revision hash is at least as new.
             let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
             let has_sets = workload.kind.has_replica_sets();
@@ -93,11 +90,7 @@ impl AdoptionApi for KubeCluster {
     }
 
     fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>> {
-        async move {
-            let object = get(&self.read, workload_requests(workload).get(&workload.name, &GetParams::default())).await;
-            object.ok()??["metadata"]["generation"].as_i64()
-        }
-        .boxed()
+        async move { get_workload(&self.read, workload).await.ok()??["metadata"]["generation"].as_i64() }.boxed()
     }
 
     fn write<'a>(
@@ -107,43 +100,32 @@ impl AdoptionApi for KubeCluster {
         dry_run: bool,
     ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>> {
         async move {
-            let (requests, name) = match write {
-                AdoptionWrite::Workload(_) | AdoptionWrite::Status(_) => (workload_requests(workload), &workload.name),
-                AdoptionWrite::ReplicaSet { name, .. } | AdoptionWrite::DeleteReplicaSet { name, .. } => {
-                    (RequestBuilder::new(KubeReplicaSet::url_path(&(), Some(&workload.namespace))), name)
-                }
-                AdoptionWrite::Pod { name, .. } => {
-                    (RequestBuilder::new(Pod::url_path(&(), Some(&workload.namespace))), name)
-                }
+            let field_manager = Some(self.workload_manager.clone());
+            let params = PatchParams { dry_run, field_manager, ..PatchParams::default() };
+            let patch = |requests: RequestBuilder, name: &str, patch: &Value| {
+                as_json_patch(requests.patch(name, &params, &Patch::Merge(patch)))
             };
-            let request = match write {
-                AdoptionWrite::Workload(patch)
-                | AdoptionWrite::Status(patch)
-                | AdoptionWrite::ReplicaSet { patch, .. }
-                | AdoptionWrite::Pod { patch, .. } => {
-                    let manager = Some(self.workload_manager.clone());
-                    let params = PatchParams { dry_run, field_manager: manager, ..PatchParams::default() };
-                    let mut request = if matches!(write, AdoptionWrite::Status(_)) {
-                        requests.patch_subresource("status", name, &params, &Patch::Merge(patch))
-                    } else {
-                        requests.patch(name, &params, &Patch::Merge(patch))
-                    };
-                    if let Ok(request) = &mut request {
-                        // `Patch::Json` needs kube's own types, so build a merge patch and change the content type.
-                        request
-                            .headers_mut()
-                            .insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
-                    }
-                    request
+            let (target, request) = match write {
+                AdoptionWrite::Workload(body) => {
+                    ("the template", patch(workload_requests(workload), &workload.name, body))
                 }
-                AdoptionWrite::DeleteReplicaSet { uid, version, .. } => {
+                AdoptionWrite::Status(body) => {
+                    let requests = workload_requests(workload);
+                    let request = requests.patch_subresource("status", &workload.name, &params, &Patch::Merge(body));
+                    ("the status", as_json_patch(request))
+                }
+                AdoptionWrite::ReplicaSet { name, patch: body } => {
+                    ("a ReplicaSet", patch(replica_set_requests(workload), name, body))
+                }
+                AdoptionWrite::DeleteReplicaSet { name, uid, version } => {
                     let preconditions =
                         Some(Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) });
                     let params = DeleteParams { dry_run, preconditions, ..DeleteParams::default() };
-                    requests.delete(name, &params)
+                    ("a ReplicaSet", replica_set_requests(workload).delete(name, &params))
                 }
+                AdoptionWrite::Pod { name, patch: body } => ("a pod", patch(core_api(workload, "pods"), name, body)),
             };
-            let operation = format!("cannot write {} of {workload}", target_name(write));
+            let operation = format!("cannot write {target} of {workload}");
             match send_json(&self.write, request).await {
                 Ok(written) => Ok(WriteOutcome::Done(written)),
                 Err(kube::Error::Api(status)) => match ApiErrorClass::of(&status) {
@@ -170,18 +152,12 @@ impl AdoptionApi for KubeCluster {
     }
 }
 
-const fn target_name(write: &AdoptionWrite) -> &'static str {
-    match write {
-        AdoptionWrite::Workload(_) => "the template",
-        AdoptionWrite::Status(_) => "the status",
-        AdoptionWrite::ReplicaSet { .. } | AdoptionWrite::DeleteReplicaSet { .. } => "a ReplicaSet",
-        AdoptionWrite::Pod { .. } => "a pod",
-    }
+fn replica_set_requests(workload: &WorkloadRef) -> RequestBuilder {
+    RequestBuilder::new(format!("/apis/apps/v1/namespaces/{}/replicasets", workload.namespace))
 }
 
 async fn replica_sets(client: &Client, workload: &WorkloadRef, selector: &str) -> Result<Vec<Value>, ClusterError> {
-    let requests = RequestBuilder::new(KubeReplicaSet::url_path(&(), Some(&workload.namespace)));
-    let list = get(client, requests.list(&ListParams::default().labels(selector))).await;
+    let list = get(client, replica_set_requests(workload).list(&ListParams::default().labels(selector))).await;
     let list = list.map_err(|error| ClusterError::of(format!("cannot list the ReplicaSets of {workload}"), &error))?;
-    Ok(list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default())
+    Ok(list_items(list))
 }

@@ -5,10 +5,9 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use http::Request;
 use http::header::{CONTENT_TYPE, HeaderValue};
-use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
-use kube::api::{GetParams, ListParams, Patch, PatchParams, PostParams, ValidationDirective};
-use kube::core::{Request as RequestBuilder, Resource as _};
+use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, ValidationDirective};
+use kube::core::Request as RequestBuilder;
 use serde_json::{Value, json};
 
 use super::error_class::ApiErrorClass;
@@ -80,6 +79,11 @@ pub(super) fn workloads(workload: &WorkloadRef) -> RequestBuilder {
     RequestBuilder::new(format!("/apis/{}/namespaces/{namespace}/{plural}", workload.kind.api_version()))
 }
 
+/// The request builder for a core resource in the workload's namespace.
+pub(super) fn core_api(workload: &WorkloadRef, resource: &str) -> RequestBuilder {
+    RequestBuilder::new(format!("/api/v1/namespaces/{}/{resource}", workload.namespace))
+}
+
 pub(super) type BuiltRequest = Result<Request<Vec<u8>>, kube::core::request::Error>;
 
 pub(super) async fn send_json(client: &Client, request: BuiltRequest) -> kube::Result<Value> {
@@ -93,6 +97,24 @@ pub(super) async fn get(client: &Client, request: BuiltRequest) -> kube::Result<
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// The workload as JSON; `None` if it does not exist.
+pub(super) async fn get_workload(client: &Client, workload: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
+    let object = get(client, workloads(workload).get(&workload.name, &GetParams::default())).await;
+    object.map_err(|error| ClusterError::of(format!("cannot read {workload}"), &error))
+}
+
+/// Turns a merge patch request into a JSON patch request, because kube's `Patch::Json` needs its own types.
+pub(super) fn as_json_patch(request: BuiltRequest) -> BuiltRequest {
+    let mut request = request?;
+    request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
+    Ok(request)
+}
+
+/// The items of a list response.
+pub(super) fn list_items(list: Option<Value>) -> Vec<Value> {
+    list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default()
 }
 
 /// Separates rejections from other errors, such as missing permissions.
@@ -124,23 +146,14 @@ impl PolicyClient for KubeCluster {
         &'a self,
         workload: &'a WorkloadRef,
     ) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
-        async move {
-            let object = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
-            let object = object.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
-            Ok(object.as_ref().and_then(TemplateResources::of))
-        }
-        .boxed()
+        async move { Ok(get_workload(&self.read, workload).await?.as_ref().and_then(TemplateResources::of)) }.boxed()
     }
 
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources> {
         async move {
             let operation = format!("cannot dry-run a template change of {workload}");
             let params = PatchParams { dry_run: true, ..PatchParams::default() };
-            let mut request = workloads(workload).patch(&workload.name, &params, &Patch::Merge(&probe.0));
-            if let Ok(request) = &mut request {
-                // kube's JSON patch needs its own types, so build a merge patch and change the content type.
-                request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
-            }
+            let request = as_json_patch(workloads(workload).patch(&workload.name, &params, &Patch::Merge(&probe.0)));
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
             Ok(response.and_then(|object| template_of(&object)))
         }
@@ -155,13 +168,11 @@ impl PolicyClient for KubeCluster {
     ) -> AdmissionFuture<'a, TemplateResources> {
         async move {
             let operation = format!("cannot dry-run a new pod of {workload}");
-            let object = get(&self.read, workloads(workload).get(&workload.name, &GetParams::default())).await;
-            let object = object.map_err(|e| ClusterError::of(format!("cannot read {workload}"), &e))?;
+            let object = get_workload(&self.read, workload).await?;
             let Some(object) = object else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
-            let body = serde_json::to_vec(&pod_from_template(&object, workload, owner, overrides))
-                .expect("JSON values serialize");
-            let requests = RequestBuilder::new(Pod::url_path(&(), Some(&workload.namespace)));
-            let request = requests.create(&PostParams { dry_run: true, ..PostParams::default() }, body);
+            let body = pod_from_template(&object, workload, owner, overrides).to_string().into_bytes();
+            let params = PostParams { dry_run: true, ..PostParams::default() };
+            let request = core_api(workload, "pods").create(&params, body);
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
             Ok(response.and_then(|pod| template_of(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
         }
@@ -175,19 +186,9 @@ impl PolicyClient for KubeCluster {
         async move {
             let policies = match workload {
                 Some(workload) => workload_policies(&self.read, workload).await,
-                None => {
-                    try_join_all(
-                        [PolicyType::Template, PolicyType::Warning]
-                            .map(|policy_type| list_policies(&self.read, policy_type)),
-                    )
-                    .await
-                }
+                None => all_policies(&self.read).await,
             };
-            Ok(policies
-                .map_err(|e| ClusterError::of("cannot read admission policies", &e))?
-                .into_iter()
-                .flatten()
-                .collect())
+            policies.map_err(|error| ClusterError::of("cannot read admission policies", &error))
         }
         .boxed()
     }
@@ -213,11 +214,8 @@ impl PolicyClient for KubeCluster {
             for (index, document) in manifest.text.split("\n---\n").enumerate() {
                 let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
                 let is_binding = index > 0;
-                let request = policy_requests(manifest.policy_type, is_binding).patch(
-                    &manifest.name,
-                    &params,
-                    &Patch::Apply(object),
-                );
+                let requests = policy_requests(manifest.policy_type, is_binding);
+                let request = requests.patch(&manifest.name, &params, &Patch::Apply(object));
                 let operation = format!("cannot write {} {}", manifest.policy_type.kind(), manifest.name);
                 if let Err(rejection) = split_rejection(&operation, send_json(&self.write, request).await)? {
                     return Ok(Err(rejection));
@@ -231,7 +229,7 @@ impl PolicyClient for KubeCluster {
     fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
             for bindings in [true, false] {
-                let request = policy_requests(policy_type, bindings).delete(name, &kube::api::DeleteParams::default());
+                let request = policy_requests(policy_type, bindings).delete(name, &DeleteParams::default());
                 let removed = get(&self.write, request).await;
                 removed.map_err(|e| ClusterError::of(format!("cannot remove {} {name}", policy_type.kind()), &e))?;
             }
@@ -283,35 +281,40 @@ fn pod_from_template(
 }
 
 /// A workload's policies. The warning policy never exists alone, so it is read only if a mutating policy exists.
-async fn workload_policies(client: &Client, workload: &WorkloadRef) -> kube::Result<Vec<Vec<InstalledPolicy>>> {
-    let mut policies = try_join_all(
-        [PolicyType::Template, PolicyType::Pods].map(|policy_type| get_policy(client, policy_type, workload)),
-    )
-    .await?;
-    if policies.iter().any(|policies| !policies.is_empty()) {
-        policies.push(get_policy(client, PolicyType::Warning, workload).await?);
+async fn workload_policies(client: &Client, workload: &WorkloadRef) -> kube::Result<Vec<InstalledPolicy>> {
+    let read = |policy_type| get_policy(client, policy_type, workload);
+    let mutating = try_join_all([PolicyType::Template, PolicyType::Pods].map(read)).await?;
+    let mut policies = mutating.into_iter().flatten().collect::<Vec<_>>();
+    if !policies.is_empty() {
+        policies.extend(read(PolicyType::Warning).await?);
     }
     Ok(policies)
+}
+
+/// The list for the template policies also has the pod policies, which are of the same kind.
+async fn all_policies(client: &Client) -> kube::Result<Vec<InstalledPolicy>> {
+    let lists = [PolicyType::Template, PolicyType::Warning].map(|policy_type| list_policies(client, policy_type));
+    Ok(try_join_all(lists).await?.concat())
 }
 
 async fn get_policy(
     client: &Client,
     policy_type: PolicyType,
     workload: &WorkloadRef,
-) -> kube::Result<Vec<InstalledPolicy>> {
+) -> kube::Result<Option<InstalledPolicy>> {
     let name = policy_name(policy_type, workload);
     let policy = match get(client, policy_requests(policy_type, false).get(&name, &GetParams::default())).await {
         // Only `--persist-warn` needs permission to read warning policies.
         Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
         response => response?,
     };
-    let Some(policy) = policy else { return Ok(Vec::new()) };
+    let Some(policy) = policy else { return Ok(None) };
     let bound = match get(client, policy_requests(policy_type, true).get(&name, &GetParams::default())).await {
         // If the binding cannot be read, assume that the policy is bound.
         Err(kube::Error::Api(status)) if status.is_forbidden() => true,
         binding => binding?.is_some(),
     };
-    Ok(InstalledPolicy::of(&policy, bound).into_iter().collect())
+    Ok(InstalledPolicy::of(&policy, bound))
 }
 
 async fn list_policies(client: &Client, policy_type: PolicyType) -> kube::Result<Vec<InstalledPolicy>> {
@@ -322,17 +325,12 @@ async fn list_policies(client: &Client, policy_type: PolicyType) -> kube::Result
         Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => (None, None),
         lists => lists?,
     };
-    let items = |list: Option<Value>| list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default();
-    let bound = items(bindings)
-        .iter()
-        .filter_map(|binding| binding["spec"]["policyName"].as_str().map(str::to_owned))
-        .collect::<Vec<_>>();
+    let bindings = list_items(bindings);
     let parse = |mut policy: Value| {
         // List items omit their kind.
         policy["kind"] = policy_type.kind().into();
-        let is_bound =
-            policy["metadata"]["name"].as_str().is_some_and(|name| bound.iter().any(|bound_name| bound_name == name));
+        let is_bound = bindings.iter().any(|binding| binding["spec"]["policyName"] == policy["metadata"]["name"]);
         InstalledPolicy::of(&policy, is_bound)
     };
-    Ok(items(policies).into_iter().filter_map(parse).collect())
+    Ok(list_items(policies).into_iter().filter_map(parse).collect())
 }

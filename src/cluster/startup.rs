@@ -5,12 +5,11 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
 use kube::api::{DeleteParams, GetParams, ListParams, PostParams, Preconditions};
-use kube::core::Request as RequestBuilder;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::error_class::ApiErrorClass;
-use super::persist::{get, send_json, workloads};
+use super::persist::{core_api, get, send_json, workloads};
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};
@@ -29,10 +28,6 @@ impl StartupApi for KubeCluster {
         async move { self.perform(request).await.unwrap_or_else(|error| error_response(&error, Response::Retry)) }
             .boxed()
     }
-}
-
-fn core_api(workload: &WorkloadRef, resource: &str) -> RequestBuilder {
-    RequestBuilder::new(format!("/api/v1/namespaces/{}/{resource}", workload.namespace))
 }
 
 impl KubeCluster {

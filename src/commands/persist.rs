@@ -1,6 +1,6 @@
 //! `kubectl kapr persist`: shows, prints and removes the admission policies that persist validated values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 
@@ -210,7 +210,7 @@ async fn persist_request(
     Ok(PersistRequest {
         mode: args.persist,
         warn: args.persist_warn,
-        owners: owners.map(str::to_owned).collect::<BTreeSet<_>>(),
+        owners: owners.map(str::to_owned).collect(),
         ..PersistRequest::of(reference, started, &session.holder.operator, &baselines)
     })
 }
@@ -248,13 +248,11 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     for policy in &removed {
         print(&format!("{}/{} removed\n", policy.policy_type.kind().to_lowercase(), policy.name))?;
     }
-    let template_revision = template.and_then(|template| template.revision);
-    if let (Some(revision), false) = (template_revision, removed.is_empty()) {
-        let until = managed_by.map_or("a manifest with other values is applied", ManagedBy::next_sync);
-        write_stderr(&format!("the template keeps the values of revision {revision} until {until}\n"));
-    }
     if removed.is_empty() {
         write_stderr(&format!("{reference} has no kapr admission policy\n"));
+    } else if let Some(revision) = template.and_then(|template| template.revision) {
+        let until = managed_by.map_or("a manifest with other values is applied", ManagedBy::next_sync);
+        write_stderr(&format!("the template keeps the values of revision {revision} until {until}\n"));
     }
     Ok(Exit::Done)
 }

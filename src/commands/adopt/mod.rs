@@ -249,17 +249,13 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
         };
         selected.extend(workloads.into_iter().map(|workload| (session, workload)));
     }
-    match (&args.selector, sessions.first().filter(|_| selected.is_empty())) {
-        (_, None) => Ok(selected),
-        (Some(selector), Some(session)) => {
-            let namespace = &session.connection.namespace;
-            let message = format!("no workload in namespace {namespace:?} matches {selector} and has a validated run");
-            Err(CommandError::refused(message).hint(format!("kubectl kapr status -n {namespace}")))
-        }
-        (None, Some(_)) => {
-            Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"))
-        }
-    }
+    let Some(session) = sessions.first().filter(|_| selected.is_empty()) else { return Ok(selected) };
+    let Some(selector) = &args.selector else {
+        return Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"));
+    };
+    let namespace = &session.connection.namespace;
+    let message = format!("no workload in namespace {namespace:?} matches {selector} and has a validated run");
+    Err(CommandError::refused(message).hint(format!("kubectl kapr status -n {namespace}")))
 }
 
 async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
@@ -279,12 +275,8 @@ async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandRes
         let (workload, filename) = (args.workload.clone(), args.filename.clone());
         let source =
             SourceArgs { workload, filename, recursive: args.recursive, checked: true, ..SourceArgs::default() };
-        source
-            .read(&session.source_scope(), None)
-            .await?
-            .into_iter()
-            .map(|loaded| loaded.recommendation.workload)
-            .collect()
+        let loaded = source.read(&session.source_scope(), None).await?;
+        loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
     };
     let has_run = |reference: WorkloadRef| async move {
         let Some(workload) = session.find(&reference).await? else { return Ok((reference, false)) };

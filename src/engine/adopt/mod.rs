@@ -44,17 +44,11 @@ const MAX_IN_FLIGHT: usize = 16;
 const MAX_ROUNDS: usize = 20;
 
 /// Tells the deploy command when the workload is held and applying its manifest is safe.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct DeployGate {
     /// Whether applying the manifest is safe; `None` until that is known.
     readiness: watch::Sender<Option<bool>>,
     cancel: watch::Sender<bool>,
-}
-
-impl Default for DeployGate {
-    fn default() -> Self {
-        Self { readiness: watch::Sender::new(None), cancel: watch::Sender::new(false) }
-    }
 }
 
 impl DeployGate {
@@ -90,7 +84,9 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     pub(crate) async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
         match &request.task {
             AdoptionTask::Plan { until } => self.plan(request, *until).await,
-            AdoptionTask::PlanUndo(earlier) => self.plan_undo(request, earlier).await,
+            AdoptionTask::PlanUndo(earlier) => {
+                self.plan_when_observed(request, |snapshot| plan_undo(earlier, snapshot)).await
+            }
             AdoptionTask::Perform(adoption) => {
                 let outcome = match self.perform(request, adoption).await {
                     AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(request, adoption, why).await,
@@ -101,11 +97,8 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                 {
                     // Best effort: if this write fails, a later apply reports a field conflict whose message says how
                     // to resolve it.
-                    let _ = self
-                        .write_until_done(request, |snapshot| {
-                            disown_strategy(snapshot, self.cluster.workload_manager())
-                        })
-                        .await;
+                    let manager = self.cluster.workload_manager();
+                    let _ = self.write_until_done(request, |snapshot| disown_strategy(snapshot, manager)).await;
                 }
                 outcome
             }
@@ -119,10 +112,6 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
             return AdoptionOutcome::Refused(error.to_string());
         }
         self.plan_when_observed(request, |snapshot| Some(plan_adoption(snapshot, &request.values, until))).await
-    }
-
-    async fn plan_undo(&self, request: &AdoptionRequest, earlier: &Adoption) -> AdoptionOutcome {
-        self.plan_when_observed(request, |snapshot| plan_undo(earlier, snapshot)).await
     }
 
     /// Plans once the controller has observed the current generation.
@@ -189,6 +178,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     }
 
     async fn perform(&self, request: &AdoptionRequest, adoption: &Adoption) -> AdoptionOutcome {
+        let workload = &request.workload;
         let (mut progress_at, mut rounds) = (Instant::now(), 0);
         // Both clocks bound the hold: the wall clock can be set back, and the monotonic one stops during system sleep.
         let deadline = adoption.manifest_deadline.map(|until| (until, progress_at + elapsed(self.clock.now(), until)));
@@ -207,7 +197,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
             match next_step(adoption, &snapshot) {
                 AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,
                 AdoptionStep::Done => {
-                    let why = format!("{} was updated from its manifest with different values", request.workload);
+                    let why = format!("{workload} was updated from its manifest with different values");
                     return AdoptionOutcome::Refused(why);
                 }
                 AdoptionStep::NormalRollout(why) => {
@@ -221,24 +211,18 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                     progress_at = Instant::now();
                 }
                 AdoptionStep::Wait(AdoptionWait::Controller) if progress_at.elapsed() >= CONTROLLER_TIMEOUT => {
-                    return AdoptionOutcome::Stuck(format!(
-                        "the controller of {} does not report its pods as updated",
-                        request.workload
-                    ));
+                    let why = format!("the controller of {workload} does not report its pods as updated");
+                    return AdoptionOutcome::Stuck(why);
                 }
                 AdoptionStep::Wait(AdoptionWait::Controller) => tokio::time::sleep(POLL_INTERVAL).await,
                 AdoptionStep::Write(_) if rounds == MAX_ROUNDS => {
-                    return AdoptionOutcome::Stuck(format!(
-                        "a controller or webhook keeps reverting the changes to {}",
-                        request.workload
-                    ));
+                    let why = format!("a controller or webhook keeps reverting the changes to {workload}");
+                    return AdoptionOutcome::Stuck(why);
                 }
                 AdoptionStep::Write(writes) => match self.write(request, writes).await {
                     Ok(true) => (progress_at, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress_at.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,
-                    Ok(false) => {
-                        return AdoptionOutcome::Stuck(format!("updates of {} keep failing", request.workload));
-                    }
+                    Ok(false) => return AdoptionOutcome::Stuck(format!("updates of {workload} keep failing")),
                     Err(why) => return AdoptionOutcome::Stuck(why),
                 },
             }
@@ -306,10 +290,6 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         Ok(all_done)
     }
 
-    fn outage_timeout(&self) -> Duration {
-        if self.gate.is_cancelled() { CANCELLED_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT }
-    }
-
     /// Reads the state, retrying during an outage. Advances `since` by the time taken, so that an outage does not count
     /// toward the controller timeout.
     async fn snapshot(
@@ -318,6 +298,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         since: &mut Instant,
     ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
         let started = Instant::now();
+        let timeout = || if self.gate.is_cancelled() { CANCELLED_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
         loop {
             match self.cluster.snapshot(&request.workload).await {
                 Ok(Some(snapshot)) if snapshot.uid() == request.uid => {
@@ -325,7 +306,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                     return Ok(snapshot);
                 }
                 Ok(_) => return Err(AdoptionOutcome::Refused(format!("{} is gone", request.workload))),
-                Err(ClusterError::Unknown { .. }) if started.elapsed() < self.outage_timeout() => {
+                Err(ClusterError::Unknown { .. }) if started.elapsed() < timeout() => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
                 Err(error) => return Err(AdoptionOutcome::Stuck(error.to_string())),
