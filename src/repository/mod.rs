@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+mod config;
 pub(crate) mod deploy;
 mod discovery;
 mod edit;
@@ -13,9 +14,9 @@ pub mod files;
 pub(crate) mod git;
 mod json;
 pub mod live;
-mod remembered;
 mod render;
 
+use self::config::{ChartEntry, FILE, RepositoryConfig};
 use self::discovery::catalog::Catalog;
 use self::discovery::select::Lookup;
 use self::edit::generated::Generators;
@@ -24,7 +25,6 @@ use self::edit::search::place;
 use self::error::PlacementError;
 use self::files::{Edits, Files, Snapshot};
 use self::live::LiveSource;
-use self::remembered::{Chart, FILE, RepositoryConfig};
 pub use self::render::Renderer;
 pub use self::render::tool::Tools;
 use crate::core::model::resources::ContainerResources;
@@ -76,44 +76,44 @@ impl Repository {
         workload: &WorkloadRef,
         live: &LiveSource,
         desired: &ContainerResources,
-        choice: &PlacementOptions,
+        options: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
-        check_containers(workload, live, desired, choice)?;
+        check_containers(workload, live, desired, options)?;
         self.catalog.renderer.trim();
         let text = self.snapshot().text(FILE);
-        let remembered = RepositoryConfig::read(text.as_deref().unwrap_or_default())
+        let config = RepositoryConfig::read(text.as_deref().unwrap_or_default())
             .map_err(|error| PlacementError::uneditable(error, FILE))?;
-        let mut entry = Chart {
+        let mut entry = ChartEntry {
             namespace: workload.namespace.clone(),
             workload: workload.to_string(),
             cluster: Some(live.cluster.clone()),
             owner: live.owner().map(|owner| owner.to_string()),
-            ..Chart::default()
+            ..ChartEntry::default()
         };
-        let known = remembered.chart(&entry).cloned();
-        let search = |choice: &PlacementOptions| self.search(workload, live, desired, choice);
-        let search_entry = |chart: &Chart| {
+        let known = config.chart(&entry).cloned();
+        let search = |options: &PlacementOptions| self.search(workload, live, desired, options);
+        let search_entry = |chart: &ChartEntry| {
             let (values_file, values_paths) = (Some(chart.values_file.clone()), chart.values_paths.clone());
-            search(&PlacementOptions { values_file, values_paths, ..choice.clone() })
+            search(&PlacementOptions { values_file, values_paths, ..options.clone() })
         };
-        let placement = match (&choice.values_file, known.as_ref().filter(|_| choice.file.is_none())) {
+        let placement = match (&options.values_file, known.as_ref().filter(|_| options.file.is_none())) {
             (Some(file), known) => {
                 entry.values_file.clone_from(file);
                 let earlier = known.filter(|known| known.values_file == *file).map(|known| known.values_paths.clone());
-                entry.values_paths = earlier.into_iter().flatten().chain(choice.values_paths.clone()).collect();
+                entry.values_paths = earlier.into_iter().flatten().chain(options.values_paths.clone()).collect();
                 let mut placement = search_entry(&entry)?;
                 if known != Some(&entry) && !placement.changes.is_empty() {
                     placement.before.extend(text.map(|text| (FILE.to_owned(), text.into_owned())));
-                    placement.files.insert(FILE.to_owned(), remembered.with(entry));
+                    placement.files.insert(FILE.to_owned(), config.with(entry));
                 }
                 placement
             }
-            (None, None) => search(choice)?,
+            (None, None) => search(options)?,
             (None, Some(known)) if known.cluster.is_some() => {
-                search_entry(known).or_else(|error| search(choice).map_err(|_| error))?
+                search_entry(known).or_else(|error| search(options).map_err(|_| error))?
             }
             // An entry without an environment may be another cluster's, so it never breaks a tie.
-            (None, Some(known)) => match search(choice) {
+            (None, Some(known)) => match search(options) {
                 Err(error @ PlacementError::Ambiguous { .. }) => return Err(error),
                 Ok(placement)
                     if placement.files.contains_key(&known.values_file)
@@ -126,7 +126,7 @@ impl Repository {
             },
         };
         match placement.unverified {
-            Some(reason) if choice.strict => Err(PlacementError::Unverified { workload: workload.clone(), reason }),
+            Some(reason) if options.strict => Err(PlacementError::Unverified { workload: workload.clone(), reason }),
             _ => Ok(placement),
         }
     }
@@ -137,14 +137,14 @@ impl Repository {
         workload: &WorkloadRef,
         live: &LiveSource,
         desired: &ContainerResources,
-        choice: &PlacementOptions,
+        options: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
-        let search = |choice: &PlacementOptions| {
-            let lookup = Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, choice };
+        let search = |options: &PlacementOptions| {
+            let lookup = Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, options };
             place(lookup, &self.generators, desired)
         };
-        search(&PlacementOptions { allow_shared: false, ..choice.clone() })
-            .or_else(|error| if choice.allow_shared { search(choice) } else { Err(error) })
+        search(&PlacementOptions { allow_shared: false, ..options.clone() })
+            .or_else(|error| if options.allow_shared { search(options) } else { Err(error) })
     }
 
     /// Makes later placements build on these file contents.
@@ -168,11 +168,11 @@ fn check_containers(
     workload: &WorkloadRef,
     live: &LiveSource,
     desired: &ContainerResources,
-    choice: &PlacementOptions,
+    options: &PlacementOptions,
 ) -> Result<(), PlacementError> {
     let names = json::containers(&live.workload).map(|(_, container)| json::string(&container["name"]).to_owned());
     let present = names.chain(desired.keys().cloned()).collect::<BTreeSet<_>>();
-    let Some(container) = choice.values_paths.keys().find(|name| !present.contains(*name)) else { return Ok(()) };
+    let Some(container) = options.values_paths.keys().find(|name| !present.contains(*name)) else { return Ok(()) };
     let (workload, container) = (workload.clone(), container.clone());
     Err(PlacementError::UnknownContainer { workload, container, present: present.into_iter().collect() })
 }

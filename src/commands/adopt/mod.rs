@@ -112,7 +112,7 @@ impl AdoptArgs {
         self.hold || !self.command.is_empty()
     }
 
-    fn request(&self, now: Timestamp) -> AdoptOptions {
+    fn options(&self, now: Timestamp) -> AdoptOptions {
         let until = now.checked_add(SignedDuration::try_from(self.hold_timeout).unwrap_or(SignedDuration::MAX));
         AdoptOptions {
             until: self.waits_for_manifest().then(|| until.unwrap_or(Timestamp::MAX)),
@@ -175,7 +175,7 @@ async fn preflight<'a>(
     sessions: &'a [Session],
 ) -> CommandResult<(Vec<AdoptTarget<'a>>, Vec<Unchanged<'a>>)> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let checked = session.preflight().check_adoption(&reference, args.request(session.clock.now())).await;
+        let checked = session.preflight().check_adoption(&reference, args.options(session.clock.now())).await;
         if checked.is_err() {
             expect_no_holder(session, &reference).await?;
         }
@@ -331,7 +331,7 @@ async fn adopt(
         return Ok(Exit::Done);
     }
     let (reference, confirmed) = (checked.workload.reference.clone(), checked.validated.clone());
-    let request = args.request(session.clock.now());
+    let options = args.options(session.clock.now());
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
         OutputFlag::Text => {
@@ -345,7 +345,7 @@ async fn adopt(
             let message = format!("another command has changed {reference} since the confirmation; run adopt again");
             return Err(CommandError::refused(message));
         }
-        Ok(request.entries(record, validated, is_in_template))
+        Ok(options.entries(record, validated, is_in_template))
     };
     let task = RunTask {
         revision: checked.validated.revision.clone(),

@@ -30,7 +30,7 @@ impl PolicyBlocks {
         for (name, values) in values {
             let current = template.get(name)?;
             let want = current.with(values);
-            let earlier = before.and_then(|before| before.of(name)).filter(|(previous, from, _)| {
+            let earlier = before.and_then(|before| before.of_container(name)).filter(|(previous, from, _)| {
                 // If the user has since set other values, the earlier blocks no longer apply.
                 *previous == current || from.contains(current)
             });
@@ -73,7 +73,8 @@ impl PolicyBlocks {
         Some(out)
     }
 
-    fn of(&self, name: &str) -> Option<(&ResourceBlock, &[ResourceBlock], &[ResourceBlock])> {
+    /// The `want`, `from` and `kept` of one container.
+    fn of_container(&self, name: &str) -> Option<(&ResourceBlock, &[ResourceBlock], &[ResourceBlock])> {
         Some((self.want.get(name)?, self.from.get(name)?, self.kept.get(name)?))
     }
 

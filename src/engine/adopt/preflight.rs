@@ -34,10 +34,10 @@ impl PreflightRunner<'_> {
     pub async fn check_adoption(
         &self,
         reference: &WorkloadRef,
-        request: AdoptOptions,
+        options: AdoptOptions,
     ) -> Result<Adoptable, PreflightFailure> {
         self.require_adopt_permissions(reference).await?;
-        self.require_startup_permissions(&reference.namespace, request.verify_startup).await?;
+        self.require_startup_permissions(&reference.namespace, options.verify_startup).await?;
         let workload = self.workload(reference).await?;
         let record = self.open(&workload).await?.record;
         let validated = adoption::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
@@ -46,7 +46,7 @@ impl PreflightRunner<'_> {
         let target = &validated.target;
         let now = self.clock.now();
         let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
-        if let Some(refusal) = recheck::refusal(reference, &record, &unhealthy).filter(|_| !request.allow_unhealthy) {
+        if let Some(refusal) = recheck::refusal(reference, &record, &unhealthy).filter(|_| !options.allow_unhealthy) {
             return Err(PreflightFailure::Refused(refusal));
         }
         // Unhealthy pods have the values, but would be reported as ineligible.
@@ -56,15 +56,15 @@ impl PreflightRunner<'_> {
             owned.filter(|pod| adoption::is_created_since(&record, pod)).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
         let new_pods = adoption::check_pods(&plan, reference, &validated, |uid| new.contains(uid))
             .map_err(PreflightFailure::Refused)?;
-        let warning = preflight::warning(request.verify_startup, &workload, target, &pods);
+        let warning = preflight::warning(options.verify_startup, &workload, target, &pods);
         let warning =
-            warning.filter(|_| request.verify_startup.is_some() || !has_passed_startup(&record, &validated.revision));
+            warning.filter(|_| options.verify_startup.is_some() || !has_passed_startup(&record, &validated.revision));
         let mut warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
-        if request.until.is_some() {
+        if options.until.is_some() {
             warnings.extend(adoption::hold_warnings(&workload, &validated.values, &pods));
         }
-        let refusal = self.adoption_refusal(reference, target, request.until).await?;
-        match refusal.or(self.startup_refusal(&workload, target, request.verify_startup).await?) {
+        let refusal = self.adoption_refusal(reference, target, options.until).await?;
+        match refusal.or(self.startup_refusal(&workload, target, options.verify_startup).await?) {
             Some(error) => Err(PreflightFailure::Refused(error)),
             None => Ok(Adoptable { workload, validated, new_pods, warnings }),
         }

@@ -1,6 +1,6 @@
 //! Rendering of the candidate pipelines of a workload, and the choice among those that produce it.
 
-use super::evidence::{build_distance, distance, keep_closest, prefer, workload_distance};
+use super::distance::{build_distance, distance, keep_closest, prefer, workload_distance};
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
 use super::select::{Lookup, SelectedSource};
 use crate::repository::error::PlacementError;
@@ -39,7 +39,7 @@ impl Lookup<'_> {
             failures.retain(|failure| !failure.is_approximated);
             return Err(unrenderable(&failures).unwrap_or(PlacementError::Absent { workload }));
         };
-        if let Some(path) = self.choice.path() {
+        if let Some(path) = self.options.path() {
             let file = self.snapshot.files.kustomization(path).unwrap_or_else(|| path.to_owned());
             let named = self.snapshot.files.under(path).filter(|_| file == path).chain([file.as_str()]);
             let named = named.collect::<Vec<_>>();
@@ -76,11 +76,11 @@ impl Lookup<'_> {
             }
         }
         let is_one_source = candidates.windows(2).all(|pair| pair[0].1.source() == pair[1].1.source());
-        if is_one_source && self.choice.path().is_none() {
+        if is_one_source && self.options.path().is_none() {
             keep_closest(&mut candidates, |(resolved, _)| self.owner_distance(resolved));
         }
         let is_identified =
-            self.live.owner().is_some() || self.live.release.is_some() || self.choice.values_file.is_some();
+            self.live.owner().is_some() || self.live.release.is_some() || self.options.values_file.is_some();
         let definitions = self.definitions();
         for (resolved, pipeline) in candidates {
             let leaf = narrow(self.catalog, &resolved.leaf, &definitions);
@@ -110,8 +110,8 @@ impl Lookup<'_> {
             source.rendered.as_ref().map_or(0, |rendered| workload_distance(rendered, &self.live.workload))
         });
         // If the user named a file that all candidates read, the edit is the same for each of them.
-        let is_one_edit = self.choice.path().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
-        if is_one_edit && self.choice.allow_shared {
+        let is_one_edit = self.options.path().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
+        if is_one_edit && self.options.allow_shared {
             return Ok(sources.swap_remove(0));
         }
         let workload = self.workload.clone();

@@ -3,7 +3,7 @@
 mod application_set;
 mod candidates;
 pub(crate) mod catalog;
-pub(crate) mod evidence;
+pub(crate) mod distance;
 mod owner;
 pub(crate) mod pipeline;
 pub(crate) mod release;

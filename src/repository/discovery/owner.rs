@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use super::evidence::prefer;
+use super::distance::prefer;
 use crate::manifest::path::{json_documents, segments};
 use crate::repository::deploy::HEAD;
 use crate::repository::files::{Files, ancestors, base_name, child, folder, is_template, is_yaml, join};

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 
 use serde_json::Value;
 
-use super::evidence::{contradictions, is_resource, is_volatile};
+use super::distance::{contradictions, is_resource, is_volatile};
 use crate::manifest::path::Segment;
 use crate::repository::files::Snapshot;
 use crate::repository::json::{self, JsonPath, leaves};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::catalog::{Catalog, DeclaredOwner};
-use super::evidence::{contradictions, is_closer_to_base};
+use super::distance::{contradictions, is_closer_to_base};
 use super::owner::{application_sources, override_files, repository_name};
 use super::pipeline::{Pipeline, ResolvedPipeline};
 use super::release::InstalledValues;
@@ -26,7 +26,7 @@ pub(crate) struct Lookup<'a> {
     pub snapshot: Snapshot<'a>,
     pub workload: &'a WorkloadRef,
     pub live: &'a LiveSource,
-    pub choice: &'a PlacementOptions,
+    pub options: &'a PlacementOptions,
 }
 
 pub(crate) struct SelectedSource {
@@ -43,7 +43,7 @@ impl<'a> Lookup<'a> {
         let owner = self.live.owner();
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
         let is_declared = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
-        let has_explicit_path = self.choice.path().is_some();
+        let has_explicit_path = self.options.path().is_some();
         let unverified_reason = match self.select_among(owned) {
             Ok(selected) => {
                 let unverified_reason = self.other_repository().or_else(|| self.missing_parent());
@@ -147,7 +147,7 @@ impl<'a> Lookup<'a> {
     /// Why the build's values file may not be the only one that the release was installed with.
     fn values_mismatch(&self, leaf: &Build) -> Option<String> {
         let (installed, Build::Helm(helm)) = (self.installed_values()?, leaf) else { return None };
-        let named = self.choice.values_file.as_ref();
+        let named = self.options.values_file.as_ref();
         let file = named.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
         let values = user_values(self.snapshot, &HelmBuild { files: vec![file.clone()], ..HelmBuild::default() });
         if let Some(other) = installed.other_layer(&values) {
@@ -220,16 +220,16 @@ impl<'a> Lookup<'a> {
 
     /// The candidates for a workload without a known Argo CD or Flux owner.
     fn unowned(&self) -> Vec<Pipeline> {
-        if let Some(file) = &self.choice.values_file {
+        if let Some(file) = &self.options.values_file {
             return self.pipelines_reading_values(file);
         }
         let mut pipelines = Vec::new();
         // A manifest with the name of a workload that Helm installed is a sample or a leftover.
-        if self.live.release_name().is_none() || self.choice.file.is_some() {
+        if self.live.release_name().is_none() || self.options.file.is_some() {
             pipelines = self.pipelines_deploying(&self.definitions());
         }
         let named =
-            self.choice.file.as_ref().filter(|path| !pipelines.iter().any(|pipeline| pipeline.root.label() == **path));
+            self.options.file.as_ref().filter(|path| !pipelines.iter().any(|pipeline| pipeline.root.label() == **path));
         let named = named.and_then(|path| {
             self.snapshot.files.kustomization(path).or_else(|| is_kustomization(path).then(|| path.clone()))
         });

@@ -239,11 +239,11 @@ pub(crate) fn in_values(
     // A HelmRelease's chart files are shared by design; its own values are inline.
     if resolved.parents.last().is_none_or(|parent| OwnerKind::of(&parent.owner) != Some(OwnerKind::HelmRelease)) {
         // Without declared environments, there is no way to tell which other releases read the lower layers.
-        let is_named = |file: &str| lookup.choice.path() == Some(file);
+        let is_named = |file: &str| lookup.options.path() == Some(file);
         for (depth, file) in values_files(lookup, helm).iter().enumerate() {
             if depth == 0 || !resolved.parents.is_empty() || is_named(file) {
                 let is_defaults = depth > 0 || file.ends_with("/values.yaml") && helm.files.is_empty();
-                layers.file(file, is_defaults);
+                layers.add_file(file, is_defaults);
             }
         }
     }
@@ -313,7 +313,7 @@ impl Layers<'_> {
         self.add(&document.file, &[&document.path[..], prefix].concat(), json::get(&document.value, prefix));
     }
 
-    fn file(&mut self, file: &str, is_defaults: bool) {
+    fn add_file(&mut self, file: &str, is_defaults: bool) {
         let documents = self.lookup.snapshot.documents(file);
         let index = documents.iter().rposition(|values| !json::get(values, self.path).is_null());
         let index = index.or_else(|| documents.iter().rposition(Value::is_object)).unwrap_or_default();

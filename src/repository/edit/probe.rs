@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted, segments};
-use crate::repository::discovery::evidence::prefer;
+use crate::repository::discovery::distance::prefer;
 use crate::repository::discovery::select::Lookup;
 use crate::repository::json::{self, JsonPath, key, last_key};
 use crate::repository::render::build::{Build, HelmBuild};

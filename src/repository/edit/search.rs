@@ -114,7 +114,7 @@ fn reject_plugin_mismatch(
         let goal = live.overlaid(&desired[name]);
         ResourceKey::ALL.into_iter().all(|key| [live.get(key), goal.get(key)].contains(&current.get(key)))
     };
-    if !manifests.has_plugin || lookup.choice.file.is_some() || current.iter().all(agrees) {
+    if !manifests.has_plugin || lookup.options.file.is_some() || current.iter().all(agrees) {
         return Ok(());
     }
     let reason =
@@ -138,10 +138,10 @@ fn block_path(
             PlacementError::NoContainer { workload: lookup.workload.to_string(), container: name, origin, present }
         });
     }
-    if let Some(given) = lookup.choice.values_paths.get(container) {
+    if let Some(given) = lookup.options.values_paths.get(container) {
         // The given path starts at the top of the file, which may be above the values.
         let layers = in_values(lookup, &selected.resolved, &[], Shape::Block);
-        let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.choice.path());
+        let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.options.path());
         let path = layers.filter_map(|layer| path_below_layer(&layer.path, given)).min_by_key(Vec::len);
         let holds_block =
             |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
@@ -152,7 +152,7 @@ fn block_path(
     let conventional =
         segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
     let conventional =
-        (lookup.choice.values_file.is_some() && json::get(object, &conventional).is_object()).then_some(conventional);
+        (lookup.options.values_file.is_some() && json::get(object, &conventional).is_object()).then_some(conventional);
     let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release.as_str() } else { "" };
     let path = matching_block(lookup, release, object, container, &desired[container]).or(conventional);
     let reason = incomplete_reason.unwrap_or_default().to_owned();
@@ -200,20 +200,20 @@ impl Search<'_> {
         if let Some(file) = lookup.override_files(&selected.resolved).into_iter().rfind(sets_resources) {
             return PlacementError::Overridden { container, file };
         }
-        let origin = match (lookup.choice.values_paths.get(name), lookup.choice.values_file.as_ref()) {
+        let origin = match (lookup.options.values_paths.get(name), lookup.options.values_file.as_ref()) {
             (Some(path), Some(file)) => format!("{path} of {file}"),
             _ => selected.pipeline.label(),
         };
-        let is_hard_coded = !lookup.choice.values_paths.contains_key(name)
+        let is_hard_coded = !lookup.options.values_paths.contains_key(name)
             && is_hard_coded(lookup, &selected.resolved.leaf, &self.current[name]);
         PlacementError::NoEffect { container, origin, is_hard_coded }
     }
 
     fn locations(&self, container: &str) -> Vec<EditLocation> {
-        let (selected, choice) = (self.verifier.selected, self.verifier.lookup.choice);
+        let (selected, options) = (self.verifier.selected, self.verifier.lookup.options);
         let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
-        let given = choice.values_paths.get(container).zip(choice.path());
+        let given = options.values_paths.get(container).zip(options.path());
         let mut candidates = match (&resolved.leaf, &selected.rendered, given) {
             (_, None, _) => in_values(lookup, resolved, &self.verifier.blocks[container], Shape::Block),
             (_, _, Some((path, file))) => at_values_path(lookup, resolved, file, path),
@@ -228,8 +228,8 @@ impl Search<'_> {
             (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container, self.desired),
         };
         // `--file` may also just select the environment, by naming a file that holds no resources.
-        if let Some(file) = choice.path().filter(|file| !is_kustomization(file))
-            && (choice.values_file.is_some() || candidates.iter().any(|location| location.file == file))
+        if let Some(file) = options.path().filter(|file| !is_kustomization(file))
+            && (options.values_file.is_some() || candidates.iter().any(|location| location.file == file))
         {
             candidates.retain(|location| location.file == file);
         }
@@ -351,7 +351,7 @@ impl Search<'_> {
         let reason = match installed.suppliers(&replaced).first() {
             _ if unset.is_empty() && replaced.is_empty() => return Ok(None),
             Some(other) => format!("the installed release has the resources from {other}"),
-            None if lookup.choice.values_file.is_some() => {
+            None if lookup.options.values_file.is_some() => {
                 return Ok(Some(format!("the resources of the installed release differ from {file}")));
             }
             None => "the installed release has different requests or limits".to_owned(),
@@ -361,7 +361,7 @@ impl Search<'_> {
 
     fn reject_shared(&mut self, edits: &Edits, edited: &BTreeSet<&str>) -> Result<(), PlacementError> {
         let Some((file, other)) = self.verifier.other_environment(edits, edited) else { return Ok(()) };
-        if !self.verifier.lookup.choice.allow_shared {
+        if !self.verifier.lookup.options.allow_shared {
             return Err(PlacementError::Shared { file, other });
         }
         self.shared_with.insert(other);

@@ -37,7 +37,7 @@ pub(crate) enum Verdict {
 
 impl Verifier<'_> {
     /// The output of the last build, and the index of the workload in it.
-    pub(crate) fn leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
+    fn render_leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
         let release = self.lookup.live.release.as_ref();
         if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
             return (Arc::new(Output::complete(vec![effective_values(snapshot, helm, release)])), Some(0));
@@ -70,7 +70,7 @@ impl Verifier<'_> {
         }
         let focus = self.lookup.definitions().union(edited).copied().collect();
         let builds = [&old.leaf, &new.leaf].map(|build| narrow(catalog, build, &focus));
-        let ((old, _), (new, position)) = (self.leaf(before, &builds[0]), self.leaf(after, &builds[1]));
+        let ((old, _), (new, position)) = (self.render_leaf(before, &builds[0]), self.render_leaf(after, &builds[1]));
         let Some(position) = position.filter(|_| old.incomplete_reason == new.incomplete_reason) else {
             return Verdict::Broken;
         };
@@ -84,7 +84,8 @@ impl Verifier<'_> {
         let is_quantity =
             |_, path: &[Segment]| ResourceKey::ALL.into_iter().any(|key| path.ends_with(&json::key_path(key)));
         let is_allowed = || {
-            self.lookup.choice.allow_shared && first_change(&old.objects, &new.objects, is_quantity, rerender).is_none()
+            self.lookup.options.allow_shared
+                && first_change(&old.objects, &new.objects, is_quantity, rerender).is_none()
         };
         match first_change(&old.objects, &new.objects, is_expected, rerender) {
             Some(field) if !is_allowed() => Verdict::SideEffect(field),
@@ -189,7 +190,7 @@ impl Verifier<'_> {
         };
         // If the environments are known, an undeployed overlay of our kustomization is meant to inherit its changes.
         let are_environments_known = !self.selected.pipeline.hops.is_empty()
-            || self.lookup.choice.file.is_some() && self.lookup.live.owner().is_some();
+            || self.lookup.options.file.is_some() && self.lookup.live.owner().is_some();
         let is_downstream = |reader: &str| {
             let mut entries = resolved.builds().map(Build::label).filter(|label| is_kustomization(label));
             are_environments_known && entries.any(|entry| builds_kustomization(&Build::of_file(reader), &entry))

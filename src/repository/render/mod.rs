@@ -10,11 +10,12 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+mod approximate;
 pub(crate) mod build;
 pub(crate) mod helm;
-mod model;
 pub(crate) mod tool;
 
+use self::approximate::approximate;
 use self::build::{Build, ChartSource, Inputs, Manifests, plugin_reason};
 use self::tool::{ToolError, Tools};
 use super::files::{Files, Snapshot, folder, is_kustomization};
@@ -165,7 +166,7 @@ impl Renderer {
                 Err(error) => Output::failed(&error),
             }
         };
-        Output { objects: model::approximate(snapshot, manifests), ..incomplete }
+        Output { objects: approximate(snapshot, manifests), ..incomplete }
     }
 
     fn kustomize(&self, snapshot: Snapshot<'_>, manifests: &Manifests, files: &[String]) -> Result<String, ToolError> {

@@ -75,7 +75,7 @@ fn the_owner_selects_an_overlay_that_another_includes() {
 #[ignore = "needs kubectl"]
 fn a_named_base_is_refused_while_another_overlay_reads_it() {
     let mut tree = overlay("");
-    tree.choice.file = Some("base/web.yaml".to_owned());
+    tree.options.file = Some("base/web.yaml".to_owned());
     assert_eq!(tree.refusal(), "editing base/web.yaml would also change dev/kustomization.yaml");
 }
 
@@ -111,9 +111,9 @@ fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] rest
     let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", &format!("resources: [../base]\n{rest}"))]);
     tree.live.workload = tree.render("kubectl kustomize base").remove(0);
     assert!(tree.refusal().ends_with("the live workload is closer to base/kustomization.yaml"));
-    tree.choice.file = Some("base".to_owned());
+    tree.options.file = Some("base".to_owned());
     assert!(tree.refusal().ends_with("would also change prod/kustomization.yaml"));
-    (tree.live.workload, tree.choice.file) = (prod(&tree).remove(0), None);
+    (tree.live.workload, tree.options.file) = (prod(&tree).remove(0), None);
     tree.assert_edit(&["base/web.yaml"], prod, &[]);
 }
 
@@ -133,7 +133,7 @@ fn a_linked_kustomization_is_another_environment(#[case] link: &str, #[case] tar
     }
     let refusal = tree.refusal();
     assert!(refusal.starts_with("editing base/web.yaml would also change") && refusal.contains("test"), "{refusal}");
-    tree.choice.allow_shared = true;
+    tree.options.allow_shared = true;
     tree.assert_edit(
         &["base/web.yaml"],
         |tree| tree.render("kubectl kustomize test --load-restrictor=LoadRestrictionsNone"),
@@ -163,7 +163,7 @@ fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] rest: String) {
     tree.put("prod/kustomization.yaml", &format!("{kustomization}secretGenerator: [{{name: db, envs: [.env]}}]\n"));
     let refusal = tree.refusal();
     assert!(refusal.contains("prod/kustomization.yaml may be its source too, but cannot be rendered"), "{refusal}");
-    tree.choice.file = Some("test".to_owned());
+    tree.options.file = Some("test".to_owned());
     assert_eq!(tree.edit(&["test/kustomization.yaml", "test/web-resources.yaml"]).unverified, None);
 }
 

@@ -45,15 +45,15 @@ struct WorkTree {
     tools: Tools,
     live: LiveSource,
     remotes: Vec<String>,
-    choice: PlacementOptions,
+    options: PlacementOptions,
     name: &'static str,
 }
 
 impl WorkTree {
     fn new(files: &[(&str, &str)]) -> Self {
-        let (names, live, remotes, choice) = Default::default();
+        let (names, live, remotes, options) = Default::default();
         let tools = Tools { is_offline: true, ..Tools::default() };
-        Self { directory: tempfile::tempdir().unwrap(), names, tools, live, remotes, choice, name: "web" }.with(files)
+        Self { directory: tempfile::tempdir().unwrap(), names, tools, live, remotes, options, name: "web" }.with(files)
     }
 
     fn with(mut self, files: &[(&str, &str)]) -> Self {
@@ -108,8 +108,8 @@ impl WorkTree {
     }
 
     fn values(mut self, file: &str, path: &str) -> Self {
-        self.choice.values_file = Some(file.to_owned());
-        self.choice.values_paths.insert("app".to_owned(), path.to_owned());
+        self.options.values_file = Some(file.to_owned());
+        self.options.values_paths.insert("app".to_owned(), path.to_owned());
         self
     }
 
@@ -117,7 +117,7 @@ impl WorkTree {
         let files = Files::read(self.directory.path(), self.names.clone());
         let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.name.into() };
-        repository.place(&workload, &self.live, &containers(&[("app", "requests.cpu=250m")]), &self.choice)
+        repository.place(&workload, &self.live, &containers(&[("app", "requests.cpu=250m")]), &self.options)
     }
 
     #[track_caller]

@@ -30,7 +30,7 @@ fn identical_candidates_need_a_flag_or_an_owner() {
     let files = [("a/web.yaml", WEB), ("b/web.yaml", WEB), ("argo/b.yaml", &application("web-b", "{path: b}"))];
     let mut named = tree(&files[..2]);
     assert!(named.refusal().ends_with("matches several sources: a/web.yaml, b/web.yaml"));
-    named.choice.file = Some("b/web.yaml".to_owned());
+    named.options.file = Some("b/web.yaml".to_owned());
     named.edit(&["b/web.yaml"]);
     tree(&files).argo("web-b").edit(&["b/web.yaml"]);
 }
@@ -42,7 +42,7 @@ fn the_live_owner_overrides_a_stale_declaration() {
             .argo("web");
     tree.live.owners = json_documents(&application("web", "{path: b}"));
     tree.edit(&["b/web.yaml"]);
-    tree.choice.file = Some("a/web.yaml".to_owned());
+    tree.options.file = Some("a/web.yaml".to_owned());
     assert!(tree.refusal().starts_with("a/web.yaml is not a source of deployment/web"));
 }
 
@@ -52,7 +52,7 @@ fn a_directory_that_two_clusters_deploy_needs_allow_shared() {
     let mut tree =
         tree(&[("apps/web.yaml", WEB), ("clusters/eu.yaml", &eu), ("clusters/us.yaml", &us)]).flux("kustomize", "eu");
     assert_eq!(tree.refusal(), "editing apps/web.yaml would also change Kustomization us (clusters/us.yaml)");
-    tree.choice.allow_shared = true;
+    tree.options.allow_shared = true;
     assert_eq!(tree.edit(&["apps/web.yaml"]).shared_with.len(), 1);
 }
 
@@ -137,9 +137,9 @@ fn a_sample_is_not_the_source_of_a_helm_release() {
 #[test]
 fn without_kubectl_an_overlay_is_patched_but_not_verified() {
     let mut tree = tree(&BASE).with(&OVERLAYS);
-    tree.choice.strict = true;
+    tree.options.strict = true;
     assert_eq!(tree.refusal(), "deployment/web cannot be verified: kubectl is not installed");
-    tree.choice.strict = false;
+    tree.options.strict = false;
     let placement = tree.edit(&["prod/kustomization.yaml", "prod/web-resources.yaml"]);
     assert_eq!(placement.unverified.as_deref(), Some("kubectl is not installed"));
     let containers =
@@ -196,7 +196,7 @@ fn a_remembered_location_belongs_to_one_cluster() {
     tree.live.cluster = "test-uid".to_owned();
     tree.edit(&[".kapr.yaml", "test.yaml"]);
     tree.put("test.yaml", RESOURCES);
-    tree.choice = PlacementOptions::default();
+    tree.options = PlacementOptions::default();
     tree.edit(&["test.yaml"]);
     tree.live.cluster = "prod-uid".to_owned();
     assert!(tree.refusal().starts_with("no tracked file produces"));
@@ -213,7 +213,7 @@ fn an_entry_without_a_cluster_still_loads() {
 #[test]
 fn a_values_path_for_an_unknown_container_is_refused() {
     let mut tree = tree(&[("values.yaml", RESOURCES)]).values("values.yaml", "resources");
-    tree.choice.values_paths.insert("nope".to_owned(), "resources".to_owned());
+    tree.options.values_paths.insert("nope".to_owned(), "resources".to_owned());
     assert_eq!(tree.refusal(), "--values-path: deployment/web has no container \"nope\"; it has app");
 }
 
@@ -286,7 +286,7 @@ fn a_transient_renderer_failure_is_not_reported_as_a_missing_key(#[case] failing
 #[test]
 fn an_environment_that_cannot_be_rendered_is_reported_with_the_reason() {
     let mut tree = tree(&BASE).with(&OVERLAYS);
-    tree.choice.file = Some("base/web.yaml".to_owned());
+    tree.options.file = Some("base/web.yaml".to_owned());
     assert_eq!(
         tree.refusal(),
         "editing base/web.yaml would also change an input of dev/kustomization.yaml, which cannot be rendered: \

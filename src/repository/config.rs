@@ -16,12 +16,12 @@ const HEADER: &str = "# The Helm values that `kubectl kapr commit` edits, by wor
 pub(crate) struct RepositoryConfig {
     /// Sorted by namespace, workload and environment.
     #[serde(default)]
-    pub charts: Vec<Chart>,
+    pub charts: Vec<ChartEntry>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
-pub(crate) struct Chart {
+pub(crate) struct ChartEntry {
     pub namespace: String,
     /// The workload, such as `deployment/web`.
     pub workload: String,
@@ -44,14 +44,15 @@ impl RepositoryConfig {
     }
 
     /// The entry for the workload and environment of `key`, or else one for the workload without an environment.
-    pub(crate) fn chart(&self, key: &Chart) -> Option<&Chart> {
+    pub(crate) fn chart(&self, key: &ChartEntry) -> Option<&ChartEntry> {
         let exact = self.charts.iter().find(|chart| chart.id() == key.id());
         exact.or_else(|| self.charts.iter().find(|chart| chart.is_unscoped_entry_for(key)))
     }
 
     /// The text of the file with this entry added or replaced.
-    pub(crate) fn with(mut self, chart: Chart) -> String {
-        let is_upgraded = |known: &Chart| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
+    pub(crate) fn with(mut self, chart: ChartEntry) -> String {
+        let is_upgraded =
+            |known: &ChartEntry| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
         self.charts.retain(|known| known.id() != chart.id() && !is_upgraded(known));
         self.charts.push(chart);
         self.charts.sort_by(|left, right| left.id().cmp(&right.id()));
@@ -60,7 +61,7 @@ impl RepositoryConfig {
     }
 }
 
-impl Chart {
+impl ChartEntry {
     fn id(&self) -> (&str, &str, Option<&str>, Option<&str>) {
         (&self.namespace, &self.workload, self.cluster.as_deref(), self.owner.as_deref())
     }
