@@ -21,7 +21,7 @@ pub struct ResourceBlock {
 }
 
 /// Resource blocks by container name.
-pub type ResourceBlocks = BTreeMap<String, ResourceBlock>;
+pub(crate) type ResourceBlocks = BTreeMap<String, ResourceBlock>;
 
 /// Accepts numbers as well as strings, because a custom resource keeps `cpu: 1` as a JSON number.
 fn quantities<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, String>, D::Error> {

@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
 use super::*;

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::core::adopt::{AdoptionStep, ReplicaSet, next_step};
+use crate::core::persist::ResourceBlock;
 use crate::core::testing::{containers, pod};
 
 fn template(cpu: &str) -> Value {
