@@ -47,11 +47,11 @@ impl KubeLifecycle {
         }
     }
 
-    fn evictions(&self, namespace: &str) -> Api<Eviction> {
+    fn eviction_api(&self, namespace: &str) -> Api<Eviction> {
         Api::namespaced(self.write.clone(), namespace)
     }
 
-    fn eviction_requests(&self, namespace: &str) -> Api<EvictionRequest> {
+    fn request_api(&self, namespace: &str) -> Api<EvictionRequest> {
         Api::namespaced(self.write.clone(), namespace)
     }
 }
@@ -73,17 +73,17 @@ impl Lifecycle for KubeLifecycle {
                 let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
                 let request =
                     serde_json::from_value(convert::request_json(new)).expect("the JSON is a valid EvictionRequest");
-                create_result(request_result(self.eviction_requests(namespace).create(&params, &request).await))
+                create_result(request_result(self.request_api(namespace).create(&params, &request).await))
             }
             Write::SetIntent { request, intent } => {
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
                 let patch = Patch::Merge(convert::intent_json(request, *intent));
-                request_result(self.eviction_requests(namespace).patch(&request.name, &params, &patch).await)
+                request_result(self.request_api(namespace).patch(&request.name, &params, &patch).await)
             }
             Write::DeleteRequest { request } => {
                 let preconditions = Preconditions { uid: Some(request.uid.to_string()), resource_version: None };
                 let params = DeleteParams::background().preconditions(preconditions);
-                match self.eviction_requests(namespace).delete(&request.name, &params).await {
+                match self.request_api(namespace).delete(&request.name, &params).await {
                     // A finalizer may delay the deletion, but the request already counts as withdrawn.
                     Ok(_) => LifecycleWriteResult::Gone,
                     // A conflict means that another request has the name now.
@@ -96,7 +96,7 @@ impl Lifecycle for KubeLifecycle {
             Write::CreateEviction(metadata) => {
                 let patch = Patch::Apply(convert::metadata_json(metadata, None));
                 create_result(eviction_result(
-                    self.evictions(namespace)
+                    self.eviction_api(namespace)
                         .patch(&metadata.name, &apply_params(CONTROLLER_MANAGER, true), &patch)
                         .await,
                 ))
@@ -104,21 +104,21 @@ impl Lifecycle for KubeLifecycle {
             Write::UpdateMetadata { eviction, metadata } => {
                 let patch = Patch::Apply(convert::metadata_json(metadata, Some(convert::preconditions(eviction))));
                 eviction_result(
-                    self.evictions(namespace).patch(&metadata.name, &controller_params(eviction), &patch).await,
+                    self.eviction_api(namespace).patch(&metadata.name, &controller_params(eviction), &patch).await,
                 )
             }
             Write::UpdateStatus { eviction, progress } => {
                 let patch = Patch::Apply(convert::status_json(eviction, progress));
                 eviction_result(
-                    self.evictions(namespace).patch_status(&eviction.name, &controller_params(eviction), &patch).await,
+                    self.eviction_api(namespace)
+                        .patch_status(&eviction.name, &controller_params(eviction), &patch)
+                        .await,
                 )
             }
             Write::UpdateRequestStatus { request, observed_generation, conditions } => {
                 let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
                 request_result(
-                    self.eviction_requests(namespace)
-                        .patch_status(&request.name, &controller_params(request), &patch)
-                        .await,
+                    self.request_api(namespace).patch_status(&request.name, &controller_params(request), &patch).await,
                 )
             }
             Write::Evict(target) => LifecycleWriteResult::Evicted(self.evict(namespace, target, WriteMode::Real).await),
@@ -135,7 +135,7 @@ impl Lifecycle for KubeLifecycle {
     ) -> LifecycleWriteResult {
         let patch = Patch::Apply(convert::report_json(eviction, report));
         let params = apply_params(field_manager, eviction.version.is_some());
-        eviction_result(self.evictions(namespace).patch_status(&eviction.name, &params, &patch).await)
+        eviction_result(self.eviction_api(namespace).patch_status(&eviction.name, &params, &patch).await)
     }
 
     async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
@@ -188,6 +188,11 @@ impl Lifecycle for KubeLifecycle {
     async fn requests(&self, namespace: &str) -> Result<Vec<RequestView>, ClusterError> {
         let api = Api::<EvictionRequest>::namespaced(self.read.clone(), namespace);
         list(&api, ListParams::default().limit(500), "evictionrequests", convert::request_view).await
+    }
+
+    async fn evictions(&self, namespace: &str) -> Result<Vec<EvictionView>, ClusterError> {
+        let api = Api::<Eviction>::namespaced(self.read.clone(), namespace);
+        list(&api, ListParams::default().limit(500), "evictions", convert::eviction_view).await
     }
 
     async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {

@@ -97,6 +97,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         loop {
             let now = self.runner.clock.now();
             let synced = watches.unsynced.iter().all(|is_unsynced| !is_unsynced);
+            self.check_read_permission(now);
             if synced {
                 self.reconcile(now);
             }
@@ -178,12 +179,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Reconciles every pod that is due.
     fn reconcile(&mut self, now: Timestamp) {
-        if let Some(since) = self.forbidden_since
-            && elapsed(since, now) >= FORBIDDEN_GRACE
-            && self.stopped.is_none()
-        {
-            self.check_read_permission(now);
-        }
         self.check_controllers(now);
         self.start_evictions();
         self.reconcile_due(now);

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use futures::stream::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::EvictionLoop;
+use super::{EvictionLoop, FORBIDDEN_GRACE};
 use crate::cluster::ClusterError;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
 use crate::core::eviction::budget::BudgetView;
@@ -18,7 +18,7 @@ use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::types::event::Level;
-use crate::core::time::after;
+use crate::core::time::{after, elapsed};
 use crate::engine::eviction::pod_slot::PodSlot;
 use crate::engine::eviction::watches::Watches;
 
@@ -76,29 +76,32 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             EvictionResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
             EvictionResponse::Read(Ok(())) => self.on_reconnected(),
-            EvictionResponse::Read(Err(ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
-                self.stop(EvictStopReason::Refused {
-                    message: "permission to list pods or eviction requests was denied".to_owned(),
-                });
+            EvictionResponse::Read(Err(error @ ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
+                self.stop(EvictStopReason::Refused { message: error.to_string() });
             }
             EvictionResponse::Read(Err(_)) => self.forbidden_since = Some(now),
         }
     }
 
-    /// Checks read permission with a list, because a watch that recovers from a 403 emits no event.
+    /// Checks read permission once a watch has been forbidden for [`FORBIDDEN_GRACE`]. It uses lists, because a watch
+    /// that recovers from a 403 emits no event.
     pub(super) fn check_read_permission(&mut self, now: Timestamp) {
+        if self.stopped.is_some() || self.forbidden_since.is_none_or(|since| elapsed(since, now) < FORBIDDEN_GRACE) {
+            return;
+        }
         // A future time postpones the next check. Reset when the response arrives.
         self.forbidden_since = Some(after(now, POLL_INTERVAL * 10));
         let (runner, uses_lifecycle_api) = (self.runner, self.spec.mode != Mode::Api);
         let name = self.spec.targets.first().map(|target| target.name.to_string());
-        self.in_flight.push(Box::pin(async move {
-            let filter = TargetPodFilter { labels: String::new(), name };
-            let mut read = runner.lifecycle.targets(&runner.namespace, &filter).await.map(drop);
-            if uses_lifecycle_api && read.is_ok() {
-                read = runner.lifecycle.requests(&runner.namespace).await.map(drop);
+        let read = async move {
+            runner.lifecycle.targets(&runner.namespace, &TargetPodFilter { labels: String::new(), name }).await?;
+            if uses_lifecycle_api {
+                runner.lifecycle.requests(&runner.namespace).await?;
+                runner.lifecycle.evictions(&runner.namespace).await?;
             }
-            EvictionResponse::Read(read)
-        }));
+            Ok(())
+        };
+        self.in_flight.push(Box::pin(read.map(EvictionResponse::Read)));
     }
 
     /// Refreshes the PDBs of blocked pods, one pod at a time.

@@ -1,4 +1,4 @@
-//! What an eviction reports when `--timeout` expires while the pod is terminating or blocked.
+//! What an eviction reports when `--timeout` expires while the pod is terminating or blocked, and what stops it sooner.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome};
 use kapr::core::model::pod::PodUid;
-use kapr::sandbox::SandboxConfig;
+use kapr::sandbox::{DenyRule, SandboxConfig};
 use rstest::rstest;
 use serde_json::json;
 
@@ -74,4 +74,35 @@ async fn the_unhealthy_pod_policy_is_reported_only_if_it_blocks(
     let (_, events) = evict(&harness, Mode::Api).await;
     let blocked = events.iter().rev().find_map(|pod| pod.blocked.as_ref());
     assert_eq!(blocked.map(|blocked| blocked.by_unhealthy_pod_policy), expected);
+}
+
+#[rstest]
+#[case::pods("", "pods", Mode::Api)]
+#[case::requests("lifecycle.k8s.io", "evictionrequests", Mode::Drive)]
+#[case::evictions("lifecycle.k8s.io", "evictions", Mode::Request)]
+#[tokio::test(start_paused = true)]
+async fn a_forbidden_initial_list_fails_before_the_timeout(
+    #[case] group: &str,
+    #[case] resource: &str,
+    #[case] mode: Mode,
+) {
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.sandbox.deny(vec![DenyRule::new("list", group, resource, "")]);
+    let (result, _) = evict(&harness, mode).await;
+    let Some(EvictStopReason::Refused { message }) = &result.stopped else { panic!("not refused: {result:?}") };
+    assert!(message.contains(&format!("cannot list resource \"{resource}\"")), "{message}");
+    assert_eq!((result.outcome, result.exit_code), (Outcome::NotEvicted, 7));
+}
+
+/// An API server rejects every request for a moment after it starts.
+#[tokio::test(start_paused = true)]
+async fn a_briefly_forbidden_initial_list_is_retried() {
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.sandbox.deny(vec![DenyRule::new("list", "", "pods", "")]);
+    let allow = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        harness.sandbox.deny(Vec::new());
+    };
+    let ((result, _), ()) = tokio::join!(evict(&harness, Mode::Api), allow);
+    assert_eq!(result.outcome, Outcome::Evicted, "{result:?}");
 }
