@@ -12,6 +12,7 @@ pub mod core;
 pub mod engine;
 mod error;
 pub mod hook;
+mod http_client;
 pub mod manifest;
 pub mod metrics;
 pub mod render;

@@ -6,6 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::lines::Lines;
 use super::{Hook, HookInput, HookLine, HookResult};
 use crate::core::respond::task::HookOutcome;
+use crate::http_client;
 
 #[derive(Debug, thiserror::Error)]
 pub enum EndpointError {
@@ -31,13 +32,7 @@ impl Endpoint {
             return Err(EndpointError::Scheme);
         }
         // No timeout: the hook may run indefinitely, and the open connection shows that it is still running.
-        let mut builder = Client::builder()
-            .redirect(redirect::Policy::custom(follow_as_post))
-            .user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")));
-        // kapr's container image has no system CA certificates, which plain HTTP does not need.
-        if url.scheme() == "http" && Client::builder().build().is_err() {
-            builder = builder.tls_certs_only([]);
-        }
+        let builder = http_client::builder(url.scheme() == "http").redirect(redirect::Policy::custom(follow_as_post));
         Ok(Self { url, client: builder.build().map_err(EndpointError::Client)? })
     }
 

@@ -135,21 +135,13 @@ pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
 }
 
 fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
-    // The builder panics without a crypto provider. This is a no-op if the binary has already installed one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
     let tls_error =
         |error: reqwest::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {}", root_cause(&error)));
-    // A redirect usually leads to a login page. Report it rather than follow it with the token.
-    let mut builder = Client::builder()
-        .redirect(redirect::Policy::none())
-        .connect_timeout(CONNECT_TIMEOUT)
-        .user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")));
-    // The container image that the `job` command uses has no system CA certificates, which plain HTTP does not need.
     let is_plain_http =
         source.url.as_deref().and_then(|url| Url::parse(url).ok()).is_some_and(|url| url.scheme() == "http");
-    if is_plain_http && Client::builder().build().is_err() {
-        builder = builder.tls_certs_only([]);
-    }
+    // A redirect usually leads to a login page. Report it rather than follow it with the token.
+    let mut builder =
+        crate::http_client::builder(is_plain_http).redirect(redirect::Policy::none()).connect_timeout(CONNECT_TIMEOUT);
     let identity = match (&source.client_certificate_file, &source.client_key_file) {
         (Some(certificate), Some(key)) => Some((file_bytes(certificate)?, file_bytes(key)?)),
         (None, None) => None,

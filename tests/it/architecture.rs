@@ -15,8 +15,9 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("cluster", &["core"]),
     // `store` and `metrics` use the connection from `cluster`.
     ("store", &["core", "cluster"]),
-    ("metrics", &["core", "cluster"]),
-    ("hook", &["core"]),
+    ("metrics", &["core", "cluster", "http_client"]),
+    ("hook", &["core", "http_client"]),
+    ("http_client", &[]),
     ("engine", &["core", "cluster", "store", "metrics", "hook", "clock"]),
     // Shares no code with the product, so that it cannot share its mistakes.
     ("sandbox", &[]),
@@ -49,7 +50,7 @@ const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("k8s_openapi", &["cluster", "store", "sandbox"], "other layers must not name Kubernetes API types"),
     ("clap", &["commands", "lib"], "only commands parse arguments"),
     ("anyhow", &["commands", "error"], "other layers return typed errors"),
-    ("reqwest", &["source", "metrics", "hook", "error"], "only the I/O layers make HTTP requests"),
+    ("reqwest", &["source", "metrics", "hook", "http_client", "error"], "only the I/O layers make HTTP requests"),
     ("std::env::var", &["cluster", "commands"], "pass environment values in as arguments"),
 ];
 
