@@ -69,10 +69,10 @@ impl Lifecycle for KubeLifecycle {
     async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
         let controller_params = |object: &EvictionObjectRef| apply_params(CONTROLLER_MANAGER, object.version.is_some());
         match write {
-            Write::CreateRequest(new) => {
+            Write::CreateRequest { name, target } => {
                 let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
-                let request =
-                    serde_json::from_value(convert::request_json(new)).expect("the JSON is a valid EvictionRequest");
+                let request = serde_json::from_value(convert::request_json(name, target))
+                    .expect("the JSON is a valid EvictionRequest");
                 create_result(request_result(self.request_api(namespace).create(&params, &request).await))
             }
             Write::SetIntent { request, intent } => {
@@ -107,8 +107,8 @@ impl Lifecycle for KubeLifecycle {
                     self.eviction_api(namespace).patch(&metadata.name, &controller_params(eviction), &patch).await,
                 )
             }
-            Write::UpdateStatus { eviction, progress } => {
-                let patch = Patch::Apply(convert::status_json(eviction, progress));
+            Write::UpdateStatus { eviction, status } => {
+                let patch = Patch::Apply(convert::status_json(eviction, status));
                 eviction_result(
                     self.eviction_api(namespace)
                         .patch_status(&eviction.name, &controller_params(eviction), &patch)

@@ -17,9 +17,8 @@ use crate::core::eviction::objects::{
     ResponderView, Target, TargetPod,
 };
 use crate::core::eviction::order::{EVICTOR, Responder};
-use crate::core::eviction::write::{
-    EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport,
-};
+use crate::core::eviction::requester::REQUESTER;
+use crate::core::eviction::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, ResponderReport};
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
@@ -239,11 +238,11 @@ pub(crate) fn preconditions(object: &EvictionObjectRef) -> Value {
     metadata
 }
 
-pub(crate) fn request_json(new: &NewRequest) -> Value {
-    let mut spec = target_json(&new.target);
-    spec["requester"] = json!(&*new.requester);
+pub(crate) fn request_json(name: &str, target: &Target) -> Value {
+    let mut spec = target_json(target);
+    spec["requester"] = json!(REQUESTER);
     spec["intent"] = json!(intent_name(Intent::Eviction));
-    json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": {"name": &*new.name}, "spec": spec})
+    json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": {"name": name}, "spec": spec})
 }
 
 pub(crate) fn intent_json(request: &EvictionObjectRef, intent: Intent) -> Value {
@@ -275,18 +274,18 @@ fn conditions_json(conditions: &Conditions) -> Value {
 }
 
 /// The controller's part of an Eviction's status.
-pub(crate) fn status_json(eviction: &EvictionObjectRef, progress: &EvictionStatusPatch) -> Value {
+pub(crate) fn status_json(eviction: &EvictionObjectRef, desired: &EvictionStatusPatch) -> Value {
     let mut status = json!({
-        "observedGeneration": progress.observed_generation,
-        "conditions": conditions_json(&progress.conditions),
+        "observedGeneration": desired.observed_generation,
+        "conditions": conditions_json(&desired.conditions),
     });
-    if !progress.requesters.is_empty() {
+    if !desired.requesters.is_empty() {
         let requester_json =
             |requester: &Requester| json!({"name": &*requester.name, "intent": intent_name(requester.intent)});
-        status["requesters"] = progress.requesters.iter().map(requester_json).collect();
+        status["requesters"] = desired.requesters.iter().map(requester_json).collect();
     }
-    if !progress.responders.is_empty() {
-        let responders = progress.responders.iter();
+    if !desired.responders.is_empty() {
+        let responders = desired.responders.iter();
         status["targetResponders"] = responders
             .clone()
             .map(|responder| json!({"name": &*responder.name, "priority": responder.priority, "state": format!("{:?}", responder.state)}))

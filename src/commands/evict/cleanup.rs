@@ -5,7 +5,7 @@ use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::commands::session::Session;
 use crate::core::eviction::objects::{RequestView, Target};
 use crate::core::eviction::selection::orphaned_requests;
-use crate::core::eviction::write::{EvictionObjectRef, Write};
+use crate::core::eviction::write::Write;
 
 /// Deletes this user's orphaned requests whose pod is gone. Requests for `targets` are left to the eviction itself.
 /// Errors are ignored; the next `evict` retries.
@@ -14,8 +14,7 @@ pub(crate) async fn delete_orphaned_requests(session: &Session, lifecycle: &Kube
     let Ok(requests) = lifecycle.requests(namespace).await else { return };
     for request in orphaned_requests(&requests, &[], &session.holder.operator) {
         if !targets.contains(&request.target) && is_gone(lifecycle, namespace, request).await {
-            let request = EvictionObjectRef { version: None, ..request.into() };
-            let _ = lifecycle.write(namespace, &Write::DeleteRequest { request }).await;
+            let _ = lifecycle.write(namespace, &Write::delete_request(request)).await;
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::cluster::rbac::missing_permissions;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::EvictStopReason;
-use crate::core::eviction::requester::PodEviction;
+use crate::core::eviction::requester::request_name;
 use crate::core::exit::Exit;
 use crate::core::preflight::PermissionPurpose;
 use crate::core::rollout::types::event::Level;
@@ -206,7 +206,7 @@ async fn execute(
     let screen = session.screen(reporter);
     let (send, stops) = mpsc::unbounded_channel();
     let operator = session.holder.operator.clone();
-    let requests = selected.targets.iter().map(|target| PodEviction::new(target.clone(), &operator).request_name);
+    let requests = selected.targets.iter().map(|target| request_name(target, &operator));
     let abort_message = match resolved.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {

@@ -153,7 +153,9 @@ async fn by_workload(
         CommandError::refused(message).hint(command("history", reference))
     })?;
     let views = session.cluster.pods(&workload).await?.pods;
-    targets = selection::off_target(targets, &views, &run.target);
+    let off_target = views.iter().filter(|pod| selection::is_off_target(pod, &run.target));
+    let off_target = off_target.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+    targets.retain(|target| off_target.contains(&target.uid));
     if let Some(values) =
         replacements::replacement_differences(&workload, &record, &run.target).filter(|_| !targets.is_empty())
     {

@@ -68,7 +68,6 @@ impl WorkloadPods {
         self.desired.unwrap_or(self.peak_ready)
     }
 
-    /// Whether every replacement pod exists and is scheduled or unschedulable.
     fn is_scheduled(&self) -> bool {
         let active = self.pods.values().filter(|pod| pod.is_active);
         let scheduled = active.filter(|pod| pod.has_node || pod.unschedulable.is_some());
@@ -105,11 +104,10 @@ impl Availability {
 
     fn insert(&mut self, pod: &TargetPod) -> Option<&mut WorkloadPods> {
         let workload = self.workloads.get_mut(pod.controller.as_ref()?)?;
-        let is_active = pod.deleting_at.is_none() && pod.terminated.is_none();
         let tracked = TrackedPod {
             name: pod.target.name.clone(),
-            is_ready: pod.ready && is_active,
-            is_active,
+            is_ready: pod.ready && pod.is_active(),
+            is_active: pod.is_active(),
             has_node: pod.node.is_some(),
             unschedulable: pod.unschedulable.clone(),
         };

@@ -60,7 +60,7 @@ pub enum BudgetBlock<'a> {
 
 /// Checks a pod against the budgets that select it. Budgets do not apply to pending, finished or terminating pods.
 pub(crate) fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Option<BudgetBlock<'a>> {
-    let may_be_running = pod.node.is_some() && pod.terminated.is_none() && pod.deleting_at.is_none();
+    let may_be_running = pod.node.is_some() && pod.is_active();
     match budgets {
         [] => None,
         [budget] if !pod.ready => {

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
-use super::objects::{EvictionView, PodPresence, RequestView, Target, TargetPod};
+use super::objects::{EvictionView, RequestView, Target, TargetPod};
 use crate::core::model::pod::PodUid;
 
 /// The observed objects, by target pod UID.
 #[derive(Clone, Debug, Default)]
-pub struct EvictionCache {
+pub(crate) struct EvictionCache {
     pods: BTreeMap<PodUid, CachedTargetPod>,
     requests: BTreeMap<PodUid, Vec<RequestView>>,
     evictions: BTreeMap<PodUid, Vec<EvictionView>>,
@@ -21,16 +21,18 @@ pub struct EvictionCache {
 
 #[derive(Clone, Debug)]
 struct CachedTargetPod {
-    presence: PodPresence,
+    /// `None` once the pod is gone.
+    pod: Option<TargetPod>,
     /// When the pod terminated.
     terminated_at: Option<Timestamp>,
 }
 
 /// The observed state for one pod.
 #[derive(Clone, Copy, Debug)]
-pub struct EvictionObservation<'a> {
+pub(crate) struct EvictionObservation<'a> {
     pub now: Timestamp,
-    pub pod: &'a PodPresence,
+    /// `None` if no pod has the target's name and UID.
+    pub pod: Option<&'a TargetPod>,
     /// When the pod terminated; `None` while it runs.
     pub terminated_at: Option<Timestamp>,
     pub requests: &'a [RequestView],
@@ -39,31 +41,51 @@ pub struct EvictionObservation<'a> {
     pub cache: &'a EvictionCache,
 }
 
+impl<'a> EvictionObservation<'a> {
+    /// Whether the pod has terminated or is gone.
+    pub(crate) fn is_terminated(&self) -> bool {
+        self.pod.is_none_or(|pod| pod.terminated.is_some())
+    }
+
+    /// Whether the pod exists and has a deletion timestamp.
+    pub(crate) fn is_deleting(&self) -> bool {
+        self.pod.is_some_and(|pod| pod.deleting_at.is_some())
+    }
+
+    /// Whether any requester wants the eviction.
+    pub(crate) fn is_requested(&self) -> bool {
+        self.requests.iter().any(RequestView::wants_eviction)
+    }
+
+    /// The `Eviction`s whose status is not final.
+    pub(crate) fn open_evictions(&self) -> impl Iterator<Item = &'a EvictionView> + use<'a> {
+        self.evictions.iter().filter(|eviction| !eviction.is_final())
+    }
+}
+
 impl EvictionCache {
     /// Adds or updates a pod, ignoring stale versions.
     pub(crate) fn update_pod(&mut self, pod: TargetPod, now: Timestamp) {
         let uid = pod.target.uid.clone();
         let known = self.pods.get(&uid);
-        let is_stale = known.is_some_and(|known| match &known.presence {
-            PodPresence::Present(last) => is_older(&pod.version, &last.version),
-            PodPresence::Gone => true,
-        });
+        let is_stale =
+            known.is_some_and(|known| known.pod.as_ref().is_none_or(|last| is_older(&pod.version, &last.version)));
         if is_stale {
             return;
         }
         let ended = pod.terminated.as_ref().map(|ended| ended_at(&pod, ended.at, now));
         let terminated_at = known.and_then(|known| known.terminated_at).or(ended);
-        self.pods.insert(uid, CachedTargetPod { presence: PodPresence::Present(Box::new(pod)), terminated_at });
+        self.pods.insert(uid, CachedTargetPod { pod: Some(pod), terminated_at });
     }
 
     /// Marks a pod as gone.
     pub(crate) fn remove_pod(&mut self, uid: &PodUid, now: Timestamp) {
         let known = self.pods.get(uid);
         let terminated_at = known.and_then(|known| known.terminated_at).or_else(|| {
-            let last = known.and_then(|known| known.presence.pod());
+            let last = known.and_then(|known| known.pod.as_ref());
             Some(last.map_or(now, |pod| ended_at(pod, None, now)))
         });
-        self.pods.insert(uid.clone(), CachedTargetPod { presence: PodPresence::Gone, terminated_at });
+        self.pods.insert(uid.clone(), CachedTargetPod { pod: None, terminated_at });
     }
 
     /// Stores a request from a write response.
@@ -113,13 +135,14 @@ impl EvictionCache {
         self.deleted.contains(uid)
     }
 
-    /// Removes a cached object that is missing from a full list.
-    fn remove_missing_from_list(&mut self, uid: &str) {
-        if self.unlisted.contains(uid) {
-            // If it is newer than the list, the watch delivers it again.
+    /// Removes the cached objects that a full list lacks.
+    fn remove_missing(&mut self, cached: &BTreeSet<Box<str>>, listed: &BTreeSet<Box<str>>) {
+        for uid in cached.difference(listed) {
+            // An object that may be newer than the list is not marked as deleted: the watch delivers it again.
+            if !self.unlisted.contains(uid) {
+                self.deleted.insert(uid.clone());
+            }
             self.drop_object(uid);
-        } else {
-            self.mark_deleted(uid);
         }
     }
 
@@ -134,12 +157,8 @@ impl EvictionCache {
 
     /// Replaces the requests with a full list.
     pub(crate) fn replace_requests(&mut self, requests: Vec<RequestView>) {
-        let listed = requests.iter().map(|request| request.uid.clone()).collect::<BTreeSet<_>>();
-        let known = self.requests.values().flatten().map(|request| request.uid.clone());
-        let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();
-        for uid in &gone {
-            self.remove_missing_from_list(uid);
-        }
+        let cached = self.requests().map(|request| request.uid.clone()).collect();
+        self.remove_missing(&cached, &requests.iter().map(|request| request.uid.clone()).collect());
         for request in requests {
             self.update_request(request);
         }
@@ -147,12 +166,8 @@ impl EvictionCache {
 
     /// Replaces the `Eviction`s with a full list.
     pub(crate) fn replace_evictions(&mut self, evictions: Vec<EvictionView>) {
-        let listed = evictions.iter().map(|eviction| eviction.uid.clone()).collect::<BTreeSet<_>>();
-        let known = self.evictions.values().flatten().map(|eviction| eviction.uid.clone());
-        let gone = known.filter(|uid| !listed.contains(uid)).collect::<Vec<_>>();
-        for uid in &gone {
-            self.remove_missing_from_list(uid);
-        }
+        let cached = self.evictions().map(|eviction| eviction.uid.clone()).collect();
+        self.remove_missing(&cached, &evictions.iter().map(|eviction| eviction.uid.clone()).collect());
         for eviction in evictions {
             self.update_eviction(eviction);
         }
@@ -163,11 +178,11 @@ impl EvictionCache {
         self.deleted.len()
     }
 
-    pub fn observe(&self, target: &Target, now: Timestamp) -> EvictionObservation<'_> {
+    pub(crate) fn observe(&self, target: &Target, now: Timestamp) -> EvictionObservation<'_> {
         let known = self.pods.get(&target.uid);
         EvictionObservation {
             now,
-            pod: known.map_or(&PodPresence::Gone, |known| &known.presence),
+            pod: known.and_then(|known| known.pod.as_ref()),
             terminated_at: known.and_then(|known| known.terminated_at),
             requests: self.requests.get(&target.uid).map_or(&[], Vec::as_slice),
             evictions: self.evictions.get(&target.uid).map_or(&[], Vec::as_slice),
@@ -175,11 +190,11 @@ impl EvictionCache {
         }
     }
 
-    pub fn requests(&self) -> impl Iterator<Item = &RequestView> {
+    pub(crate) fn requests(&self) -> impl Iterator<Item = &RequestView> {
         self.requests.values().flatten()
     }
 
-    pub fn evictions(&self) -> impl Iterator<Item = &EvictionView> {
+    pub(crate) fn evictions(&self) -> impl Iterator<Item = &EvictionView> {
         self.evictions.values().flatten()
     }
 }

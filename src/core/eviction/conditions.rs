@@ -33,13 +33,8 @@ impl Conditions {
     }
 
     /// The conditions after applying `verdict`. `lastTransitionTime` changes only with the status.
-    pub(crate) fn with_verdict(&self, verdict: &EvictionVerdict, now: Timestamp) -> Self {
-        let (failed, evicted) = verdict.condition_values();
-        let next = |old: Option<&Condition>, (is_true, reason, message): ConditionValue| {
-            let since = old.filter(|old| old.is_true == is_true).map_or(now, |old| old.since);
-            Some(Condition { is_true, reason, message, since })
-        };
-        Self { failed: next(self.failed.as_ref(), failed), evicted: next(self.evicted.as_ref(), evicted) }
+    pub(crate) fn with_verdict(&self, verdict: EvictionVerdict, now: Timestamp) -> Self {
+        verdict.conditions(now).copied_to(self, now)
     }
 
     /// Copies these conditions over `old`, keeping its transition times where the status is unchanged.
@@ -56,56 +51,50 @@ impl Conditions {
     }
 }
 
-/// Status, reason and message.
-type ConditionValue = (bool, Box<str>, Box<str>);
-
 /// The state that the two conditions express together.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum EvictionVerdict {
-    Awaiting {
-        message: &'static str,
-    },
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum EvictionVerdict {
+    /// An `EvictionRequest` has no `Eviction` yet.
+    NotStarted,
+    InProgress,
+    /// The pod has terminated, and the active responder has not sent its final report.
+    AwaitingFinalReport,
     /// The pod object is gone.
     Deleted,
     /// All containers have terminated.
     Terminal,
     Canceled,
     NoFurtherResponder,
-    Invalid {
-        message: String,
-    },
+    /// The pod cannot be evicted, for this reason.
+    Invalid(&'static str),
 }
 
-/// Condition message of an `EvictionRequest` that has no `Eviction` yet.
-pub(crate) const NO_EVICTION_YET: &str = "waiting for an Eviction to report on progress";
-
-/// Condition message while a terminated pod waits for the active responder's final report.
-pub(crate) const AWAITING_FINAL_REPORT: &str = "Target is evicted, but waiting for the last active responder update.";
-
 impl EvictionVerdict {
-    /// The `Failed` and `TargetEvicted` values that the evictionrequest-controller writes.
-    fn condition_values(&self) -> (ConditionValue, ConditionValue) {
-        let condition = |is_true: bool, reason: &str, message: &str| (is_true, reason.into(), message.into());
-        let failed =
-            |reason: &str, message: &str| (condition(true, reason, message), condition(false, "EvictionFailed", ""));
-        match self {
-            Self::Awaiting { message: AWAITING_FINAL_REPORT } => {
-                (condition(false, "AwaitingEviction", ""), condition(false, "AwaitingEviction", AWAITING_FINAL_REPORT))
+    /// The conditions that the evictionrequest-controller writes.
+    fn conditions(self, since: Timestamp) -> Conditions {
+        let condition = |is_true, reason: &str, message: &str| {
+            Some(Condition { is_true, reason: reason.into(), message: message.into(), since })
+        };
+        let awaiting = |message| condition(false, "AwaitingEviction", message);
+        let evicted = |reason, message| (condition(false, "Succeeded", ""), condition(true, reason, message));
+        let failed = |reason, message| (condition(true, reason, message), condition(false, "EvictionFailed", ""));
+        let (failed, evicted) = match self {
+            Self::NotStarted => {
+                let message = "waiting for an Eviction to report on progress";
+                (awaiting(message), awaiting(message))
             }
-            Self::Awaiting { message } => {
-                (condition(false, "AwaitingEviction", message), condition(false, "AwaitingEviction", message))
+            Self::InProgress => (awaiting(""), awaiting("")),
+            Self::AwaitingFinalReport => {
+                (awaiting(""), awaiting("Target is evicted, but waiting for the last active responder update."))
             }
-            Self::Deleted => {
-                (condition(false, "Succeeded", ""), condition(true, "PodDeleted", "Target pod has been deleted."))
-            }
-            Self::Terminal => {
-                (condition(false, "Succeeded", ""), condition(true, "PodTerminal", "Pod has reached terminal state."))
-            }
+            Self::Deleted => evicted("PodDeleted", "Target pod has been deleted."),
+            Self::Terminal => evicted("PodTerminal", "Pod has reached terminal state."),
             Self::Canceled => failed("CanceledDueToNoRequesters", "No active requesters with eviction intent."),
             Self::NoFurtherResponder => {
                 failed("NoFurtherResponder", "All responders have completed without evicting the target.")
             }
-            Self::Invalid { message } => failed("EvictionInvalid", message),
-        }
+            Self::Invalid(message) => failed("EvictionInvalid", message),
+        };
+        Conditions { failed, evicted }
     }
 }

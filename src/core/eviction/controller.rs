@@ -8,32 +8,29 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::cache::EvictionObservation;
-use super::conditions::{AWAITING_FINAL_REPORT, Conditions, EvictionVerdict, NO_EVICTION_YET};
+use super::conditions::EvictionVerdict;
 use super::metadata::{new_metadata, updated_metadata};
-use super::objects::{
-    EvictionView, Intent, PodPresence, RequestView, Requester, ResponderState, ResponderView, Target,
-};
+use super::objects::{EvictionView, Intent, RequestView, Requester, ResponderState, ResponderView, Target};
 use super::order::{EVICTOR, in_order};
 use super::requester::other_drivers;
-use super::write::{EvictionAction, EvictionStatusPatch, TargetResponderPatch, Write};
+use super::write::{EvictionAction, EvictionStatusPatch, Write};
 use crate::core::time::{after, elapsed};
 
 /// A responder that sends no heartbeat for this long is interrupted.
 pub(crate) const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 
 /// Timeout for the active responder's final report after the pod has terminated.
-pub(crate) const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum length of `status.requesters`.
 const MAX_REQUESTERS: usize = 100;
 
 /// The next write for this pod.
 pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
-    let is_wanted = observation.requests.iter().any(RequestView::wants_eviction);
     let relevant = relevant(observation.evictions);
     let invalid = invalid_verdict(observation);
     let is_open = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
-    if is_wanted && !is_open && invalid.is_none() {
+    if observation.is_requested() && !is_open && invalid.is_none() {
         return EvictionAction::write(Write::CreateEviction(new_metadata(target, observation)));
     }
     if !observation.requests.is_empty()
@@ -42,15 +39,15 @@ pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> Ev
     {
         return EvictionAction::write(Write::UpdateMetadata { eviction: eviction.into(), metadata });
     }
-    let progress = observation.evictions.iter().filter(|eviction| !eviction.is_final()).map(|eviction| {
+    let updates = observation.open_evictions().map(|eviction| {
         if relevant.is_some_and(|relevant| relevant.uid == eviction.uid) {
-            advance(eviction, observation, is_wanted)
+            advance(eviction, observation)
         } else {
             fail_duplicate(eviction, observation)
         }
     });
-    let progress = progress.fold(EvictionAction::nothing(), |combined, action| combined.or(|| action));
-    progress.or(|| sync_request_status(relevant, invalid.as_ref(), observation))
+    let update = updates.fold(EvictionAction::nothing(), |combined, action| combined.or(|| action));
+    update.or(|| sync_request_status(relevant, invalid, observation))
 }
 
 /// Whether no controller appears to be running: work that controllers do at once is pending, or only kapr has driven
@@ -59,42 +56,35 @@ pub(crate) fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
     let unanswered = observation.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
-    let open = observation.evictions.iter().filter(|eviction| !eviction.is_final());
     let awaits_controller = |active: &ResponderView| {
         let is_silent_evictor = &*active.name == EVICTOR && active.heartbeat_at.is_none();
         active.completed_at.is_some() || is_silent_evictor
     };
-    let mut open = open.peekable();
+    let mut open = observation.open_evictions().peekable();
     let is_driven_only_by_kapr = open.peek().is_some() && other_drivers(observation).is_empty();
     unanswered || is_driven_only_by_kapr || open.filter_map(EvictionView::active).any(awaits_controller)
 }
 
 /// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.
 pub(crate) fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
-    let since = |eviction: &EvictionView, evicted: bool| {
-        let conditions = &eviction.conditions;
-        let condition = if evicted { &conditions.evicted } else { &conditions.failed };
-        condition.as_ref().map(|condition| condition.since)
-    };
     let succeeded = evictions.iter().filter(|eviction| eviction.conditions.is_evicted());
     let active = evictions.iter().filter(|eviction| !eviction.is_final());
     let failed = evictions.iter().filter(|eviction| eviction.conditions.has_failed());
     succeeded
-        .max_by_key(|eviction| since(eviction, true))
+        .max_by_key(|eviction| eviction.conditions.evicted.as_ref().map(|evicted| evicted.since))
         .or_else(|| active.min_by_key(|eviction| (eviction.created_at, &eviction.name)))
-        .or_else(|| failed.max_by_key(|eviction| since(eviction, false)))
+        .or_else(|| failed.max_by_key(|eviction| eviction.conditions.failed.as_ref().map(|failed| failed.since)))
 }
 
 /// The reason no `Eviction` can be created for this pod.
 fn invalid_verdict(observation: &EvictionObservation<'_>) -> Option<EvictionVerdict> {
-    let message = match observation.pod {
-        PodPresence::Gone if observation.evictions.is_empty() => "Target pod not found.",
-        PodPresence::Present(pod) if pod.has_scheduling_group => {
-            "Target pod references a SchedulingGroup. Eviction is currently not supported."
-        }
-        PodPresence::Gone | PodPresence::Present(_) => return None,
-    };
-    Some(EvictionVerdict::Invalid { message: message.to_owned() })
+    match observation.pod {
+        None if observation.evictions.is_empty() => Some(EvictionVerdict::Invalid("Target pod not found.")),
+        Some(pod) if pod.has_scheduling_group => Some(EvictionVerdict::Invalid(
+            "Target pod references a SchedulingGroup. Eviction is currently not supported.",
+        )),
+        None | Some(_) => None,
+    }
 }
 
 /// Fails a duplicate `Eviction` that has not started.
@@ -103,114 +93,78 @@ fn fail_duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>
         // The API server rejects a final condition while a responder is active.
         return EvictionAction::nothing();
     }
-    let verdict =
-        EvictionVerdict::Invalid { message: "Active Eviction already exists for the same target.".to_owned() };
-    let conditions = eviction.conditions.with_verdict(&verdict, observation.now);
-    let progress =
+    let verdict = EvictionVerdict::Invalid("Active Eviction already exists for the same target.");
+    let conditions = eviction.conditions.with_verdict(verdict, observation.now);
+    let status =
         EvictionStatusPatch { observed_generation: 1, conditions, requesters: Vec::new(), responders: Vec::new() };
-    EvictionAction::write(Write::UpdateStatus { eviction: eviction.into(), progress })
+    EvictionAction::write(Write::UpdateStatus { eviction: eviction.into(), status })
 }
 
 /// The next status update of the relevant `Eviction`, or the time to requeue.
-fn advance(eviction: &EvictionView, observation: &EvictionObservation<'_>, is_wanted: bool) -> EvictionAction {
-    let existing = eviction.responders.iter().map(|responder| TargetResponderPatch {
-        name: responder.name.clone(),
-        priority: responder.priority,
-        state: responder.state,
-        started_at: responder.started_at,
-    });
-    let existing = existing.collect::<Vec<_>>();
-    let Transition { responders, verdict, requeue_at } = match (observation.pod, invalid_verdict(observation)) {
-        (_, Some(verdict)) if existing.is_empty() => Transition { responders: Vec::new(), verdict, requeue_at: None },
-        (PodPresence::Gone, _) if existing.is_empty() => {
-            Transition { responders: Vec::new(), verdict: EvictionVerdict::Deleted, requeue_at: None }
+fn advance(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> EvictionAction {
+    let mut responders = eviction.responders.clone();
+    let (verdict, requeue_at) = match (observation.pod, invalid_verdict(observation)) {
+        _ if !responders.is_empty() => transition(&mut responders, observation),
+        (_, Some(invalid)) => (invalid, None),
+        (None, None) => (EvictionVerdict::Deleted, None),
+        (Some(pod), None) => {
+            responders = in_order(&pod.responders).into_iter().map(ResponderView::new).collect();
+            transition(&mut responders, observation)
         }
-        (PodPresence::Present(pod), _) if existing.is_empty() => {
-            let ordered = in_order(&pod.responders).into_iter();
-            let responders = ordered.map(|responder| TargetResponderPatch {
-                name: responder.name,
-                priority: responder.priority,
-                state: ResponderState::Inactive,
-                started_at: None,
-            });
-            next_transition(eviction, responders.collect(), observation, is_wanted)
-        }
-        _ => next_transition(eviction, existing.clone(), observation, is_wanted),
     };
-    let conditions = eviction.conditions.with_verdict(&verdict, observation.now);
+    let conditions = eviction.conditions.with_verdict(verdict, observation.now);
     let requesters = requesters(observation.requests, &eviction.requesters);
-    let has_changed = responders != existing
+    let has_changed = responders != eviction.responders
         || conditions != eviction.conditions
         || requesters != eviction.requesters
         || eviction.observed_generation != Some(1);
-    if !has_changed {
-        return EvictionAction { write: None, requeue_at };
-    }
-    let progress = EvictionStatusPatch { observed_generation: 1, conditions, requesters, responders };
-    EvictionAction { write: Some(Write::UpdateStatus { eviction: eviction.into(), progress }), requeue_at }
+    let status = EvictionStatusPatch { observed_generation: 1, conditions, requesters, responders };
+    EvictionAction { write: has_changed.then(|| Write::UpdateStatus { eviction: eviction.into(), status }), requeue_at }
 }
 
-/// The new responder states and conditions, and when to requeue.
-struct Transition {
-    responders: Vec<TargetResponderPatch>,
-    verdict: EvictionVerdict,
-    requeue_at: Option<Timestamp>,
-}
-
-/// Computes one transition. Precedence: pod termination, then withdrawal, then responder progress.
-fn next_transition(
-    eviction: &EvictionView,
-    mut responders: Vec<TargetResponderPatch>,
+/// Applies one transition to the responder states, and returns the verdict and the time to requeue. Precedence: pod
+/// termination, then withdrawal, then responder progress.
+fn transition(
+    responders: &mut [ResponderView],
     observation: &EvictionObservation<'_>,
-    is_wanted: bool,
-) -> Transition {
+) -> (EvictionVerdict, Option<Timestamp>) {
     let now = observation.now;
-    let active = responders.iter().position(|responder| responder.state == ResponderState::Active);
-    let is_complete = eviction.active().is_some_and(|responder| responder.completed_at.is_some());
-    if observation.pod.is_terminated() {
-        let verdict =
-            if observation.pod.pod().is_some() { EvictionVerdict::Terminal } else { EvictionVerdict::Deleted };
-        let deadline = after(observation.terminated_at.unwrap_or(now), FINAL_REPORT_TIMEOUT);
+    let active = responders.iter_mut().find(|responder| responder.state == ResponderState::Active);
+    let had_active = active.is_some();
+    let is_complete = active.as_ref().is_some_and(|active| active.completed_at.is_some());
+    let final_state = if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
+    if observation.is_terminated() {
         if let Some(active) = active {
+            let deadline = after(observation.terminated_at.unwrap_or(now), FINAL_REPORT_TIMEOUT);
             if !is_complete && now < deadline {
-                return Transition {
-                    responders,
-                    verdict: EvictionVerdict::Awaiting { message: AWAITING_FINAL_REPORT },
-                    requeue_at: Some(deadline),
-                };
+                return (EvictionVerdict::AwaitingFinalReport, Some(deadline));
             }
-            responders[active].state =
-                if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
+            active.state = final_state;
         }
-        return Transition { responders, verdict, requeue_at: None };
+        return (if observation.pod.is_some() { EvictionVerdict::Terminal } else { EvictionVerdict::Deleted }, None);
     }
-    if !is_wanted {
+    if !observation.is_requested() {
         if let Some(active) = active {
-            responders[active].state = ResponderState::Canceled;
+            active.state = ResponderState::Canceled;
         }
-        return Transition { responders, verdict: EvictionVerdict::Canceled, requeue_at: None };
+        return (EvictionVerdict::Canceled, None);
     }
-    let mut requeue_at = None;
     if let Some(active) = active {
-        let last_heartbeat = eviction.active().and_then(ResponderView::last_heartbeat).unwrap_or(now);
-        let is_silent = elapsed(last_heartbeat, now) >= HEARTBEAT_DEADLINE;
-        if !is_complete && !is_silent {
-            let requeue_at = Some(after(last_heartbeat, HEARTBEAT_DEADLINE));
-            return Transition { responders, verdict: EvictionVerdict::Awaiting { message: "" }, requeue_at };
+        let last_heartbeat = active.last_heartbeat().unwrap_or(now);
+        if !is_complete && elapsed(last_heartbeat, now) < HEARTBEAT_DEADLINE {
+            return (EvictionVerdict::InProgress, Some(after(last_heartbeat, HEARTBEAT_DEADLINE)));
         }
-        responders[active].state = if is_complete { ResponderState::Completed } else { ResponderState::Interrupted };
+        active.state = final_state;
     }
-    let verdict = match responders.iter_mut().find(|responder| responder.state == ResponderState::Inactive) {
+    match responders.iter_mut().find(|responder| responder.state == ResponderState::Inactive) {
         Some(next) => {
             (next.state, next.started_at) = (ResponderState::Active, Some(now));
-            requeue_at = Some(after(now, HEARTBEAT_DEADLINE));
-            EvictionVerdict::Awaiting { message: "" }
+            (EvictionVerdict::InProgress, Some(after(now, HEARTBEAT_DEADLINE)))
         }
         // Record the last responder's end now, and `NoFurtherResponder` in the next write.
-        None if active.is_some() => EvictionVerdict::Awaiting { message: "" },
-        None => EvictionVerdict::NoFurtherResponder,
-    };
-    Transition { responders, verdict, requeue_at }
+        None if had_active => (EvictionVerdict::InProgress, None),
+        None => (EvictionVerdict::NoFurtherResponder, None),
+    }
 }
 
 /// `status.requesters`: current requesters by relevance, then past ones, deduplicated by name.
@@ -233,26 +187,22 @@ fn requesters(requests: &[RequestView], existing: &[Requester]) -> Vec<Requester
 /// Updates the status of the first request that is out of date.
 fn sync_request_status(
     relevant: Option<&EvictionView>,
-    invalid: Option<&EvictionVerdict>,
+    invalid: Option<EvictionVerdict>,
     observation: &EvictionObservation<'_>,
 ) -> EvictionAction {
-    let now = observation.now;
-    let reported = |request: &RequestView| -> Conditions {
-        match (relevant, invalid) {
-            (Some(eviction), _) => eviction.conditions.copied_to(&request.conditions, now),
-            (None, Some(verdict)) => request.conditions.with_verdict(verdict, now),
-            (None, None) => {
-                request.conditions.with_verdict(&EvictionVerdict::Awaiting { message: NO_EVICTION_YET }, now)
-            }
-        }
-    };
-    let conditions_by_request =
-        observation.requests.iter().filter(|request| !request.deleting).map(|request| (request, reported(request)));
-    let mut changed = conditions_by_request.filter(|(request, conditions)| {
-        *conditions != request.conditions || request.observed_generation != Some(request.generation)
-    });
-    changed.next().map_or(EvictionAction::nothing(), |(request, conditions)| {
+    for request in observation.requests.iter().filter(|request| !request.deleting) {
+        let conditions = match relevant {
+            Some(eviction) => eviction.conditions.copied_to(&request.conditions, observation.now),
+            None => request.conditions.with_verdict(invalid.unwrap_or(EvictionVerdict::NotStarted), observation.now),
+        };
         let observed_generation = request.generation;
-        EvictionAction::write(Write::UpdateRequestStatus { request: request.into(), observed_generation, conditions })
-    })
+        if conditions != request.conditions || request.observed_generation != Some(observed_generation) {
+            return EvictionAction::write(Write::UpdateRequestStatus {
+                request: request.into(),
+                observed_generation,
+                conditions,
+            });
+        }
+    }
+    EvictionAction::nothing()
 }

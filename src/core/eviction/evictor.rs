@@ -6,17 +6,17 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::cache::EvictionObservation;
-use super::objects::{EvictionView, PodPresence, ResponderView, Target, TargetPod};
+use super::objects::{EvictionView, ResponderView, Target, TargetPod};
 use super::order::EVICTOR;
 use super::write::{EvictionAction, ResponderReport, Write};
+use crate::core::backoff::Backoff;
 use crate::core::time::after;
 
 /// Maximum interval between heartbeats.
-pub(crate) const HEARTBEAT: Duration = Duration::from_mins(3);
+const HEARTBEAT: Duration = Duration::from_mins(3);
 
-/// Backoff after a rejected eviction; doubles each time.
-const BACKOFF_INITIAL: Duration = Duration::from_secs(5);
-const BACKOFF_MAX: Duration = Duration::from_mins(10);
+/// Backoff after a rejected eviction.
+const BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::from_mins(10) };
 
 /// Delay before repeating an accepted eviction that the watch has not shown yet.
 const ACCEPTED_RETRY_DELAY: Duration = Duration::from_secs(10);
@@ -37,7 +37,7 @@ pub enum EvictResponse {
 /// The evictor's state between attempts. A new process retries at once and continues the attempt count from the last
 /// report.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Evictor {
+pub(super) struct Evictor {
     next_try: Option<Timestamp>,
     /// The result of the last attempt, until it has been reported.
     pending_message: Option<String>,
@@ -47,92 +47,70 @@ pub struct Evictor {
 
 impl Evictor {
     /// The next write, if the evictor is active.
-    pub fn next(&self, target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
-        let active = observation.evictions.iter().find_map(|eviction| Some((eviction, active_entry(eviction)?)));
-        let Some((eviction, entry)) = active else { return EvictionAction::nothing() };
+    pub(super) fn next(&self, target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
+        let Some((eviction, entry)) = active_entry(observation) else { return EvictionAction::nothing() };
+        let now = observation.now;
+        // The heartbeat must not go backwards if our clock lags.
+        let heartbeat_at = entry.last_heartbeat().max(Some(now));
         let report = |message: String, expected_at, completed_at| {
-            let heartbeat_at = entry.last_heartbeat().max(Some(observation.now));
-            let name = entry.name.clone();
-            let report = ResponderReport {
-                name,
-                started_at: entry.started_at,
-                heartbeat_at,
-                expected_at,
-                completed_at,
-                message,
-            };
+            let (name, started_at) = (entry.name.clone(), entry.started_at);
+            let report = ResponderReport { name, started_at, heartbeat_at, expected_at, completed_at, message };
             EvictionAction::write(Write::Report { eviction: eviction.into(), report })
         };
-        let last_heartbeat = entry.heartbeat_at;
-        let heartbeat_due = last_heartbeat.map_or(observation.now, |last| after(last, HEARTBEAT));
-        match observation.pod {
-            pod if pod.is_terminated() => {
-                let now = entry.last_heartbeat().max(Some(observation.now));
-                report(final_message(target, pod), now, now)
-            }
-            PodPresence::Present(pod) if pod.deleting_at.is_some() => {
-                let message = terminating_message(target, entry);
-                let expected = expected_end(pod, entry, observation.now);
-                let has_changed = *message != *entry.message || expected != entry.expected_at;
-                if has_changed || heartbeat_due <= observation.now {
-                    return report(message, expected, None);
-                }
-                EvictionAction::wait_until(heartbeat_due)
-            }
-            PodPresence::Gone | PodPresence::Present(_) => {
-                if let Some(pending) = &self.pending_message {
-                    return report(pending.clone(), None, None);
-                }
-                if self.next_try.is_none_or(|at| at <= observation.now) {
-                    return EvictionAction::write(Write::Evict(target.clone()));
-                }
-                if last_heartbeat.is_some() && heartbeat_due <= observation.now {
-                    return report(entry.message.to_string(), None, None);
-                }
-                let requeue_at = self.next_try.into_iter().chain(last_heartbeat.map(|_| heartbeat_due)).min();
-                EvictionAction { write: None, requeue_at }
-            }
+        if observation.is_terminated() {
+            return report(final_message(target, observation.pod), heartbeat_at, heartbeat_at);
         }
+        let heartbeat_due = entry.heartbeat_at.map(|last| after(last, HEARTBEAT));
+        if let Some(grace_period_end) = observation.pod.and_then(|pod| pod.deleting_at) {
+            let message = terminating_message(target, entry);
+            // Once the grace period has passed, the reported time no longer changes.
+            let expected_at =
+                if grace_period_end > now { Some(grace_period_end) } else { entry.expected_at.or(Some(now)) };
+            let has_changed = *message != *entry.message || expected_at != entry.expected_at;
+            if has_changed || heartbeat_due.is_none_or(|due| due <= now) {
+                return report(message, expected_at, None);
+            }
+            return EvictionAction { write: None, requeue_at: heartbeat_due };
+        }
+        if let Some(pending) = &self.pending_message {
+            return report(pending.clone(), None, None);
+        }
+        if self.next_try.is_none_or(|at| at <= now) {
+            return EvictionAction::write(Write::Evict(target.clone()));
+        }
+        if heartbeat_due.is_some_and(|due| due <= now) {
+            return report(entry.message.to_string(), None, None);
+        }
+        EvictionAction { write: None, requeue_at: self.next_try.into_iter().chain(heartbeat_due).min() }
     }
 
     /// Clears the pending message once it is observed, so that it never overwrites another evictor's later message.
-    #[must_use]
-    pub fn observe(self, observation: &EvictionObservation<'_>) -> Self {
-        let entry = observation.evictions.iter().find_map(active_entry);
-        let is_reported = |pending: &String| entry.is_some_and(|entry| **pending == *entry.message);
-        Self { pending_message: self.pending_message.filter(|pending| !is_reported(pending)), ..self }
+    pub(super) fn observe(&mut self, observation: &EvictionObservation<'_>) {
+        if self.pending_message.as_deref() == reported_message(observation) {
+            self.pending_message = None;
+        }
     }
 
     /// Handles the response to an eviction attempt.
-    #[must_use]
-    pub(crate) fn on_response(
-        self,
-        target: &Target,
-        response: &EvictResponse,
-        observation: &EvictionObservation<'_>,
-    ) -> Self {
-        let entry = observation.evictions.iter().find_map(active_entry);
-        let previous_attempts =
-            self.pending_message.as_deref().or(entry.map(|entry| &*entry.message)).and_then(attempts).unwrap_or(0);
-        let pod = &target.name;
+    pub(super) fn on_response(&mut self, pod: &str, response: &EvictResponse, observation: &EvictionObservation<'_>) {
         match response {
-            EvictResponse::Accepted => Self {
-                next_try: Some(after(observation.now, ACCEPTED_RETRY_DELAY)),
-                was_accepted: true,
-                pending_message: Some(format!(
+            EvictResponse::Accepted => {
+                self.next_try = Some(after(observation.now, ACCEPTED_RETRY_DELAY));
+                self.was_accepted = true;
+                self.pending_message = Some(format!(
                     "\"{pod}\" pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
-                )),
-            },
+                ));
+            }
             // Not retried.
-            EvictResponse::Denied { .. } => self,
-            EvictResponse::Gone => Self { next_try: Some(after(observation.now, Duration::from_secs(1))), ..self },
+            EvictResponse::Denied { .. } => {}
+            EvictResponse::Gone => self.next_try = Some(after(observation.now, Duration::from_secs(1))),
             EvictResponse::Refused { message, retry_after } => {
-                let count = previous_attempts.saturating_add(1);
-                let delay = backoff_after(count).max(retry_after.unwrap_or_default());
-                let status_message = format!(
+                let last_message = self.pending_message.as_deref().or(reported_message(observation));
+                let count = last_message.and_then(attempts).unwrap_or(0).saturating_add(1);
+                self.next_try = Some(after(observation.now, backoff_after(count).max(retry_after.unwrap_or_default())));
+                self.pending_message = Some(format!(
                     "\"{pod}\" pod deletion via the /eviction subresource failed (attempts={count}): {message}"
-                );
-                Self { next_try: Some(after(observation.now, delay)), pending_message: Some(status_message), ..self }
+                ));
             }
         }
     }
@@ -140,20 +118,23 @@ impl Evictor {
 
 /// The backoff after `attempts` rejections.
 pub(crate) fn backoff_after(attempts: u32) -> Duration {
-    let doubled = 2_u32.checked_pow(attempts.saturating_sub(1)).and_then(|factor| BACKOFF_INITIAL.checked_mul(factor));
-    doubled.unwrap_or(BACKOFF_MAX).min(BACKOFF_MAX)
+    BACKOFF.delay(attempts.saturating_sub(1))
 }
 
 /// Parses the attempt count from a status message: `… (attempts=3): …`.
-pub fn attempts(message: &str) -> Option<u32> {
+pub(super) fn attempts(message: &str) -> Option<u32> {
     let (_, rest) = message.split_once("(attempts=")?;
     rest.split(')').next()?.parse().ok()
 }
 
-/// The evictor's status entry while it is active and has not completed.
-fn active_entry(eviction: &EvictionView) -> Option<&ResponderView> {
-    let active = eviction.active().filter(|responder| &*responder.name == EVICTOR)?;
-    (!eviction.is_final() && active.completed_at.is_none()).then_some(active)
+/// The `Eviction` in which the evictor is active and has not completed, and the evictor's status entry.
+fn active_entry<'a>(observation: &EvictionObservation<'a>) -> Option<(&'a EvictionView, &'a ResponderView)> {
+    let mut active = observation.open_evictions().filter_map(|eviction| Some((eviction, eviction.active()?)));
+    active.find(|(_, entry)| &*entry.name == EVICTOR && entry.completed_at.is_none())
+}
+
+fn reported_message<'a>(observation: &EvictionObservation<'a>) -> Option<&'a str> {
+    active_entry(observation).map(|(_, entry)| &*entry.message)
 }
 
 /// The status message for a terminating pod. It keeps any mention of the eviction subresource.
@@ -162,22 +143,9 @@ fn terminating_message(target: &Target, entry: &ResponderView) -> String {
     format!("\"{}\" pod has been marked for deletion{via} and is being terminated gracefully", target.name)
 }
 
-/// The end of the grace period. Once that has passed, the reported time no longer changes.
-fn expected_end(pod: &TargetPod, entry: &ResponderView, now: Timestamp) -> Option<Timestamp> {
-    let end = pod.deleting_at?;
-    if end > now { Some(end) } else { entry.expected_at.or(Some(now)) }
-}
-
-fn final_message(target: &Target, pod: &PodPresence) -> String {
-    let name = &target.name;
-    let phase = |pod: &TargetPod| {
-        pod.terminated.as_ref().map_or(String::new(), |ended| format!(" (pod phase=\"{}\")", ended.phase))
-    };
-    match pod {
-        PodPresence::Gone => format!("\"{name}\" pod has been deleted and fully terminated"),
-        PodPresence::Present(pod) if pod.deleting_at.is_some() => {
-            format!("\"{name}\" pod has been deleted and fully terminated{}", phase(pod))
-        }
-        PodPresence::Present(pod) => format!("\"{name}\" pod has been fully terminated{}", phase(pod)),
-    }
+fn final_message(target: &Target, pod: Option<&TargetPod>) -> String {
+    let deleted = if pod.is_none_or(|pod| pod.deleting_at.is_some()) { "deleted and " } else { "" };
+    let termination = pod.and_then(|pod| pod.terminated.as_ref());
+    let phase = termination.map_or(String::new(), |termination| format!(" (pod phase=\"{}\")", termination.phase));
+    format!("\"{}\" pod has been {deleted}fully terminated{phase}", target.name)
 }

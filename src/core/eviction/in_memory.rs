@@ -7,18 +7,15 @@ use jiff::Timestamp;
 
 use super::cache::EvictionCache;
 use super::conditions::Conditions;
-use super::objects::{EvictionView, Intent, RequestView, ResponderView};
-use super::order::Responder;
-use super::write::{EvictionMetadata, EvictionObjectRef, EvictionStatusPatch, NewRequest, ResponderReport, Write};
+use super::objects::{EvictionView, Intent, RequestView, Target};
+use super::requester::REQUESTER;
+use super::write::{EvictionMetadata, EvictionObjectRef, ResponderReport, Write};
 
 /// Applies the write to the cache. Returns `false` for a write that must go to the API server instead.
 pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
     match write {
         Write::Evict(_) => return false,
-        Write::CreateRequest(new) => {
-            let uid = new_uid(&new.name, cache);
-            cache.update_request(request(new, uid, now));
-        }
+        Write::CreateRequest { name, target } => cache.update_request(request(name, target, new_uid(name, cache), now)),
         Write::SetIntent { request, intent } => {
             change_request(cache, request, |known| {
                 known.generation += 1;
@@ -35,8 +32,7 @@ pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) ->
             }
         }
         Write::CreateEviction(metadata) => {
-            let uid = new_uid(&metadata.name, cache);
-            cache.update_eviction(eviction(metadata, uid, now));
+            cache.update_eviction(eviction(metadata, new_uid(&metadata.name, cache), now));
         }
         Write::UpdateMetadata { eviction, metadata } => {
             change_eviction(cache, eviction, |known| {
@@ -44,8 +40,13 @@ pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) ->
                 known.owners.clone_from(&metadata.owners);
             });
         }
-        Write::UpdateStatus { eviction, progress } => {
-            change_eviction(cache, eviction, |known| apply_status(known, progress));
+        Write::UpdateStatus { eviction, status } => {
+            change_eviction(cache, eviction, |known| {
+                known.observed_generation = Some(status.observed_generation);
+                known.conditions.clone_from(&status.conditions);
+                known.requesters.clone_from(&status.requesters);
+                known.responders.clone_from(&status.responders);
+            });
         }
         Write::UpdateRequestStatus { request, observed_generation, conditions } => {
             change_request(cache, request, |known| {
@@ -63,16 +64,16 @@ fn new_uid(name: &str, cache: &EvictionCache) -> Box<str> {
     format!("{name}-{}", cache.deletions()).into()
 }
 
-fn request(new: &NewRequest, uid: Box<str>, now: Timestamp) -> RequestView {
+fn request(name: &str, target: &Target, uid: Box<str>, now: Timestamp) -> RequestView {
     RequestView {
-        name: new.name.clone(),
+        name: name.into(),
         uid,
         version: "1".into(),
         generation: 1,
         created_at: now,
         deleting: false,
-        target: new.target.clone(),
-        requester: new.requester.clone(),
+        target: target.clone(),
+        requester: REQUESTER.into(),
         intent: Intent::Eviction,
         observed_generation: None,
         conditions: Conditions::default(),
@@ -112,19 +113,6 @@ fn change_eviction(cache: &mut EvictionCache, reference: &EvictionObjectRef, cha
     eviction.version = next_version(&eviction.version);
     change(&mut eviction);
     cache.update_eviction(eviction);
-}
-
-fn apply_status(known: &mut EvictionView, progress: &EvictionStatusPatch) {
-    known.observed_generation = Some(progress.observed_generation);
-    known.conditions.clone_from(&progress.conditions);
-    known.requesters.clone_from(&progress.requesters);
-    let existing = std::mem::take(&mut known.responders);
-    let entries = progress.responders.iter().map(|responder| {
-        let entry = existing.iter().find(|entry| entry.name == responder.name).cloned();
-        let new = || ResponderView::new(Responder { name: responder.name.clone(), priority: responder.priority });
-        ResponderView { state: responder.state, started_at: responder.started_at, ..entry.unwrap_or_else(new) }
-    });
-    known.responders = entries.collect();
 }
 
 fn apply_report(known: &mut EvictionView, report: &ResponderReport) {

@@ -40,7 +40,7 @@ pub(crate) fn updated_metadata(
 
 /// One label per requester and responder. Once the pod is gone, the responders are read from the existing labels.
 fn labels(observation: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
-    let responders = match (observation.pod.pod(), eviction) {
+    let responders = match (observation.pod, eviction) {
         (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
         (None, Some(eviction)) => {
             let responder_labels =

@@ -1,6 +1,6 @@
 //! Decision logic for graceful eviction (`lifecycle.k8s.io`).
 //!
-//! `controller` implements the evictionrequest-controller, [`evictor`] the imperative evictor and `requester` the
+//! `controller` implements the evictionrequest-controller, `evictor` the imperative evictor and `requester` the
 //! requester. Each maps the observed state to the next write. See docs/internals/state-machine.md.
 
 pub(crate) mod availability;

@@ -48,6 +48,13 @@ pub struct TargetPod {
     pub has_scheduling_group: bool,
 }
 
+impl TargetPod {
+    /// Whether the pod is neither terminating nor terminated.
+    pub(crate) const fn is_active(&self) -> bool {
+        self.deleting_at.is_none() && self.terminated.is_none()
+    }
+}
+
 /// The controller that replaces an evicted pod.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ControllerRef {
@@ -65,28 +72,6 @@ pub struct PodTermination {
     pub phase: &'static str,
     /// When the last container terminated; `None` unless every container reports it.
     pub at: Option<Timestamp>,
-}
-
-/// Whether the target pod exists.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum PodPresence {
-    Present(Box<TargetPod>),
-    /// No pod has this name and UID.
-    Gone,
-}
-
-impl PodPresence {
-    pub fn pod(&self) -> Option<&TargetPod> {
-        match self {
-            Self::Present(pod) => Some(pod),
-            Self::Gone => None,
-        }
-    }
-
-    /// Whether the pod has terminated or is gone.
-    pub(crate) fn is_terminated(&self) -> bool {
-        self.pod().is_none_or(|pod| pod.terminated.is_some())
-    }
 }
 
 /// `spec.intent` of an `EvictionRequest`.
@@ -180,7 +165,6 @@ pub enum ResponderState {
 pub struct ResponderView {
     pub name: Box<str>,
     pub priority: i32,
-    #[serde(rename = "state")]
     pub state: ResponderState,
     pub started_at: Option<Timestamp>,
     pub heartbeat_at: Option<Timestamp>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::event::PodState;
 use super::mode::Mode;
 use crate::core::exit::Exit;
 use crate::core::model::pod::PodUid;
@@ -40,6 +41,14 @@ impl PodEvictionOutcome {
 
     pub(crate) const fn is_terminating(&self) -> bool {
         matches!(self, Self::Terminating { .. })
+    }
+
+    pub(crate) const fn state(&self) -> PodState {
+        match self {
+            Self::Evicted | Self::Terminated { .. } => PodState::Evicted,
+            Self::Terminating { .. } => PodState::Terminating,
+            Self::NotEvicted { .. } | Self::Refused { .. } => PodState::Stays,
+        }
     }
 
     pub fn message(&self) -> String {

@@ -1,7 +1,6 @@
 //! Warnings for evictions whose replacement pods would lose a run's values.
 
-use std::fmt::Write as _;
-
+use super::selection::is_off_target;
 use crate::core::journal::{Record, RunStarted, Stage};
 use crate::core::lease::operator_of;
 use crate::core::model::pod::PodView;
@@ -32,16 +31,15 @@ pub(crate) fn replacement_differences(
     if contains_values(&new_pod, target) {
         return None;
     }
-    let mut out = String::new();
+    let mut containers = Vec::new();
     for (name, desired) in target {
         let current = new_pod.get(name).copied().unwrap_or_default();
         let changes = desired.changes_from(&current);
         if !changes.is_empty() {
-            let separator = if out.is_empty() { "" } else { "; " };
-            let _ = write!(out, "{separator}{name}: {}", describe_differences(&changes, &current));
+            containers.push(format!("{name}: {}", describe_differences(&changes, &current)));
         }
     }
-    Some(out)
+    Some(containers.join("; "))
 }
 
 fn describe_differences(changes: &Resources, current: &Resources) -> String {
@@ -50,11 +48,6 @@ fn describe_differences(changes: &Resources, current: &Resources) -> String {
         None => format!("no {key}"),
     };
     changes.present().map(describe).collect::<Vec<_>>().join(", ")
-}
-
-fn is_at_target(pod: &PodView, target: &ContainerResources) -> bool {
-    let eviction_target = super::objects::Target { name: pod.name.clone(), uid: pod.uid.clone() };
-    super::selection::off_target(vec![eviction_target], std::slice::from_ref(pod), target).is_empty()
 }
 
 /// The warnings to show before evicting these pods.
@@ -74,7 +67,7 @@ pub(crate) fn warnings(
         ));
     }
     // Pods that were replaced or changed since the run have no values to lose.
-    let has_values = |started: &&RunStarted| pods.iter().any(|pod| is_at_target(pod, &started.target));
+    let has_values = |started: &&RunStarted| pods.iter().any(|pod| !is_off_target(pod, &started.target));
     let Some(started) = effective_run(record).filter(has_values) else { return out };
     let Some(new_pod) = replacement_differences(workload, record, &started.target) else { return out };
     let consequence = match (record.active(), lease_holder.is_alive()) {

@@ -8,10 +8,10 @@ use jiff::Timestamp;
 use super::cache::EvictionObservation;
 use super::controller;
 use super::evictor::{EvictResponse, Evictor};
-use super::objects::{Driver, Intent, PodPresence, RequestView, Target};
+use super::objects::{Driver, EvictionView, Intent, RequestView, Target, TargetPod};
 use super::outcome::PodEvictionOutcome;
 use super::status::EvictionAttempts;
-use super::write::{EvictionAction, EvictionObjectRef, NewRequest, Write};
+use super::write::{EvictionAction, Write};
 use crate::core::digest::hex_digest;
 use crate::core::time::{after, elapsed};
 
@@ -63,10 +63,9 @@ pub(crate) struct PodEviction {
     deleted_request_uid: Option<Box<str>>,
 }
 
-/// The result of one reconcile: the new state and the next action.
+/// The result of one reconcile.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct EvictionStep {
-    pub eviction: PodEviction,
     pub next: EvictionAction,
     /// The field manager that took over driving from us.
     pub yielded_to: Option<Box<str>>,
@@ -74,14 +73,12 @@ pub(crate) struct EvictionStep {
 
 impl PodEviction {
     pub(crate) fn new(target: Target, operator: &str) -> Self {
-        let name = request_name(&target, operator);
-        let evictor = Evictor::default();
         Self {
+            request_name: request_name(&target, operator),
             target,
-            request_name: name,
             desired: DesiredEviction::Queued,
             attempts: None,
-            evictor,
+            evictor: Evictor::default(),
             driving: None,
             request_uid: None,
             deleted_request_uid: None,
@@ -97,70 +94,51 @@ impl PodEviction {
         matches!(self.desired, DesiredEviction::Evict | DesiredEviction::Withdraw { .. })
     }
 
-    /// Starts the eviction.
-    #[must_use]
-    pub(crate) fn start(self) -> Self {
-        Self { desired: DesiredEviction::Evict, ..self }
-    }
-
     /// Requeues the pod, unless it is already terminating or terminated.
-    #[must_use]
-    pub(crate) fn requeue(self, observation: &EvictionObservation<'_>) -> Self {
-        let is_untouched =
-            observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_none() && pod.terminated.is_none());
-        if self.desired == DesiredEviction::Evict && is_untouched {
-            Self { desired: DesiredEviction::Queued, ..self }
-        } else {
-            self
+    pub(crate) fn requeue(&mut self, observation: &EvictionObservation<'_>) {
+        if self.desired == DesiredEviction::Evict && observation.pod.is_some_and(TargetPod::is_active) {
+            self.desired = DesiredEviction::Queued;
         }
     }
 
     /// Starts acting as the controllers for this pod.
-    #[must_use]
-    pub(crate) fn drive(self, observation: &EvictionObservation<'_>) -> Self {
-        Self { driving: Some(other_drivers(observation)), ..self }
+    pub(crate) fn drive(&mut self, observation: &EvictionObservation<'_>) {
+        self.driving = Some(other_drivers(observation));
     }
 
-    /// Stops acting as the controllers.
-    #[must_use]
-    pub(crate) fn stop_driving(self) -> Self {
-        Self { driving: None, ..self }
+    pub(crate) fn stop_driving(&mut self) {
+        self.driving = None;
     }
 
     /// Withdraws the eviction, unless it is already withdrawn or finished.
-    #[must_use]
-    pub(crate) fn withdraw(self, reason: &str, now: Timestamp) -> Self {
-        match self.desired {
-            DesiredEviction::Queued | DesiredEviction::Evict => {
-                Self { desired: DesiredEviction::Withdraw { reason: reason.to_owned(), since: now }, ..self }
-            }
-            DesiredEviction::Withdraw { .. } | DesiredEviction::Finished(_) => self,
+    pub(crate) fn withdraw(&mut self, reason: &str, now: Timestamp) {
+        if matches!(self.desired, DesiredEviction::Queued | DesiredEviction::Evict) {
+            self.desired = DesiredEviction::Withdraw { reason: reason.to_owned(), since: now };
         }
     }
 
     /// Handles an admission denial of a write by withdrawing the eviction. A denied withdrawal is final.
-    #[must_use]
-    pub(crate) fn on_denied(self, message: &str, now: Timestamp) -> Self {
+    pub(crate) fn on_denied(&mut self, message: &str, now: Timestamp) {
         if let DesiredEviction::Withdraw { reason, .. } = &self.desired {
             let message = format!("{reason}; the withdrawal was denied: {message}");
-            return Self { desired: DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message }), ..self };
+            self.desired = DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { message });
+        } else {
+            self.withdraw(message, now);
         }
-        self.withdraw(message, now)
     }
 
     /// Handles the response of the eviction subresource.
-    #[must_use]
-    pub(crate) fn on_evict_response(self, response: &EvictResponse, observation: &EvictionObservation<'_>) -> Self {
+    pub(crate) fn on_evict_response(&mut self, response: &EvictResponse, observation: &EvictionObservation<'_>) {
         if let EvictResponse::Denied { message } = response {
-            return self.withdraw(message, observation.now);
+            self.withdraw(message, observation.now);
         }
-        Self { evictor: self.evictor.on_response(&self.target, response, observation), ..self }
+        self.evictor.on_response(&self.target.name, response, observation);
     }
 
     /// Reconciles the observed state and returns the next action.
-    pub(crate) fn reconcile(mut self, observation: &EvictionObservation<'_>) -> EvictionStep {
-        self.attempts = EvictionAttempts::of(self.attempts, observation);
-        self.evictor = self.evictor.observe(observation);
+    pub(crate) fn reconcile(&mut self, observation: &EvictionObservation<'_>) -> EvictionStep {
+        self.attempts = EvictionAttempts::of(self.attempts.take(), observation);
+        self.evictor.observe(observation);
         let mut yielded_to = None;
         if let Some(known) = &self.driving
             && let Some(other) = other_drivers(observation).into_iter().find(|driver| !known.contains(driver))
@@ -177,7 +155,7 @@ impl PodEviction {
                 self.reconcile_withdraw(request, &reason, since, observation)
             }
         };
-        EvictionStep { eviction: self, next, yielded_to }
+        EvictionStep { next, yielded_to }
     }
 
     fn reconcile_evict(
@@ -185,28 +163,24 @@ impl PodEviction {
         request: Option<&RequestView>,
         observation: &EvictionObservation<'_>,
     ) -> EvictionAction {
-        if observation.pod.is_terminated() {
+        if observation.is_terminated() {
             return self.await_deletion(request, observation);
         }
         if self.is_withdrawn_externally(request, observation) {
-            let reason = "its eviction request was withdrawn externally".to_owned();
-            self.desired = DesiredEviction::Withdraw { reason: reason.clone(), since: observation.now };
-            return self.reconcile_withdraw(request, &reason, observation.now, observation);
+            let reason = "its eviction request was withdrawn externally";
+            self.withdraw(reason, observation.now);
+            return self.reconcile_withdraw(request, reason, observation.now, observation);
         }
         let Some(request) = request else {
             let (name, target) = (self.request_name.clone(), self.target.clone());
-            return EvictionAction::write(Write::CreateRequest(NewRequest {
-                name,
-                target,
-                requester: REQUESTER.into(),
-            }));
+            return EvictionAction::write(Write::CreateRequest { name, target });
         };
         if request.deleting {
             // An earlier process was deleting it. Wait, then create a new one.
             return EvictionAction::nothing();
         }
         if request.intent == Intent::Withdrawn {
-            return set_intent(request, Intent::Eviction);
+            return EvictionAction::write(Write::set_intent(request, Intent::Eviction));
         }
         self.request_uid = Some(request.uid.clone());
         if let Some(message) = invalid_reason(request, observation) {
@@ -236,33 +210,29 @@ impl PodEviction {
         let waited = elapsed(terminated_at, observation.now);
         let is_reported =
             controller::relevant(observation.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
+        let next = self.next_driver_write(observation);
+        if next.write.is_some() {
+            return next;
+        }
         if !is_reported && waited < EVICTED_STATUS_TIMEOUT {
-            return self
-                .next_driver_write(observation)
-                .or(|| EvictionAction::wait_until(after(terminated_at, EVICTED_STATUS_TIMEOUT)));
+            return next.or(|| EvictionAction::wait_until(after(terminated_at, EVICTED_STATUS_TIMEOUT)));
         }
         let outcome = match observation.pod {
-            PodPresence::Gone => PodEvictionOutcome::Evicted,
-            PodPresence::Present(pod) if pod.deleting_at.is_none() => {
+            None => PodEvictionOutcome::Evicted,
+            Some(pod) if pod.deleting_at.is_none() => {
                 let phase = pod.terminated.as_ref().map_or("ended", |ended| ended.phase);
                 PodEvictionOutcome::Terminated { message: format!("it had already terminated ({phase})") }
             }
-            PodPresence::Present(_) if waited < DELETION_TIMEOUT => {
-                return self
-                    .next_driver_write(observation)
-                    .or(|| EvictionAction::wait_until(after(terminated_at, DELETION_TIMEOUT)));
+            Some(_) if waited < DELETION_TIMEOUT => {
+                return next.or(|| EvictionAction::wait_until(after(terminated_at, DELETION_TIMEOUT)));
             }
-            PodPresence::Present(pod) => {
+            Some(pod) => {
                 let cause = if pod.has_finalizers { "it has finalizers" } else { "it has not been deleted yet" };
                 PodEvictionOutcome::Terminated {
                     message: format!("its containers have terminated, but the pod still exists: {cause}"),
                 }
             }
         };
-        let last = self.next_driver_write(observation);
-        if last.write.is_some() {
-            return last;
-        }
         self.desired = DesiredEviction::Finished(outcome);
         request.map_or(EvictionAction::nothing(), |request| self.delete_own_request(request))
     }
@@ -275,14 +245,11 @@ impl PodEviction {
         since: Timestamp,
         observation: &EvictionObservation<'_>,
     ) -> EvictionAction {
-        let is_terminating =
-            self.evictor.was_accepted || observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_some());
+        let is_terminating = self.evictor.was_accepted || observation.is_deleting();
         let outcome = match observation.pod {
-            PodPresence::Gone => PodEvictionOutcome::Evicted,
-            PodPresence::Present(pod) if is_terminating => {
-                PodEvictionOutcome::Terminating { deadline: pod.deleting_at }
-            }
-            PodPresence::Present(_) => PodEvictionOutcome::NotEvicted { message: reason.to_owned() },
+            None => PodEvictionOutcome::Evicted,
+            Some(pod) if is_terminating => PodEvictionOutcome::Terminating { deadline: pod.deleting_at },
+            Some(_) => PodEvictionOutcome::NotEvicted { message: reason.to_owned() },
         };
         let Some(request) = request.filter(|request| !request.deleting) else {
             // Try to cancel the active responder before the garbage collector deletes the Eviction.
@@ -294,9 +261,9 @@ impl PodEviction {
         };
         let is_evicted = observation.evictions.iter().any(|eviction| eviction.conditions.is_evicted());
         if request.intent == Intent::Eviction && !is_evicted {
-            return set_intent(request, Intent::Withdrawn);
+            return EvictionAction::write(Write::set_intent(request, Intent::Withdrawn));
         }
-        let is_wanted_by_others = observation.requests.iter().any(RequestView::wants_eviction);
+        let is_wanted_by_others = observation.is_requested();
         let is_acknowledged = request.conditions.is_final() && request.observed_generation == Some(request.generation);
         let has_started = !observation.evictions.is_empty();
         if !is_evicted
@@ -305,11 +272,7 @@ impl PodEviction {
             && has_started
             && elapsed(since, observation.now) < WITHDRAWAL_TIMEOUT
         {
-            let next = if self.driving.is_some() {
-                controller::next(&self.target, observation)
-            } else {
-                EvictionAction::nothing()
-            };
+            let next = self.next_controller_write(observation);
             return next.or(|| EvictionAction::wait_until(after(since, WITHDRAWAL_TIMEOUT)));
         }
         self.desired = DesiredEviction::Finished(outcome);
@@ -318,16 +281,16 @@ impl PodEviction {
 
     /// In drive mode, cancels the active responder once no requester wants the eviction.
     fn cancel(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
-        if self.driving.is_none() || observation.requests.iter().any(RequestView::wants_eviction) {
+        if observation.is_requested() {
             return EvictionAction::nothing();
         }
-        let next = controller::next(&self.target, observation);
+        let next = self.next_controller_write(observation);
         if matches!(next.write, Some(Write::UpdateStatus { .. })) { next } else { EvictionAction::nothing() }
     }
 
     fn delete_own_request(&mut self, request: &RequestView) -> EvictionAction {
         self.deleted_request_uid = Some(request.uid.clone());
-        delete_request(request)
+        EvictionAction::write(Write::delete_request(request))
     }
 
     /// In drive mode, updates labels and the other requesters' status after our request is gone. Activating the next
@@ -337,20 +300,25 @@ impl PodEviction {
         if let Some(request) =
             request.filter(|request| !request.deleting && self.deleted_request_uid.as_ref() == Some(&request.uid))
         {
-            return delete_request(request);
+            return EvictionAction::write(Write::delete_request(request));
         }
-        if self.driving.is_none() || request.is_some() || observation.requests.is_empty() {
+        if request.is_some() || observation.requests.is_empty() {
             return EvictionAction::nothing();
         }
-        let next = controller::next(&self.target, observation);
+        let next = self.next_controller_write(observation);
         match next.write {
             Some(Write::UpdateMetadata { .. } | Write::UpdateRequestStatus { .. }) => next,
             _ => EvictionAction::nothing(),
         }
     }
 
-    /// The controllers' next write in drive mode. The evictor goes first, because its final report saves the controller
-    /// an interim status update.
+    /// The evictionrequest-controller's next write in drive mode.
+    fn next_controller_write(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
+        if self.driving.is_some() { controller::next(&self.target, observation) } else { EvictionAction::nothing() }
+    }
+
+    /// The next write of either controller in drive mode. The evictor goes first, because its final report saves the
+    /// evictionrequest-controller an interim status update.
     fn next_driver_write(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
         if self.driving.is_none() {
             return EvictionAction::nothing();
@@ -359,21 +327,12 @@ impl PodEviction {
     }
 }
 
-/// Sets the intent without a resourceVersion precondition, since only the requester writes it.
-fn set_intent(request: &RequestView, intent: Intent) -> EvictionAction {
-    EvictionAction::write(Write::SetIntent { request: EvictionObjectRef { version: None, ..request.into() }, intent })
-}
-
-fn delete_request(request: &RequestView) -> EvictionAction {
-    EvictionAction::write(Write::DeleteRequest { request: EvictionObjectRef { version: None, ..request.into() } })
-}
-
 /// The reason the controllers will never evict this pod. After any other `Failed` reason they create a new `Eviction`.
 fn invalid_reason(request: &RequestView, observation: &EvictionObservation<'_>) -> Option<String> {
     let failed =
         request.conditions.failed.as_ref().filter(|failed| failed.is_true && &*failed.reason == "EvictionInvalid")?;
     let is_current = request.observed_generation == Some(request.generation);
-    let none_active = observation.evictions.iter().all(super::objects::EvictionView::is_final);
+    let none_active = observation.evictions.iter().all(EvictionView::is_final);
     (is_current && none_active).then(|| failed.message.to_string())
 }
 
@@ -384,7 +343,7 @@ pub(crate) fn other_drivers(observation: &EvictionObservation<'_>) -> BTreeSet<D
 }
 
 /// `kapr-POD-HASH`, unique per pod and operator.
-fn request_name(target: &Target, operator: &str) -> Box<str> {
+pub(crate) fn request_name(target: &Target, operator: &str) -> Box<str> {
     let hash = hex_digest(format!("{operator}\n{}", target.uid), 8);
     // Names are limited to 253 characters. The hash keeps truncated names distinct.
     let name = target.name[..target.name.len().min(200)].trim_end_matches(['-', '.']);

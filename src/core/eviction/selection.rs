@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::objects::{RequestView, Target, TargetPod};
-use super::requester::{PodEviction, REQUESTER};
+use super::requester::{REQUESTER, request_name};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::time::elapsed;
@@ -17,8 +17,7 @@ pub(crate) fn orphaned_requests<'a>(
     operator: &'a str,
 ) -> impl Iterator<Item = &'a RequestView> {
     requests.iter().filter(move |request| {
-        let is_ours = &*request.requester == REQUESTER
-            && PodEviction::new(request.target.clone(), operator).request_name == request.name;
+        let is_ours = &*request.requester == REQUESTER && request_name(&request.target, operator) == request.name;
         is_ours && !pods.iter().any(|pod| pod.target.uid == request.target.uid)
     })
 }
@@ -49,14 +48,17 @@ pub(crate) fn by_name(
         let existing = pods.iter().map(|pod| &pod.target).find(|target| *target.name == **name);
         let orphaned = orphaned_requests(requests, pods, operator)
             .filter(|request| existing.is_none() || elapsed(request.created_at, now) < RESUME_WINDOW);
-        let mut orphaned = orphaned.map(|request| &request.target);
-        let orphan_destination = if existing.is_some() { &mut resolved.replaced } else { &mut resolved.targets };
-        match (orphaned.find(|target| *target.name == **name), existing) {
-            (Some(target), _) if orphan_destination.contains(target) => {}
-            (Some(target), _) => orphan_destination.push(target.clone()),
-            (None, Some(target)) if resolved.targets.contains(target) => {}
-            (None, Some(target)) => resolved.targets.push(target.clone()),
-            (None, None) => missing.push(name.clone()),
+        let orphaned = orphaned.map(|request| &request.target).find(|target| *target.name == **name);
+        let (list, target) = match (orphaned, existing) {
+            (Some(target), Some(_)) => (&mut resolved.replaced, target),
+            (Some(target), None) | (None, Some(target)) => (&mut resolved.targets, target),
+            (None, None) => {
+                missing.push(name.clone());
+                continue;
+            }
+        };
+        if !list.contains(target) {
+            list.push(target.clone());
         }
     }
     if missing.is_empty() { Ok(resolved) } else { Err(missing) }
@@ -69,15 +71,11 @@ pub(crate) fn all(pods: &[TargetPod]) -> Vec<Target> {
     pods.into_iter().map(|pod| pod.target.clone()).collect()
 }
 
-/// The targets whose spec resources differ from the recommendation.
-pub(crate) fn off_target(targets: Vec<Target>, pods: &[PodView], recommendation: &ContainerResources) -> Vec<Target> {
-    let is_off_target = |pod: &PodView| {
-        recommendation.iter().any(|(name, desired)| {
-            pod.containers.get(name).is_some_and(|container| !desired.changes_from(&container.desired).is_empty())
-        })
-    };
-    let off_target_uids = pods.iter().filter(|pod| is_off_target(pod)).map(|pod| &pod.uid).collect::<Vec<_>>();
-    targets.into_iter().filter(|target| off_target_uids.contains(&&target.uid)).collect()
+/// Whether the pod's spec resources differ from the recommendation.
+pub(crate) fn is_off_target(pod: &PodView, recommendation: &ContainerResources) -> bool {
+    recommendation.iter().any(|(name, desired)| {
+        pod.containers.get(name).is_some_and(|container| !desired.changes_from(&container.desired).is_empty())
+    })
 }
 
 #[cfg(test)]

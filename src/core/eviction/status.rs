@@ -7,9 +7,8 @@ use super::cache::EvictionObservation;
 use super::controller;
 use super::event::{Blocked, PodEvent, PodState};
 use super::evictor::{attempts, backoff_after};
-use super::objects::{EvictionView, PodPresence, ResponderView};
+use super::objects::{EvictionView, ResponderView, TargetPod};
 use super::order::EVICTOR;
-use super::outcome::PodEvictionOutcome;
 use super::requester::{DesiredEviction, PodEviction};
 use crate::core::time::after;
 
@@ -39,8 +38,7 @@ impl EvictionAttempts {
 
 /// The evictor's status entry while it is active.
 fn evictor<'a>(observation: &EvictionObservation<'a>) -> Option<&'a ResponderView> {
-    let open = observation.evictions.iter().filter(|eviction| !eviction.is_final());
-    open.filter_map(EvictionView::active).find(|responder| &*responder.name == EVICTOR)
+    observation.open_evictions().filter_map(EvictionView::active).find(|responder| &*responder.name == EVICTOR)
 }
 
 /// The pod's status event. `since` is carried over from `last` while the state is unchanged.
@@ -66,8 +64,7 @@ pub(crate) fn pod_event(
         budgets: budgets.to_vec(),
         by_unhealthy_pod_policy: is_blocked_while_unhealthy(observation, budgets, last),
     });
-    let node =
-        observation.pod.pod().and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
+    let node = observation.pod.and_then(|pod| pod.node.clone()).or_else(|| last.and_then(|last| last.node.clone()));
     let message = match &pod_eviction.desired {
         DesiredEviction::Finished(outcome) => outcome.message(),
         DesiredEviction::Withdraw { reason, .. } if state == PodState::Withdrawing => reason.clone(),
@@ -87,37 +84,23 @@ fn is_blocked_while_unhealthy(
     let [budget] = budgets else { return false };
     let was_blocked =
         last.and_then(|last| last.blocked.as_ref()).is_some_and(|blocked| blocked.by_unhealthy_pod_policy);
-    let is_unready = observation.pod.pod().is_some_and(|pod| !pod.ready);
+    let is_unready = observation.pod.is_some_and(|pod| !pod.ready);
     was_blocked && !budget.always_allows_unhealthy || is_unready && budget.blocks_unhealthy()
 }
 
 fn state(pod_eviction: &PodEviction, observation: &EvictionObservation<'_>) -> PodState {
     match &pod_eviction.desired {
-        DesiredEviction::Queued => return PodState::Queued,
+        DesiredEviction::Queued => PodState::Queued,
         // A deletion cannot be withdrawn.
-        DesiredEviction::Withdraw { .. } if observation.pod.pod().is_some_and(|pod| pod.deleting_at.is_some()) => {
-            return PodState::Terminating;
-        }
-        DesiredEviction::Withdraw { .. } => return PodState::Withdrawing,
-        DesiredEviction::Finished(PodEvictionOutcome::Evicted | PodEvictionOutcome::Terminated { .. }) => {
-            return PodState::Evicted;
-        }
-        DesiredEviction::Finished(PodEvictionOutcome::Terminating { .. }) => return PodState::Terminating,
-        DesiredEviction::Finished(PodEvictionOutcome::NotEvicted { .. } | PodEvictionOutcome::Refused { .. }) => {
-            return PodState::Stays;
-        }
-        DesiredEviction::Evict => {}
-    }
-    let is_terminating = match observation.pod {
-        PodPresence::Gone => true,
-        PodPresence::Present(pod) => pod.deleting_at.is_some() || pod.terminated.is_some(),
-    };
-    let active = observation.evictions.iter().filter(|eviction| !eviction.is_final()).find_map(EvictionView::active);
-    match active {
-        _ if is_terminating => PodState::Terminating,
-        None => PodState::Requested,
-        Some(active) if &*active.name != EVICTOR => PodState::Responding,
-        Some(_) if pod_eviction.attempts.is_some() => PodState::Blocked,
-        Some(_) => PodState::Evicting,
+        DesiredEviction::Withdraw { .. } if observation.is_deleting() => PodState::Terminating,
+        DesiredEviction::Withdraw { .. } => PodState::Withdrawing,
+        DesiredEviction::Finished(outcome) => outcome.state(),
+        DesiredEviction::Evict if !observation.pod.is_some_and(TargetPod::is_active) => PodState::Terminating,
+        DesiredEviction::Evict => match observation.open_evictions().find_map(EvictionView::active) {
+            None => PodState::Requested,
+            Some(active) if &*active.name != EVICTOR => PodState::Responding,
+            Some(_) if pod_eviction.attempts.is_some() => PodState::Blocked,
+            Some(_) => PodState::Evicting,
+        },
     }
 }

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 
 use super::conditions::Conditions;
-use super::objects::{EvictionView, Intent, Owner, RequestView, Requester, ResponderState, Target};
+use super::objects::{EvictionView, Intent, Owner, RequestView, Requester, ResponderView, Target};
 
 /// One request to the API server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Write {
-    /// As requester: a new `EvictionRequest`.
-    CreateRequest(NewRequest),
+    /// As requester: create an `EvictionRequest` with intent `Eviction`.
+    CreateRequest { name: Box<str>, target: Target },
     /// As requester: set the intent.
     SetIntent { request: EvictionObjectRef, intent: Intent },
     /// As requester: delete the `EvictionRequest`. The `Eviction` is garbage collected with its last owner.
@@ -21,13 +21,37 @@ pub enum Write {
     /// As evictionrequest-controller: update an `Eviction`'s labels and owners.
     UpdateMetadata { eviction: EvictionObjectRef, metadata: EvictionMetadata },
     /// As evictionrequest-controller: update an `Eviction`'s responder states and conditions.
-    UpdateStatus { eviction: EvictionObjectRef, progress: EvictionStatusPatch },
+    UpdateStatus { eviction: EvictionObjectRef, status: EvictionStatusPatch },
     /// As evictionrequest-controller: update a request's status.
     UpdateRequestStatus { request: EvictionObjectRef, observed_generation: i64, conditions: Conditions },
     /// As imperative evictor: call the eviction subresource.
     Evict(Target),
     /// As responder: update its own status entry.
     Report { eviction: EvictionObjectRef, report: ResponderReport },
+}
+
+impl Write {
+    /// Sets the intent without a resourceVersion precondition, since only the requester writes it.
+    pub(crate) fn set_intent(request: &RequestView, intent: Intent) -> Self {
+        Self::SetIntent { request: EvictionObjectRef { version: None, ..request.into() }, intent }
+    }
+
+    pub(crate) fn delete_request(request: &RequestView) -> Self {
+        Self::DeleteRequest { request: EvictionObjectRef { version: None, ..request.into() } }
+    }
+
+    /// The existing object that the write modifies.
+    pub(crate) const fn object(&self) -> Option<&EvictionObjectRef> {
+        match self {
+            Self::SetIntent { request: object, .. }
+            | Self::UpdateRequestStatus { request: object, .. }
+            | Self::DeleteRequest { request: object }
+            | Self::UpdateMetadata { eviction: object, .. }
+            | Self::UpdateStatus { eviction: object, .. }
+            | Self::Report { eviction: object, .. } => Some(object),
+            Self::CreateRequest { .. } | Self::CreateEviction(_) | Self::Evict(_) => None,
+        }
+    }
 }
 
 /// A reference to an existing object. The UID prevents a write to another object with the same name.
@@ -51,14 +75,6 @@ impl From<&RequestView> for EvictionObjectRef {
     }
 }
 
-/// An `EvictionRequest` with intent `Eviction`.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NewRequest {
-    pub name: Box<str>,
-    pub target: Target,
-    pub requester: Box<str>,
-}
-
 /// The metadata and target of an `Eviction`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EvictionMetadata {
@@ -75,16 +91,9 @@ pub struct EvictionStatusPatch {
     pub observed_generation: i64,
     pub conditions: Conditions,
     pub requesters: Vec<Requester>,
-    /// In activation order; empty if the pod was gone before any responder started.
-    pub responders: Vec<TargetResponderPatch>,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct TargetResponderPatch {
-    pub name: Box<str>,
-    pub priority: i32,
-    pub state: ResponderState,
-    pub started_at: Option<Timestamp>,
+    /// In activation order; empty if the pod was gone before any responder started. Only the name, priority, state
+    /// and start time are written: each responder owns its other fields.
+    pub responders: Vec<ResponderView>,
 }
 
 /// A responder's complete status entry.
@@ -102,7 +111,7 @@ pub struct ResponderReport {
 }
 
 /// The next write of a state machine, and when to requeue it if no event arrives.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EvictionAction {
     pub write: Option<Write>,
     pub requeue_at: Option<Timestamp>,

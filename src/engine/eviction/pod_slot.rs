@@ -11,7 +11,6 @@ use crate::core::eviction::event::PodEvent;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_drivers};
-use crate::core::eviction::write::{EvictionObjectRef, Write};
 use crate::core::time::after;
 
 /// Backoff after a failed write.
@@ -138,18 +137,5 @@ impl PodSlot {
         };
         let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());
         PodResult { name, uid, node: self.last.as_ref().and_then(|last| last.node.clone()), outcome }
-    }
-}
-
-/// The existing object that a write modifies.
-pub(super) const fn modified_object(write: &Write) -> Option<&EvictionObjectRef> {
-    match write {
-        Write::SetIntent { request: object, .. }
-        | Write::UpdateRequestStatus { request: object, .. }
-        | Write::DeleteRequest { request: object }
-        | Write::UpdateMetadata { eviction: object, .. }
-        | Write::UpdateStatus { eviction: object, .. }
-        | Write::Report { eviction: object, .. } => Some(object),
-        Write::CreateRequest(_) | Write::CreateEviction(_) | Write::Evict(_) => None,
     }
 }

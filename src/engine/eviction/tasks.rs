@@ -15,7 +15,7 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::REQUESTER;
-use crate::core::eviction::write::{EvictionObjectRef, Write};
+use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
 use crate::engine::rollout::reconcile::PodEvictor;
 
@@ -68,8 +68,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
         let task = tokio::spawn(async move {
             for request in lifecycle.requests(&namespace).await.unwrap_or_default() {
                 if &*request.requester == REQUESTER && pods.contains(&request.target.uid) {
-                    let request = EvictionObjectRef { version: None, ..(&request).into() };
-                    let _ = lifecycle.write(&namespace, &Write::DeleteRequest { request }).await;
+                    let _ = lifecycle.write(&namespace, &Write::delete_request(&request)).await;
                 }
             }
         });

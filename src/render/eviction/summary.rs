@@ -113,12 +113,7 @@ fn field(name: &'static str, value: String) -> Line {
 }
 
 fn pod_line(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
-    let state = match pod.outcome {
-        PodEvictionOutcome::Evicted | PodEvictionOutcome::Terminated { .. } => PodState::Evicted,
-        PodEvictionOutcome::Terminating { .. } => PodState::Terminating,
-        PodEvictionOutcome::NotEvicted { .. } | PodEvictionOutcome::Refused { .. } => PodState::Stays,
-    };
-    let (symbol, style, label) = wording::pod_style(state);
+    let (symbol, style, label) = wording::pod_style(pod.outcome.state());
     let message = text::sanitize(&pod.outcome.message()).into_owned();
     let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());

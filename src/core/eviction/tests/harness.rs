@@ -11,7 +11,7 @@ use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::in_memory;
 use crate::core::eviction::objects::{EvictionView, PodTermination, ResponderState, Target, TargetPod};
 use crate::core::eviction::order::Responder;
-use crate::core::eviction::requester::PodEviction;
+use crate::core::eviction::requester::{DesiredEviction, PodEviction};
 use crate::core::eviction::write::{ResponderReport, Write};
 use crate::core::model::pod::PodUid;
 use crate::core::time::after;
@@ -81,14 +81,19 @@ impl EvictionHarness {
 
     /// Simulates a crash and restart.
     pub(super) fn restart(&mut self) {
-        let eviction = PodEviction::new(target(), "me@here").start();
-        self.pod_eviction = eviction.drive(&self.cache.observe(&target(), self.now));
+        self.pod_eviction = self.new_driver("me@here");
     }
 
     /// Adds a second requester that also drives.
     pub(super) fn add_other_driver(&mut self) {
-        let eviction = PodEviction::new(target(), "you@there").start();
-        self.other_driver = Some(eviction.drive(&self.cache.observe(&target(), self.now)));
+        self.other_driver = Some(self.new_driver("you@there"));
+    }
+
+    fn new_driver(&self, operator: &str) -> PodEviction {
+        let mut eviction = PodEviction::new(target(), operator);
+        eviction.desired = DesiredEviction::Evict;
+        eviction.drive(&self.cache.observe(&target(), self.now));
+        eviction
     }
 
     /// Runs one step. Returns `false` if nothing was written.
@@ -102,9 +107,8 @@ impl EvictionHarness {
     }
 
     fn step_one(&mut self) -> bool {
-        let step = self.pod_eviction.clone().reconcile(&self.cache.observe(&self.pod_eviction.target, self.now));
+        let step = self.pod_eviction.reconcile(&self.cache.observe(&target(), self.now));
         assert_eq!(step.yielded_to, None);
-        self.pod_eviction = step.eviction;
         let Some(write) = step.next.write else { return false };
         validation::check(&self.cache, &write, self.now);
         if !in_memory::apply(&mut self.cache, &write, self.now) {
@@ -118,17 +122,14 @@ impl EvictionHarness {
         let response = if self.blocked {
             let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
             EvictResponse::Refused { message, retry_after: None }
-        } else if self.cache.observe(&self.pod_eviction.target, self.now).pod.pod().is_none() {
+        } else if self.cache.observe(&self.pod_eviction.target, self.now).pod.is_none() {
             EvictResponse::Gone
         } else {
             let now = self.now;
             self.change_pod(|pod| pod.deleting_at = Some(after(now, Duration::from_secs(1))));
             EvictResponse::Accepted
         };
-        self.pod_eviction = self
-            .pod_eviction
-            .clone()
-            .on_evict_response(&response, &self.cache.observe(&self.pod_eviction.target, self.now));
+        self.pod_eviction.on_evict_response(&response, &self.cache.observe(&target(), self.now));
     }
 
     /// Steps until there are no more writes.
@@ -156,7 +157,7 @@ impl EvictionHarness {
     }
 
     pub(super) fn change_pod(&mut self, change: impl FnOnce(&mut TargetPod)) {
-        let Some(mut pod) = self.cache.observe(&target(), self.now).pod.pod().cloned() else { return };
+        let Some(mut pod) = self.cache.observe(&target(), self.now).pod.cloned() else { return };
         self.version += 1;
         pod.version = self.version.to_string().into();
         change(&mut pod);

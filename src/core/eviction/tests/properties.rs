@@ -48,7 +48,7 @@ proptest! {
                 EvictionScenarioEvent::PodVanishes => harness.remove_pod(),
                 EvictionScenarioEvent::Blocked(blocked) => harness.blocked = blocked,
                 EvictionScenarioEvent::Wait(seconds) => harness.jump(seconds),
-                EvictionScenarioEvent::Withdrawn => harness.pod_eviction = harness.pod_eviction.clone().withdraw("no", harness.now),
+                EvictionScenarioEvent::Withdrawn => harness.pod_eviction.withdraw("no", harness.now),
                 EvictionScenarioEvent::SecondDriver => harness.add_other_driver(),
                 EvictionScenarioEvent::Crashes(writes) => {
                     for _ in 0..writes {

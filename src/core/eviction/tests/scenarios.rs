@@ -130,7 +130,7 @@ fn a_withdrawal_cancels_the_active_responder() {
     let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     harness.report(A, true);
     harness.settle();
-    harness.pod_eviction = harness.pod_eviction.clone().withdraw("no", harness.now);
+    harness.pod_eviction.withdraw("no", harness.now);
     // Three writes precede the request's deletion: intent, cancellation, request status.
     for _ in 0..3 {
         assert!(harness.step());
@@ -155,7 +155,7 @@ fn another_requester_keeps_the_eviction_going() {
     harness.cache.update_request(other);
     harness.settle();
     assert_eq!(harness.eviction().unwrap().owners.len(), 2);
-    harness.pod_eviction = harness.pod_eviction.clone().withdraw("no", harness.now);
+    harness.pod_eviction.withdraw("no", harness.now);
     harness.settle();
     assert_eq!(harness.shape(), "AII AwaitingEviction");
     assert_eq!(

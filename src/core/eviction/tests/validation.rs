@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use crate::core::eviction::cache::EvictionCache;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
 use crate::core::eviction::objects::{EvictionView, ResponderState, ResponderView};
-use crate::core::eviction::write::{EvictionStatusPatch, ResponderReport, TargetResponderPatch, Write};
+use crate::core::eviction::write::{EvictionStatusPatch, ResponderReport, Write};
 use crate::core::time::elapsed;
 
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
@@ -15,12 +15,12 @@ const MAX_CLOCK_SKEW: Duration = Duration::from_secs(30);
 pub(super) fn check(cache: &EvictionCache, write: &Write, now: Timestamp) {
     let find = |uid: &str| cache.evictions().find(|eviction| &*eviction.uid == uid).expect("Eviction is cached");
     match write {
-        Write::UpdateStatus { eviction, progress } => check_status(find(&eviction.uid), progress, now),
+        Write::UpdateStatus { eviction, status } => check_status(find(&eviction.uid), status, now),
         Write::Report { eviction, report } => {
             let entry = find(&eviction.uid).responder(&report.name).expect("the Eviction lists the responder");
             check_report(entry, report, now);
         }
-        Write::CreateRequest(_)
+        Write::CreateRequest { .. }
         | Write::SetIntent { .. }
         | Write::DeleteRequest { .. }
         | Write::CreateEviction(_)
@@ -46,7 +46,7 @@ fn check_status(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
         "startTime is required for an active responder"
     );
     if old.responders.is_empty() {
-        let has_initial_state = |(index, responder): (usize, &TargetResponderPatch)| {
+        let has_initial_state = |(index, responder): (usize, &ResponderView)| {
             let expected = if index == 0 && !is_final { ResponderState::Active } else { ResponderState::Inactive };
             responder.state == expected
         };
@@ -73,7 +73,7 @@ fn check_status(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
     }
 }
 
-fn check_responder_transition(old: &ResponderView, new: &TargetResponderPatch, is_final: bool, now: Timestamp) {
+fn check_responder_transition(old: &ResponderView, new: &ResponderView, is_final: bool, now: Timestamp) {
     if old.started_at.is_some() {
         assert_eq!(new.started_at, old.started_at, "startTime cannot be modified once set");
     } else if new.started_at.is_some() {

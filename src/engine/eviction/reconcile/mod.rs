@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use self::polling::{EvictionResponse, ReplicaPoll};
-use super::pod_slot::{PodSlot, modified_object};
+use super::pod_slot::PodSlot;
 use super::watches::Watches;
 use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec};
 use crate::cluster::WatchEvent;
@@ -171,7 +171,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             EvictStopReason::Refused { message } => message,
         };
         for slot in self.pods.values_mut() {
-            slot.eviction = slot.eviction.clone().withdraw(reason, now);
+            slot.eviction.withdraw(reason, now);
             slot.dirty = true;
         }
         self.stopped = Some((stop, now));
@@ -225,7 +225,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let observation = self.cache.observe(&slot.eviction.target, now);
             // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
             // evicting.
-            let is_exempt = observation.pod.is_terminated() || has_request && self.spec.mode == Mode::Request;
+            let is_exempt = observation.is_terminated() || has_request && self.spec.mode == Mode::Request;
             let reduces_availability = self.availability.reduces_availability(&uid);
             if !is_exempt
                 && !self.spec.max_unavailable.is_none_or(|limit| unavailable.allows(reduces_availability, limit))
@@ -233,11 +233,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 continue;
             }
             unavailable.add(reduces_availability);
-            let mut eviction = slot.eviction.clone().start();
             if self.spec.mode != Mode::Request {
-                eviction = eviction.drive(&observation);
+                slot.eviction.drive(&observation);
             }
-            (slot.eviction, slot.dirty, has_started) = (eviction, true, true);
+            (slot.eviction.desired, slot.dirty, has_started) = (DesiredEviction::Evict, true, true);
         }
         has_started
     }
@@ -254,8 +253,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         loop {
             let Some(slot) = self.pods.get_mut(uid) else { return };
             let observation = self.cache.observe(&slot.eviction.target, now);
-            let step = slot.eviction.clone().reconcile(&observation);
-            slot.eviction = step.eviction;
+            let step = slot.eviction.reconcile(&observation);
             (slot.dirty, slot.requeue_at) = (false, step.next.requeue_at);
             let is_stalled =
                 self.spec.mode == Mode::Request && slot.eviction.is_in_flight() && controller::is_stalled(&observation);
@@ -294,7 +292,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let Some(slot) = self.pods.get_mut(uid) else { return };
         (slot.busy, slot.dirty) = (false, true);
         let is_same_version =
-            |version: &str| modified_object(write).is_some_and(|base| base.version.as_deref() == Some(version));
+            |version: &str| write.object().is_some_and(|base| base.version.as_deref() == Some(version));
         match written {
             // Back off after a no-op write, which would otherwise repeat at once.
             LifecycleWriteResult::Request(request) if is_same_version(&request.version) => slot.back_off(now),
@@ -309,7 +307,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             LifecycleWriteResult::Gone => {
                 slot.reset_backoff();
-                if let Some(object) = modified_object(write) {
+                if let Some(object) = write.object() {
                     self.cache.mark_deleted(&object.uid);
                 }
             }
@@ -317,10 +315,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             LifecycleWriteResult::Stale { .. } | LifecycleWriteResult::FieldConflict { .. } => slot.back_off(now),
             LifecycleWriteResult::Evicted(response) => {
                 let observation = self.cache.observe(&slot.eviction.target, now);
-                slot.eviction = slot.eviction.clone().on_evict_response(&response, &observation);
+                slot.eviction.on_evict_response(&response, &observation);
             }
             LifecycleWriteResult::Refused { message, class: ApiErrorClass::Denied } => {
-                slot.eviction = slot.eviction.clone().on_denied(&message, now);
+                slot.eviction.on_denied(&message, now);
             }
             LifecycleWriteResult::Refused { message, class: ApiErrorClass::Unauthorized } => {
                 slot.back_off(now);
@@ -424,7 +422,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn yield_to(&mut self, other: &str) {
         self.spec.mode = Mode::Request;
         for slot in self.pods.values_mut() {
-            slot.eviction = slot.eviction.clone().stop_driving();
+            slot.eviction.stop_driving();
             slot.dirty = true;
         }
         let message = format!("{other} is now driving the evictions");
@@ -445,7 +443,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 for slot in self.pods.values_mut() {
                     let observation = self.cache.observe(&slot.eviction.target, now);
                     // No controller started these evictions, so requeue them under `--max-unavailable`.
-                    slot.eviction = slot.eviction.clone().requeue(&observation).drive(&observation);
+                    slot.eviction.requeue(&observation);
+                    slot.eviction.drive(&observation);
                     (slot.dirty, slot.stalled_since) = (true, None);
                 }
                 let message = format!("{problem}: switching to drive mode");

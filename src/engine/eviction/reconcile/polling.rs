@@ -112,7 +112,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let blocked = |slot: &&mut PodSlot| slot.last.as_ref().is_some_and(|last| last.state == PodState::Blocked);
         let slot = self.pods.values_mut().filter(blocked).min_by_key(|slot| slot.budgets_polled_at);
         let observation = slot.as_ref().map(|slot| self.cache.observe(&slot.eviction.target, now));
-        let labels = observation.and_then(|observation| observation.pod.pod()).map(|pod| pod.labels.clone());
+        let labels = observation.and_then(|observation| observation.pod).map(|pod| pod.labels.clone());
         let (Some(slot), Some(labels)) = (slot, labels) else {
             self.budgets_due = None;
             return;
