@@ -36,10 +36,8 @@ impl Hook for Command {
         let mut child = match self.start(input) {
             Ok(child) => child,
             Err(error) => {
-                return HookResult {
-                    outcome: HookOutcome::Retry,
-                    message: format!("the command could not be started: {error}"),
-                };
+                let message = format!("the command could not be started: {error}");
+                return HookResult { outcome: HookOutcome::Retry, message };
             }
         };
         let group = ProcessGroup::of(&child);
@@ -68,13 +66,12 @@ impl Hook for Command {
         let remaining_grace = stopped_at.get().map_or(Duration::ZERO, |at| GRACE_PERIOD.saturating_sub(at.elapsed()));
         let group_exited = tokio::time::timeout(remaining_grace, group.wait_empty());
         let read_output = async {
-            match last_stderr {
-                Some(last_stderr) => last_stderr,
-                None => tokio::time::timeout(remaining_grace.max(OUTPUT_DRAIN_TIMEOUT), reading)
-                    .await
-                    .ok()
-                    .and_then(|(_, last_stderr)| last_stderr),
+            if let Some(last_stderr) = last_stderr {
+                return last_stderr;
             }
+            let (_, last_stderr) =
+                tokio::time::timeout(remaining_grace.max(OUTPUT_DRAIN_TIMEOUT), reading).await.ok()?;
+            last_stderr
         };
         let (_, last_stderr) = tokio::join!(group_exited, read_output);
         hook_result(status, last_stderr)

@@ -4,8 +4,6 @@ mod command;
 mod http;
 mod lines;
 
-use std::future::Future;
-
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
@@ -55,16 +53,14 @@ impl HookInput {
     /// The input as environment variables.
     fn variables(&self) -> Vec<(&'static str, String)> {
         let (pod, eviction) = (&self.pod, &self.eviction);
-        let pairs = |map: &std::collections::BTreeMap<String, String>| {
-            map.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",")
-        };
+        let labels = pod.labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
         let requesters = eviction.requesters.iter().map(|requester| &*requester.name).collect::<Vec<_>>().join(",");
         vec![
             ("KAPR_POD_NAMESPACE", self.namespace.to_string()),
             ("KAPR_POD_NAME", pod.target.name.to_string()),
             ("KAPR_POD_UID", pod.target.uid.0.to_string()),
             ("KAPR_POD_NODE", pod.node.as_deref().unwrap_or_default().to_owned()),
-            ("KAPR_POD_LABELS", pairs(&pod.labels)),
+            ("KAPR_POD_LABELS", labels),
             ("KAPR_POD_READY", pod.ready.to_string()),
             ("KAPR_EVICTION", eviction.name.to_string()),
             ("KAPR_REQUESTERS", requesters),

@@ -19,14 +19,7 @@ pub struct Assignment {
     pub eviction: EvictionView,
 }
 
-/// The responder's interface to the cluster.
-pub trait Assignments {
-    /// Watches one namespace, or all if `None`. Starts with a complete list and never ends.
-    fn watch_assignments(&self, namespace: Option<&str>, responder: &str)
-    -> BoxStream<'static, WatchEvent<Assignment>>;
-}
-
-/// The kube implementation of [`Assignments`].
+/// The client for a responder's assignments.
 #[derive(Clone)]
 pub struct KubeAssignments {
     watch: Client,
@@ -36,14 +29,9 @@ impl KubeAssignments {
     pub fn new(connection: &Connection) -> Self {
         Self { watch: connection.watch.clone() }
     }
-}
 
-impl Assignments for KubeAssignments {
-    fn watch_assignments(
-        &self,
-        namespace: Option<&str>,
-        responder: &str,
-    ) -> BoxStream<'static, WatchEvent<Assignment>> {
+    /// Watches one namespace, or all if `None`. Starts with a complete list and never ends.
+    pub(crate) fn watch(&self, namespace: Option<&str>, responder: &str) -> BoxStream<'static, WatchEvent<Assignment>> {
         let api: Api<Eviction> = match namespace {
             Some(namespace) => Api::namespaced(self.watch.clone(), namespace),
             None => Api::all(self.watch.clone()),

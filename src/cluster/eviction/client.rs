@@ -47,98 +47,21 @@ impl KubeLifecycle {
         }
     }
 
-    fn eviction_api(&self, namespace: &str) -> Api<Eviction> {
-        Api::namespaced(self.write.clone(), namespace)
-    }
-
-    fn request_api(&self, namespace: &str) -> Api<EvictionRequest> {
-        Api::namespaced(self.write.clone(), namespace)
-    }
-}
-
-impl Lifecycle for KubeLifecycle {
-    async fn is_served(&self) -> Result<bool, ClusterError> {
-        match self.read.list_api_group_resources("lifecycle.k8s.io/v1alpha1").await {
-            Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == "evictions")),
-            // A missing API group returns a plain-text 404 without a reason.
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
-            Err(error) => Err(ClusterError::of("cannot discover the lifecycle API", &error)),
-        }
-    }
-
-    async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
-        let controller_params = |object: &EvictionObjectRef| apply_params(CONTROLLER_MANAGER, object.version.is_some());
-        match write {
-            Write::CreateRequest { name, target } => {
-                let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
-                let request = serde_json::from_value(convert::request_json(name, target))
-                    .expect("the JSON is a valid EvictionRequest");
-                create_result(request_result(self.request_api(namespace).create(&params, &request).await))
-            }
-            Write::SetIntent { request, intent } => {
-                let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
-                let patch = Patch::Merge(convert::intent_json(request, *intent));
-                request_result(self.request_api(namespace).patch(&request.name, &params, &patch).await)
-            }
-            Write::DeleteRequest { request } => {
-                let preconditions = Preconditions { uid: Some(request.uid.to_string()), resource_version: None };
-                let params = DeleteParams::background().preconditions(preconditions);
-                match self.request_api(namespace).delete(&request.name, &params).await {
-                    // A finalizer may delay the deletion, but the request already counts as withdrawn.
-                    Ok(_) => LifecycleWriteResult::Gone,
-                    // A conflict means that another request has the name now.
-                    Err(error) => match error_result(&error) {
-                        LifecycleWriteResult::Stale { .. } => LifecycleWriteResult::Gone,
-                        other => other,
-                    },
-                }
-            }
-            Write::CreateEviction(metadata) => {
-                let patch = Patch::Apply(convert::metadata_json(metadata, None));
-                create_result(eviction_result(
-                    self.eviction_api(namespace)
-                        .patch(&metadata.name, &apply_params(CONTROLLER_MANAGER, true), &patch)
-                        .await,
-                ))
-            }
-            Write::UpdateMetadata { eviction, metadata } => {
-                let patch = Patch::Apply(convert::metadata_json(metadata, Some(convert::preconditions(eviction))));
-                eviction_result(
-                    self.eviction_api(namespace).patch(&metadata.name, &controller_params(eviction), &patch).await,
-                )
-            }
-            Write::UpdateStatus { eviction, status } => {
-                let patch = Patch::Apply(convert::status_json(eviction, status));
-                eviction_result(
-                    self.eviction_api(namespace)
-                        .patch_status(&eviction.name, &controller_params(eviction), &patch)
-                        .await,
-                )
-            }
-            Write::UpdateRequestStatus { request, observed_generation, conditions } => {
-                let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
-                request_result(
-                    self.request_api(namespace).patch_status(&request.name, &controller_params(request), &patch).await,
-                )
-            }
-            Write::Evict(target) => LifecycleWriteResult::Evicted(self.evict(namespace, target, WriteMode::Real).await),
-            Write::Report { eviction, report } => self.report(namespace, eviction, report, EVICTOR_MANAGER).await,
-        }
-    }
-
-    async fn report(
+    /// Applies a responder's status entry with its own field manager.
+    pub(crate) async fn report(
         &self,
         namespace: &str,
         eviction: &EvictionObjectRef,
         report: &ResponderReport,
         field_manager: &str,
     ) -> LifecycleWriteResult {
+        let evictions = Api::<Eviction>::namespaced(self.write.clone(), namespace);
         let patch = Patch::Apply(convert::report_json(eviction, report));
-        let params = apply_params(field_manager, eviction.version.is_some());
-        eviction_result(self.eviction_api(namespace).patch_status(&eviction.name, &params, &patch).await)
+        eviction_result(&evictions.patch_status(&eviction.name, &apply_params(field_manager, eviction), &patch).await)
     }
 
-    async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
+    /// Calls the eviction subresource with a UID precondition.
+    pub(crate) async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
         // kube's `evict` sends `deleteOptions` as `delete_options`, which the API server ignores. That would lose the
         // precondition and the dry run.
         let mut options = json!({"preconditions": {"uid": &*target.uid.0}});
@@ -156,6 +79,68 @@ impl Lifecycle for KubeLifecycle {
             Ok(_) => EvictResponse::Accepted,
             Err(kube::Error::Api(status)) => classify_eviction_error(&status),
             Err(error) => EvictResponse::Refused { message: errors::explain(&error), retry_after: None },
+        }
+    }
+}
+
+impl Lifecycle for KubeLifecycle {
+    async fn is_served(&self) -> Result<bool, ClusterError> {
+        match self.read.list_api_group_resources("lifecycle.k8s.io/v1alpha1").await {
+            Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == "evictions")),
+            // A missing API group returns a plain-text 404 without a reason.
+            Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
+            Err(error) => Err(ClusterError::of("cannot discover the lifecycle API", &error)),
+        }
+    }
+
+    async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {
+        let requests = Api::<EvictionRequest>::namespaced(self.write.clone(), namespace);
+        let evictions = Api::<Eviction>::namespaced(self.write.clone(), namespace);
+        let as_controller = |object| apply_params(CONTROLLER_MANAGER, object);
+        match write {
+            Write::CreateRequest { name, target } => {
+                let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
+                let request = serde_json::from_value(convert::request_json(name, target))
+                    .expect("the JSON is a valid EvictionRequest");
+                create_result(request_result(&requests.create(&params, &request).await))
+            }
+            Write::SetIntent { request, intent } => {
+                let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
+                let patch = Patch::Merge(convert::intent_json(request, *intent));
+                request_result(&requests.patch(&request.name, &params, &patch).await)
+            }
+            Write::DeleteRequest { request } => {
+                let preconditions = Preconditions { uid: Some(request.uid.to_string()), resource_version: None };
+                let params = DeleteParams::background().preconditions(preconditions);
+                match requests.delete(&request.name, &params).await {
+                    // A finalizer may delay the deletion, but the request already counts as withdrawn.
+                    Ok(_) => LifecycleWriteResult::Gone,
+                    // A conflict means that another request has the name now.
+                    Err(error) => match error_result(&error) {
+                        LifecycleWriteResult::Stale { .. } => LifecycleWriteResult::Gone,
+                        other => other,
+                    },
+                }
+            }
+            Write::CreateEviction(metadata) => {
+                let params = PatchParams::apply(CONTROLLER_MANAGER).force();
+                let patch = Patch::Apply(convert::metadata_json(metadata, None));
+                create_result(eviction_result(&evictions.patch(&metadata.name, &params, &patch).await))
+            }
+            Write::UpdateMetadata { eviction, metadata } => {
+                let patch = Patch::Apply(convert::metadata_json(metadata, Some(eviction)));
+                eviction_result(&evictions.patch(&metadata.name, &as_controller(eviction), &patch).await)
+            }
+            Write::UpdateStatus { eviction, status } => {
+                let patch = Patch::Apply(convert::status_json(eviction, status));
+                eviction_result(&evictions.patch_status(&eviction.name, &as_controller(eviction), &patch).await)
+            }
+            Write::UpdateRequestStatus { request, observed_generation, conditions } => {
+                let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
+                request_result(&requests.patch_status(&request.name, &as_controller(request), &patch).await)
+            }
+            Write::Evict(target) => LifecycleWriteResult::Evicted(self.evict(namespace, target, WriteMode::Real).await),
+            Write::Report { eviction, report } => self.report(namespace, eviction, report, EVICTOR_MANAGER).await,
         }
     }
 
@@ -209,25 +194,22 @@ impl Lifecycle for KubeLifecycle {
     }
 }
 
-fn apply_params(manager: &str, force: bool) -> PatchParams {
-    PatchParams { force, ..PatchParams::apply(manager) }
+/// Forces field ownership conflicts only if the write has a resourceVersion precondition.
+fn apply_params(manager: &str, object: &EvictionObjectRef) -> PatchParams {
+    PatchParams { force: object.version.is_some(), ..PatchParams::apply(manager) }
 }
 
-fn request_result(response: kube::Result<EvictionRequest>) -> LifecycleWriteResult {
-    match response {
-        Ok(request) => {
-            convert::request_view(&request).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Request)
-        }
-        Err(error) => error_result(&error),
+fn request_result(response: &kube::Result<EvictionRequest>) -> LifecycleWriteResult {
+    match response.as_ref().map(convert::request_view) {
+        Ok(request) => request.map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Request),
+        Err(error) => error_result(error),
     }
 }
 
-fn eviction_result(response: kube::Result<Eviction>) -> LifecycleWriteResult {
-    match response {
-        Ok(eviction) => {
-            convert::eviction_view(&eviction).map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Eviction)
-        }
-        Err(error) => error_result(&error),
+fn eviction_result(response: &kube::Result<Eviction>) -> LifecycleWriteResult {
+    match response.as_ref().map(convert::eviction_view) {
+        Ok(eviction) => eviction.map_or(LifecycleWriteResult::Gone, LifecycleWriteResult::Eviction),
+        Err(error) => error_result(error),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
-use k8s_openapi::api::lifecycle::v1alpha1::{Eviction, EvictionRequest, ResponderStatus};
+use k8s_openapi::api::lifecycle::v1alpha1::{Eviction, EvictionRequest, ResponderStatus, TargetResponder};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
     Condition as KubeCondition, ManagedFieldsEntry, ObjectMeta, OwnerReference, Time,
 };
@@ -35,13 +35,13 @@ fn created_at(meta: &ObjectMeta) -> Timestamp {
 /// `None` if the pod has no name or UID, which never happens with a real API server.
 pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
     let (meta, spec, status) = (&pod.metadata, &pod.spec, pod.status.as_ref());
-    let phase = match status.and_then(|status| status.phase.as_deref()) {
-        Some("Succeeded") => Some("Succeeded"),
-        Some("Failed") => Some("Failed"),
-        _ => None,
-    };
+    let phase = status.and_then(|status| status.phase.as_deref());
+    let terminal_phase = ["Succeeded", "Failed"].into_iter().find(|terminal| phase == Some(terminal));
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let responders = spec.eviction_responders.iter().flatten();
+    let empty_dirs = spec.volumes.iter().flatten().filter(|volume| volume.empty_dir.is_some());
+    let mut scheduled = conditions.iter().filter(|condition| &*condition.kind == "PodScheduled");
+    let unschedulable = scheduled.find(|condition| condition.reason.as_deref() == Some("Unschedulable"));
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     Some(TargetPod {
         target: Target { name: meta.name.as_deref()?.into(), uid: PodUid::new(meta.uid.as_deref()?) },
@@ -50,22 +50,11 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         owner_uid: owner.map(|owner| owner.uid.as_str().into()),
         controller: owner.and_then(|owner| controller_ref(meta, owner)),
         job: owner.filter(|owner| owner.kind == "Job").map(|owner| owner.name.as_str().into()),
-        empty_dirs: spec
-            .volumes
-            .iter()
-            .flatten()
-            .filter(|volume| volume.empty_dir.is_some())
-            .map(|volume| volume.name.as_str().into())
-            .collect(),
-        unschedulable: conditions
-            .iter()
-            .find(|condition| {
-                &*condition.kind == "PodScheduled" && condition.reason.as_deref() == Some("Unschedulable")
-            })
-            .map(|condition| condition.message.clone().unwrap_or_default()),
+        empty_dirs: empty_dirs.map(|volume| volume.name.as_str().into()).collect(),
+        unschedulable: unschedulable.map(|condition| condition.message.clone().unwrap_or_default()),
         labels: meta.labels.clone().unwrap_or_default(),
         ready: conditions.iter().any(|condition| &*condition.kind == "Ready" && &*condition.status == "True"),
-        terminated: phase.map(|phase| PodTermination { phase, at: last_termination_time(pod) }),
+        terminated: terminal_phase.map(|phase| PodTermination { phase, at: last_termination_time(pod) }),
         deleting_at: meta.deletion_timestamp.as_ref().map(|time| time.0),
         has_finalizers: meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty()),
         responders: responders
@@ -81,16 +70,13 @@ fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Controller
     let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::API_VERSION);
     let hash = pod.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
-    match (kind, deployment) {
-        _ if owner.kind == "Job" => None,
-        (None, _) => Some(ControllerRef::Other(owner.uid.as_str().into())),
-        (Some(WorkloadKind::ReplicaSet), Some(name)) => {
-            Some(ControllerRef::Workload(WorkloadRef { kind: WorkloadKind::Deployment, namespace, name: name.into() }))
-        }
-        (Some(kind), _) => {
-            Some(ControllerRef::Workload(WorkloadRef { kind, namespace, name: owner.name.as_str().into() }))
-        }
-    }
+    let (kind, name) = match (kind, deployment) {
+        _ if owner.kind == "Job" => return None,
+        (None, _) => return Some(ControllerRef::Other(owner.uid.as_str().into())),
+        (Some(WorkloadKind::ReplicaSet), Some(name)) => (WorkloadKind::Deployment, name),
+        (Some(kind), _) => (kind, owner.name.as_str()),
+    };
+    Some(ControllerRef::Workload(WorkloadRef { kind, namespace, name: name.into() }))
 }
 
 /// When the last container or sidecar terminated; `None` unless all of them report it.
@@ -173,7 +159,7 @@ pub(crate) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
 fn responders(eviction: &Eviction) -> Vec<ResponderView> {
     let Some(status) = &eviction.status else { return Vec::new() };
     let reports = status.responders.as_deref().unwrap_or_default();
-    let convert = |target: &k8s_openapi::api::lifecycle::v1alpha1::TargetResponder| {
+    let convert = |target: &TargetResponder| {
         let report = reports.iter().find(|report| report.name == target.name);
         let time = |pick: fn(&ResponderStatus) -> Option<&Time>| report.and_then(pick).map(|time| time.0);
         ResponderView {
@@ -218,19 +204,12 @@ fn time(at: Timestamp) -> Value {
     json!(at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
 }
 
-fn intent_name(intent: Intent) -> &'static str {
-    match intent {
-        Intent::Eviction => "Eviction",
-        Intent::Withdrawn => "Withdrawn",
-    }
-}
-
 fn target_json(target: &Target) -> Value {
     json!({"target": {"pod": {"name": &*target.name, "uid": &*target.uid.0}}})
 }
 
 /// Metadata with the UID and resourceVersion preconditions.
-pub(crate) fn preconditions(object: &EvictionObjectRef) -> Value {
+fn preconditions(object: &EvictionObjectRef) -> Value {
     let mut metadata = json!({"name": &*object.name, "uid": &*object.uid});
     if let Some(version) = &object.version {
         metadata["resourceVersion"] = json!(&**version);
@@ -241,18 +220,18 @@ pub(crate) fn preconditions(object: &EvictionObjectRef) -> Value {
 pub(crate) fn request_json(name: &str, target: &Target) -> Value {
     let mut spec = target_json(target);
     spec["requester"] = json!(REQUESTER);
-    spec["intent"] = json!(intent_name(Intent::Eviction));
+    spec["intent"] = json!(Intent::Eviction);
     json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": {"name": name}, "spec": spec})
 }
 
 pub(crate) fn intent_json(request: &EvictionObjectRef, intent: Intent) -> Value {
-    json!({"metadata": preconditions(request), "spec": {"intent": intent_name(intent)}})
+    json!({"metadata": preconditions(request), "spec": {"intent": intent}})
 }
 
-/// An apply patch with an Eviction's labels, owners and target. Pass `preconditions` for an existing object.
-pub(crate) fn metadata_json(desired: &EvictionMetadata, preconditions: Option<Value>) -> Value {
-    let mut metadata = preconditions.unwrap_or_else(|| json!({"name": &*desired.name}));
-    let owner = |owner: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": &*owner.name, "uid": &*owner.uid});
+/// An apply patch with an Eviction's labels, owners and target. `existing` adds preconditions.
+pub(crate) fn metadata_json(desired: &EvictionMetadata, existing: Option<&EvictionObjectRef>) -> Value {
+    let mut metadata = existing.map_or_else(|| json!({"name": &*desired.name}), preconditions);
+    let owner = |Owner { name, uid }: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": name, "uid": uid});
     metadata["labels"] = json!(desired.labels);
     metadata["ownerReferences"] = desired.owners.iter().map(owner).collect();
     json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": metadata, "spec": target_json(&desired.target)})
@@ -280,25 +259,16 @@ pub(crate) fn status_json(eviction: &EvictionObjectRef, desired: &EvictionStatus
         "conditions": conditions_json(&desired.conditions),
     });
     if !desired.requesters.is_empty() {
-        let requester_json =
-            |requester: &Requester| json!({"name": &*requester.name, "intent": intent_name(requester.intent)});
-        status["requesters"] = desired.requesters.iter().map(requester_json).collect();
+        status["requesters"] = json!(desired.requesters);
     }
     if !desired.responders.is_empty() {
-        let responders = desired.responders.iter();
-        status["targetResponders"] = responders
-            .clone()
-            .map(|responder| json!({"name": &*responder.name, "priority": responder.priority, "state": format!("{:?}", responder.state)}))
-            .collect();
-        status["responders"] = responders
-            .map(|responder| {
-                let mut entry = json!({"name": &*responder.name});
-                if let Some(at) = responder.started_at {
-                    entry["startTime"] = time(at);
-                }
-                entry
-            })
-            .collect();
+        let target = |view: &ResponderView| json!({"name": view.name, "priority": view.priority, "state": view.state});
+        let entry = |view: &ResponderView| match view.started_at {
+            Some(at) => json!({"name": view.name, "startTime": time(at)}),
+            None => json!({"name": view.name}),
+        };
+        status["targetResponders"] = desired.responders.iter().map(target).collect();
+        status["responders"] = desired.responders.iter().map(entry).collect();
     }
     json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": preconditions(eviction), "status": status})
 }

@@ -7,16 +7,15 @@ pub(crate) mod partial_pod;
 pub(crate) mod permissions;
 
 use std::collections::BTreeMap;
-use std::future::Future;
 
 use futures::stream::BoxStream;
 
 use super::error_class::ApiErrorClass;
-use super::{ClusterError, WatchEvent, WriteMode};
+use super::{ClusterError, WatchEvent};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
-use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
-use crate::core::eviction::write::{ResponderReport, Write};
+use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
+use crate::core::eviction::write::Write;
 use crate::core::model::workload::WorkloadRef;
 
 /// The API calls that eviction needs. A rejected write is returned as a value and never retried here.
@@ -25,20 +24,7 @@ pub trait Lifecycle {
     fn is_served(&self) -> impl Future<Output = Result<bool, ClusterError>> + Send;
 
     /// Performs one write with the field manager of the requester, controller or evictor.
-    /// `Write::Evict` calls [`Self::evict`].
     fn write(&self, namespace: &str, write: &Write) -> impl Future<Output = LifecycleWriteResult> + Send;
-
-    /// Applies a responder's status entry with its own field manager.
-    fn report(
-        &self,
-        namespace: &str,
-        eviction: &crate::core::eviction::write::EvictionObjectRef,
-        report: &ResponderReport,
-        field_manager: &str,
-    ) -> impl Future<Output = LifecycleWriteResult> + Send;
-
-    /// Calls the eviction subresource with a UID precondition.
-    fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> impl Future<Output = EvictResponse> + Send;
 
     /// Lists the selected pods.
     fn targets(

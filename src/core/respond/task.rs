@@ -86,23 +86,19 @@ pub struct ResponderTask {
 
 /// Whether `responder` is active in this Eviction and has not reported completion.
 pub(crate) fn is_active_responder(eviction: &EvictionView, responder: &str) -> bool {
-    !eviction.is_final()
-        && active(eviction, responder).is_some_and(|responder_status| responder_status.completed_at.is_none())
-}
-
-fn active<'a>(eviction: &'a EvictionView, responder: &str) -> Option<&'a ResponderView> {
-    eviction.responder(responder).filter(|responder_status| responder_status.state == ResponderState::Active)
+    let is_working = |entry: &ResponderView| entry.state == ResponderState::Active && entry.completed_at.is_none();
+    !eviction.is_final() && eviction.responder(responder).is_some_and(is_working)
 }
 
 impl ResponderTask {
     /// Creates the task. If an earlier process had started the hook, it is run again.
     pub fn new(responder: &str, eviction: EvictionView) -> Self {
-        let responder_status = eviction.responder(responder);
-        let resumed = responder_status.is_some_and(|responder_status| responder_status.heartbeat_at.is_some());
+        let entry = eviction.responder(responder);
+        let resumed = entry.is_some_and(|entry| entry.heartbeat_at.is_some());
         let message = if resumed { "begun again after an interruption" } else { "begun" };
         Self {
             responder: responder.into(),
-            expected_at: responder_status.and_then(|responder_status| responder_status.expected_at),
+            expected_at: entry.and_then(|entry| entry.expected_at),
             eviction: Some(eviction),
             hook: HookState::NotStarted,
             attempt: 0,
@@ -115,21 +111,20 @@ impl ResponderTask {
     }
 
     pub fn next(&self, now: Timestamp) -> ResponderAction {
-        let (responder_status, reason) = self.active_entry();
-        let Some(responder_status) = responder_status else {
-            return if self.hook == HookState::Running {
-                ResponderAction::Stop { reason }
-            } else {
-                ResponderAction::Exit { reason }
-            };
+        let entry = match self.active_entry() {
+            Ok(entry) => entry,
+            Err(reason) if self.hook == HookState::Running => {
+                return ResponderAction::Stop { reason: reason.to_owned() };
+            }
+            Err(reason) => return ResponderAction::Exit { reason: reason.to_owned() },
         };
-        if responder_status.completed_at.is_some() && self.hook != HookState::Running {
+        if entry.completed_at.is_some() && self.hook != HookState::Running {
             return ResponderAction::Wait { until: None };
         }
         if let Some(until) = self.backoff_until.filter(|until| now < *until) {
             return ResponderAction::Wait { until: Some(until) };
         }
-        let report = self.report(responder_status, now);
+        let report = self.report(entry, now);
         let Some(last_report) = &self.last_report else { return ResponderAction::Report(report) };
         match self.hook {
             HookState::Finished { .. } => return ResponderAction::Report(report),
@@ -152,31 +147,26 @@ impl ResponderTask {
     }
 
     /// Our status entry while we are active, otherwise the reason we are not.
-    fn active_entry(&self) -> (Option<&ResponderView>, String) {
-        let Some(eviction) = &self.eviction else { return (None, "the Eviction was deleted".to_owned()) };
-        let state = eviction.responder(&self.responder).map(|responder_status| responder_status.state);
-        let reason = match state {
-            _ if eviction.conditions.evicted.as_ref().is_some_and(|evicted| evicted.is_true) => "the pod was evicted",
-            Some(ResponderState::Canceled) => "the eviction was withdrawn",
-            Some(ResponderState::Interrupted) => "interrupted after missing the heartbeat deadline",
-            Some(ResponderState::Completed) => "the responder has completed",
-            Some(ResponderState::Active) if eviction.is_final() => "the eviction has finished",
-            Some(ResponderState::Active) => return (active(eviction, &self.responder), String::new()),
-            Some(ResponderState::Inactive) | None => "the responder is not active",
-        };
-        (None, reason.to_owned())
+    fn active_entry(&self) -> Result<&ResponderView, &'static str> {
+        let eviction = self.eviction.as_ref().ok_or("the Eviction was deleted")?;
+        match eviction.responder(&self.responder).map(|entry| (entry.state, entry)) {
+            _ if eviction.conditions.is_evicted() => Err("the pod was evicted"),
+            Some((ResponderState::Canceled, _)) => Err("the eviction was withdrawn"),
+            Some((ResponderState::Interrupted, _)) => Err("interrupted after missing the heartbeat deadline"),
+            Some((ResponderState::Completed, _)) => Err("the responder has completed"),
+            Some((ResponderState::Active, _)) if eviction.is_final() => Err("the eviction has finished"),
+            Some((ResponderState::Active, entry)) => Ok(entry),
+            Some((ResponderState::Inactive, _)) | None => Err("the responder is not active"),
+        }
     }
 
     /// Our complete status entry. Server-side apply removes omitted fields.
-    fn report(&self, responder_status: &ResponderView, now: Timestamp) -> ResponderReport {
+    fn report(&self, entry: &ResponderView, now: Timestamp) -> ResponderReport {
         // The heartbeat must not go backwards if our clock lags.
-        let now = [responder_status.started_at, responder_status.heartbeat_at]
-            .into_iter()
-            .flatten()
-            .fold(now, Timestamp::max);
+        let now = [entry.started_at, entry.heartbeat_at].into_iter().flatten().fold(now, Timestamp::max);
         let completed_at = match self.hook {
             HookState::Finished { at } if elapsed(at, now) < MAX_COMPLETION_AGE => {
-                Some(at.max(responder_status.started_at.unwrap_or(at)))
+                Some(at.max(entry.started_at.unwrap_or(at)))
             }
             HookState::Finished { .. } => Some(now),
             HookState::NotStarted | HookState::Running | HookState::BackingOff { .. } => None,
@@ -204,9 +194,8 @@ impl ResponderTask {
     /// Whether the hook has finished but its completion has not been stored.
     pub(crate) fn has_unreported_completion(&self) -> bool {
         let was_reported = self.last_report.as_ref().is_some_and(|last_report| last_report.completed_at.is_some());
-        let responder_status = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
-        let is_stored =
-            was_reported || responder_status.is_some_and(|responder_status| responder_status.completed_at.is_some());
+        let entry = self.eviction.as_ref().and_then(|eviction| eviction.responder(&self.responder));
+        let is_stored = was_reported || entry.is_some_and(|entry| entry.completed_at.is_some());
         matches!(self.hook, HookState::Finished { .. }) && !is_stored
     }
 

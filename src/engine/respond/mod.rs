@@ -11,9 +11,9 @@ use tokio::sync::watch;
 
 use self::task::{ResponderTaskResult, ResponderTaskRunner};
 use crate::clock::Clock;
-use crate::cluster::WatchEvent;
-use crate::cluster::eviction::Lifecycle;
-use crate::cluster::eviction::assignments::{Assignment, Assignments};
+use crate::cluster::eviction::assignments::{Assignment, KubeAssignments};
+use crate::cluster::{KubeLifecycle, WatchEvent};
+use crate::core::eviction::objects::EvictionView;
 use crate::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
 use crate::core::respond::task::is_active_responder;
 use crate::core::rollout::types::event::Level;
@@ -23,10 +23,10 @@ use crate::hook::Hook;
 pub type ResponderEventSink<'a> = &'a (dyn Fn(Timestamp, &Event) + Sync);
 
 /// A responder's name, clients and pod scope.
-pub struct Responder<'a, A, L, H> {
+pub struct Responder<'a, H> {
     pub name: &'a str,
-    pub assignments: &'a A,
-    pub lifecycle: &'a L,
+    pub assignments: &'a KubeAssignments,
+    pub lifecycle: &'a KubeLifecycle,
     pub hook: &'a H,
     pub clock: &'a dyn Clock,
     /// `None` for all namespaces.
@@ -47,10 +47,7 @@ pub enum ShutdownPhase {
     Stopping,
 }
 
-/// A task's view of its Eviction; `None` once it is deleted.
-type AssignmentReceiver = watch::Receiver<Option<Assignment>>;
-
-impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H> {
+impl<H: Hook> Responder<'_, H> {
     /// Runs until shutdown is requested and all tasks have ended.
     pub async fn respond(
         &self,
@@ -64,27 +61,28 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
             selector: self.selector.clone(),
         };
         on_event(self.clock.now(), &listening);
-        let mut changes = self.assignments.watch_assignments(self.namespace.as_deref(), self.name);
-        let mut views: BTreeMap<Box<str>, watch::Sender<Option<Assignment>>> = BTreeMap::new();
-        // Evictions already handled or skipped.
-        let mut handled: BTreeSet<Box<str>> = BTreeSet::new();
+        let mut changes = self.assignments.watch(self.namespace.as_deref(), self.name);
+        let mut dispatcher = Dispatcher::default();
         let mut tasks = FuturesUnordered::new();
         let (mut totals, mut last_error) = (ResponderTotals::default(), None);
         while *shutdown.borrow() == ShutdownPhase::Running || !tasks.is_empty() {
             tokio::select! {
                 Some(change) = changes.next() => {
-                    let without_task = self.on_watch_event(change, &views, &mut handled, &mut last_error, on_event);
+                    if let Some(message) = watch_warning(&change, &mut last_error) {
+                        on_event(self.clock.now(), &Event::Notice { level: Level::Warning, message });
+                    }
                     let is_running = *shutdown.borrow() == ShutdownPhase::Running;
                     let needs_task = |new: &Assignment| is_running && is_active_responder(&new.eviction, self.name);
-                    for assignment in without_task.into_iter().filter(needs_task) {
-                        let (sender, view) = watch::channel(Some(assignment.clone()));
-                        views.insert(assignment.eviction.uid.clone(), sender);
-                        tasks.push(ResponderTaskRunner { responder: self, on_event, assignment }.run(view, shutdown.clone()));
+                    for assignment in dispatcher.dispatch(change).into_iter().filter(needs_task) {
+                        let (sender, updates) = watch::channel(Some(assignment.eviction.clone()));
+                        dispatcher.running.insert(assignment.eviction.uid.clone(), sender);
+                        let runner = ResponderTaskRunner { responder: self, on_event, assignment };
+                        tasks.push(runner.run(updates, shutdown.clone()));
                     }
                 }
                 Some(ResponderTaskResult { uid, state, pod }) = tasks.next() => {
-                    views.remove(&uid);
-                    handled.insert(uid);
+                    dispatcher.running.remove(&uid);
+                    dispatcher.handled.insert(uid);
                     add_to_totals(&mut totals, state, pod);
                 }
                 Ok(()) = shutdown.changed() => {}
@@ -92,56 +90,62 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> Responder<'_, A, L, H>
         }
         totals
     }
+}
 
-    /// Forwards a watch event to the running tasks, and returns the Evictions that have no task.
-    fn on_watch_event(
-        &self,
-        change: WatchEvent<Assignment>,
-        views: &BTreeMap<Box<str>, watch::Sender<Option<Assignment>>>,
-        handled: &mut BTreeSet<Box<str>>,
-        last_error: &mut Option<String>,
-        on_event: ResponderEventSink<'_>,
-    ) -> Vec<Assignment> {
-        let mut without_task = Vec::new();
-        let mut dispatch = |assignment: Assignment, handled: &BTreeSet<Box<str>>| {
-            if let Some(view) = views.get(&assignment.eviction.uid) {
-                view.send_replace(Some(assignment));
-            } else if !handled.contains(&assignment.eviction.uid) {
-                without_task.push(assignment);
-            }
-        };
+/// Routes watch events to the tasks, by Eviction UID.
+#[derive(Default)]
+struct Dispatcher {
+    /// Sends each running task its Eviction, or `None` once that is deleted.
+    running: BTreeMap<Box<str>, watch::Sender<Option<EvictionView>>>,
+    /// Evictions already handled or skipped.
+    handled: BTreeSet<Box<str>>,
+}
+
+impl Dispatcher {
+    /// Forwards a watch event to the running tasks, and returns the Evictions that have had no task yet.
+    fn dispatch(&mut self, change: WatchEvent<Assignment>) -> Vec<Assignment> {
         match change {
             WatchEvent::Listed(assignments) => {
-                *last_error = None;
-                let listed: BTreeSet<Box<str>> =
-                    assignments.iter().map(|assignment| assignment.eviction.uid.clone()).collect();
-                handled.retain(|uid| listed.contains(uid));
-                for assignment in assignments {
-                    dispatch(assignment, handled);
+                let listed = assignments.iter().map(|assignment| &assignment.eviction.uid).collect::<BTreeSet<_>>();
+                self.handled.retain(|uid| listed.contains(uid));
+                for (_, task) in self.running.iter().filter(|(uid, _)| !listed.contains(uid)) {
+                    task.send_replace(None);
                 }
-                for (_, view) in views.iter().filter(|(uid, _)| !listed.contains(*uid)) {
-                    view.send_replace(None);
-                }
+                assignments.into_iter().filter_map(|assignment| self.forward(assignment)).collect()
             }
-            WatchEvent::Applied(assignment) => dispatch(assignment, handled),
+            WatchEvent::Applied(assignment) => self.forward(assignment).into_iter().collect(),
             WatchEvent::Deleted(uid) => {
-                handled.remove(&*uid);
-                if let Some(view) = views.get(&*uid) {
-                    view.send_replace(None);
+                self.handled.remove(&*uid);
+                if let Some(task) = self.running.get(&*uid) {
+                    task.send_replace(None);
                 }
+                Vec::new()
             }
-            // The watch keeps retrying, so warn once per reason.
-            WatchEvent::Disconnected(reason) | WatchEvent::Forbidden(reason)
-                if last_error.as_ref() != Some(&reason) =>
-            {
-                let message = format!("cannot watch Evictions: {reason}");
-                on_event(self.clock.now(), &Event::Notice { level: Level::Warning, message });
-                *last_error = Some(reason);
-            }
-            WatchEvent::Connected | WatchEvent::Disconnected(_) | WatchEvent::Forbidden(_) => {}
+            WatchEvent::Connected | WatchEvent::Disconnected(_) | WatchEvent::Forbidden(_) => Vec::new(),
         }
-        without_task
     }
+
+    /// Sends the Eviction to its running task, or returns it if it has had no task yet.
+    fn forward(&self, assignment: Assignment) -> Option<Assignment> {
+        if let Some(task) = self.running.get(&assignment.eviction.uid) {
+            task.send_replace(Some(assignment.eviction));
+            return None;
+        }
+        (!self.handled.contains(&assignment.eviction.uid)).then_some(assignment)
+    }
+}
+
+/// The warning for a failed watch. The watch keeps retrying, so there is one warning per reason.
+fn watch_warning(change: &WatchEvent<Assignment>, last_error: &mut Option<String>) -> Option<String> {
+    match change {
+        WatchEvent::Disconnected(reason) | WatchEvent::Forbidden(reason) if last_error.as_ref() != Some(reason) => {
+            *last_error = Some(reason.clone());
+            return Some(format!("cannot watch Evictions: {reason}"));
+        }
+        WatchEvent::Listed(_) => *last_error = None,
+        _ => {}
+    }
+    None
 }
 
 fn add_to_totals(totals: &mut ResponderTotals, state: Option<ResponderTaskState>, pod: String) {

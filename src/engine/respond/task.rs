@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::{AssignmentReceiver, Responder, ResponderEventSink, ShutdownPhase};
-use crate::cluster::eviction::assignments::{Assignment, Assignments};
-use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
-use crate::core::eviction::objects::TargetPod;
+use super::{Responder, ResponderEventSink, ShutdownPhase};
+use crate::cluster::eviction::assignments::Assignment;
+use crate::cluster::eviction::{Lifecycle as _, LifecycleWriteResult, TargetPodFilter};
+use crate::core::eviction::objects::{EvictionView, TargetPod};
 use crate::core::eviction::write::{EvictionObjectRef, ResponderReport};
 use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState};
 use crate::core::respond::task::{HookOutcome, ResponderAction, ResponderTask};
@@ -20,9 +21,15 @@ use crate::hook::{Hook, HookInput, HookLine, HookResult};
 /// Retry interval for reading the pod.
 const POD_READ_RETRY: Duration = Duration::from_secs(2);
 
+/// Maximum length of a field manager name.
+const MAX_FIELD_MANAGER_LEN: usize = 128;
+
+/// A task's Eviction as last observed; `None` once it is deleted.
+type EvictionUpdates = watch::Receiver<Option<EvictionView>>;
+
 /// Runs one responder task.
-pub(super) struct ResponderTaskRunner<'a, A, L, H> {
-    pub responder: &'a Responder<'a, A, L, H>,
+pub(super) struct ResponderTaskRunner<'a, H> {
+    pub responder: &'a Responder<'a, H>,
     pub on_event: ResponderEventSink<'a>,
     pub assignment: Assignment,
 }
@@ -37,28 +44,29 @@ pub(super) struct ResponderTaskResult {
 }
 
 /// A running hook.
-struct RunningHook<F> {
-    future: std::pin::Pin<Box<F>>,
+struct RunningHook<'a> {
+    future: BoxFuture<'a, HookResult>,
     lines: mpsc::UnboundedReceiver<HookLine>,
-    stop: Option<oneshot::Sender<()>>,
+    /// Dropping this stops the hook.
+    stop: oneshot::Sender<()>,
 }
 
 /// What ended a wait.
-enum ResponderWakeup {
+enum Wakeup {
     Line(HookLine),
-    Ended(HookResult),
+    HookFinished(HookResult),
     Reconcile,
 }
 
-impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_, A, L, H> {
+impl<H: Hook> ResponderTaskRunner<'_, H> {
     pub(super) async fn run(
         self,
-        mut assignment_rx: AssignmentReceiver,
+        mut updates: EvictionUpdates,
         mut shutdown: watch::Receiver<ShutdownPhase>,
     ) -> ResponderTaskResult {
         let mut state = None;
         if let Some(pod) = self.pod(&mut shutdown).await {
-            state = self.serve(pod, &mut assignment_rx, &mut shutdown).await;
+            state = self.serve(pod, &mut updates, &mut shutdown).await;
         }
         let Assignment { namespace, eviction } = &self.assignment;
         ResponderTaskResult { uid: eviction.uid.clone(), state, pod: format!("{namespace}/{}", eviction.target.name) }
@@ -82,7 +90,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
     async fn serve(
         &self,
         pod: TargetPod,
-        assignment_rx: &mut AssignmentReceiver,
+        updates: &mut EvictionUpdates,
         shutdown: &mut watch::Receiver<ShutdownPhase>,
     ) -> Option<ResponderTaskState> {
         let mut task = ResponderTask::new(self.responder.name, self.assignment.eviction.clone());
@@ -103,12 +111,11 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                 }
                 ResponderAction::Exit { reason } => {
                     // Report a canceled retry. If the hook never started, there is nothing to report.
-                    let is_retrying = state == ResponderTaskState::Retrying;
-                    if is_retrying && has_started {
+                    if state == ResponderTaskState::Retrying && has_started {
                         self.emit(ResponderTaskState::Stopped, &reason);
                         return Some(ResponderTaskState::Stopped);
                     }
-                    return (!is_retrying).then_some(state);
+                    return (state != ResponderTaskState::Retrying).then_some(state);
                 }
                 ResponderAction::Stop { reason } => {
                     self.stop(running.take()).await;
@@ -125,9 +132,9 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                         }
                         return Some(state);
                     }
-                    match self.wait(running.as_mut(), assignment_rx, shutdown, until).await {
-                        ResponderWakeup::Line(line) => self.on_line(&mut task, &line),
-                        ResponderWakeup::Ended(result) => {
+                    match self.wait(running.as_mut(), updates, shutdown, until).await {
+                        Wakeup::Line(line) => self.on_line(&mut task, &line),
+                        Wakeup::HookFinished(result) => {
                             // Drain output that arrived with the exit.
                             while let Some(line) = running.as_mut().and_then(|running| running.lines.try_recv().ok()) {
                                 self.on_line(&mut task, &line);
@@ -135,23 +142,17 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                             running = None;
                             state = self.on_hook_finished(&mut task, &result);
                         }
-                        ResponderWakeup::Reconcile => {}
+                        Wakeup::Reconcile => {}
                     }
                 }
             }
-            if assignment_rx.has_changed().unwrap_or(false) {
-                task.set_eviction(
-                    assignment_rx.borrow_and_update().as_ref().map(|assignment| assignment.eviction.clone()),
-                );
+            if updates.has_changed().unwrap_or(false) {
+                task.set_eviction(updates.borrow_and_update().clone());
             }
         }
     }
 
-    fn start_hook(
-        &self,
-        pod: &TargetPod,
-        attempt: u32,
-    ) -> RunningHook<impl Future<Output = HookResult> + use<'_, A, L, H>> {
+    fn start_hook(&self, pod: &TargetPod, attempt: u32) -> RunningHook<'_> {
         let (output, lines) = mpsc::unbounded_channel();
         let (stop, stopped) = oneshot::channel();
         let input = HookInput {
@@ -162,41 +163,37 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
             attempt,
         };
         let hook = self.responder.hook;
-        RunningHook {
-            future: Box::pin(async move { hook.run(&input, output, stopped).await }),
-            lines,
-            stop: Some(stop),
-        }
+        RunningHook { future: Box::pin(async move { hook.run(&input, output, stopped).await }), lines, stop }
     }
 
-    async fn wait<F: Future<Output = HookResult>>(
+    async fn wait(
         &self,
-        running: Option<&mut RunningHook<F>>,
-        assignment_rx: &mut AssignmentReceiver,
+        running: Option<&mut RunningHook<'_>>,
+        updates: &mut EvictionUpdates,
         shutdown: &mut watch::Receiver<ShutdownPhase>,
         until: Option<Timestamp>,
-    ) -> ResponderWakeup {
+    ) -> Wakeup {
         let wait = until.map_or(Duration::from_hours(1), |until| elapsed(self.responder.clock.now(), until));
         let wake = Instant::now() + wait;
         let future = async {
             match running {
                 Some(RunningHook { future, lines, .. }) => tokio::select! {
                     biased;
-                    Some(line) = lines.recv() => ResponderWakeup::Line(line),
-                    result = future => ResponderWakeup::Ended(result),
+                    Some(line) = lines.recv() => Wakeup::Line(line),
+                    result = future => Wakeup::HookFinished(result),
                 },
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
             wakeup = future => wakeup,
-            _ = assignment_rx.changed() => { assignment_rx.mark_changed(); ResponderWakeup::Reconcile }
-            _ = shutdown.changed() => ResponderWakeup::Reconcile,
-            () = tokio::time::sleep_until(wake) => ResponderWakeup::Reconcile,
+            _ = updates.changed() => { updates.mark_changed(); Wakeup::Reconcile }
+            _ = shutdown.changed() => Wakeup::Reconcile,
+            () = tokio::time::sleep_until(wake) => Wakeup::Reconcile,
         }
     }
 
-    async fn stop<F: Future<Output = HookResult>>(&self, running: Option<RunningHook<F>>) {
+    async fn stop(&self, running: Option<RunningHook<'_>>) {
         let Some(RunningHook { mut future, stop, mut lines }) = running else { return };
         drop(stop);
         // Log the remaining output locally only: the status entry can no longer be updated.
@@ -243,10 +240,7 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
                 task.on_report_stored(report, now);
                 return;
             }
-            LifecycleWriteResult::Gone => {
-                task.set_eviction(None);
-                return;
-            }
+            LifecycleWriteResult::Gone => return task.set_eviction(None),
             LifecycleWriteResult::FieldConflict { message } => {
                 format!("another field manager reports as {}: {message}", self.responder.name)
             }
@@ -277,6 +271,3 @@ impl<A: Assignments + Sync, L: Lifecycle + Sync, H: Hook> ResponderTaskRunner<'_
         (self.on_event)(self.responder.clock.now(), &Event::Notice { level: Level::Warning, message });
     }
 }
-
-/// Maximum length of a field manager name.
-const MAX_FIELD_MANAGER_LEN: usize = 128;

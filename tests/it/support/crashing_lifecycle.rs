@@ -9,14 +9,13 @@ use futures::stream::BoxStream;
 use kapr::clock::Clock;
 use kapr::cluster::WatchEvent;
 use kapr::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
-use kapr::cluster::{ClusterError, KubeLifecycle, WriteMode};
+use kapr::cluster::{ClusterError, KubeLifecycle};
 use kapr::core::eviction::budget::BudgetView;
 use kapr::core::eviction::event::Event;
-use kapr::core::eviction::evictor::EvictResponse;
 use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
-use kapr::core::eviction::write::{EvictionObjectRef, ResponderReport, Write};
+use kapr::core::eviction::write::Write;
 use kapr::core::model::workload::WorkloadRef;
 use kapr::engine::eviction::{EvictionRunner, EvictionSpec};
 use tokio::sync::{Notify, mpsc};
@@ -133,20 +132,6 @@ impl Lifecycle for CrashingLifecycle {
             self.crash().await;
         }
         written
-    }
-
-    async fn report(
-        &self,
-        namespace: &str,
-        eviction: &EvictionObjectRef,
-        report: &ResponderReport,
-        manager: &str,
-    ) -> LifecycleWriteResult {
-        self.inner.report(namespace, eviction, report, manager).await
-    }
-
-    async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
-        self.inner.evict(namespace, target, mode).await
     }
 
     async fn targets(&self, namespace: &str, selection: &TargetPodFilter) -> Result<Vec<TargetPod>, ClusterError> {
