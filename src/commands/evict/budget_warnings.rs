@@ -11,7 +11,7 @@ use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 
 /// Warnings for the pods that are blocked now. Empty if PDBs cannot be listed; the eviction itself then reports them.
-pub(crate) async fn warnings(session: &Session, pods: &[TargetPod], mode: Mode) -> Vec<String> {
+pub(super) async fn warnings(session: &Session, pods: &[TargetPod], mode: Mode) -> Vec<String> {
     let budgets = PdbList::list(&session.connection.read, &session.connection.namespace).await.ok();
     let Some(budgets) = budgets.filter(PdbList::may_block) else { return Vec::new() };
     let mut blocked = BTreeMap::<_, Vec<&TargetPod>>::new();

@@ -9,7 +9,7 @@ use crate::core::eviction::write::Write;
 
 /// Deletes this user's orphaned requests whose pod is gone. Requests for `targets` are left to the eviction itself.
 /// Errors are ignored; the next `evict` retries.
-pub(crate) async fn delete_orphaned_requests(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
+pub(super) async fn delete_orphaned_requests(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
     let namespace = &session.connection.namespace;
     let Ok(requests) = lifecycle.requests(namespace).await else { return };
     for request in orphaned_requests(&requests, &[], &session.holder.operator) {
@@ -21,7 +21,7 @@ pub(crate) async fn delete_orphaned_requests(session: &Session, lifecycle: &Kube
 
 /// Whether no pod has the target's name and UID.
 async fn is_gone(lifecycle: &KubeLifecycle, namespace: &str, request: &RequestView) -> bool {
-    let selection = TargetPodFilter { labels: String::new(), name: Some(request.target.name.to_string()) };
-    let pods = lifecycle.targets(namespace, &selection).await;
+    let filter = TargetPodFilter { labels: String::new(), name: Some(request.target.name.to_string()) };
+    let pods = lifecycle.targets(namespace, &filter).await;
     pods.is_ok_and(|pods| pods.iter().all(|pod| pod.target.uid != request.target.uid))
 }

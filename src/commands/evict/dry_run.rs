@@ -3,9 +3,8 @@
 use serde_json::json;
 
 use super::selection::SelectedPods;
-use crate::cluster::eviction::Lifecycle;
 use crate::cluster::resources::pdbs::PdbList;
-use crate::cluster::{ClusterError, KubeLifecycle, WriteMode};
+use crate::cluster::{KubeLifecycle, WriteMode};
 use crate::commands::rollout::DryRun;
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::printer::show;
@@ -40,15 +39,28 @@ struct Row {
     answer: Option<EvictResponse>,
 }
 
-pub(crate) async fn print_plan(
+pub(super) async fn print_plan(
     session: &Session,
     lifecycle: &KubeLifecycle,
     selected: &SelectedPods,
     mode: Mode,
     dry_run: DryRun,
 ) -> CommandResult {
-    let rows = rows(session, lifecycle, selected, mode, dry_run).await?;
-    let plan = || json!({"kind": "EvictionPlan", "warnings": selected.warnings, "pods": rows.iter().map(Row::json).collect::<Vec<_>>()});
+    let namespace = &session.connection.namespace;
+    let pdbs = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
+    let mut rows = Vec::new();
+    for target in &selected.targets {
+        let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
+        let responders = in_order(if mode == Mode::Api { &[] } else { &pod.responders });
+        let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).map_err(Clone::clone);
+        let answer = match dry_run {
+            DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
+            DryRun::None | DryRun::Client => None,
+        };
+        rows.push(Row { pod, responders, budgets, answer });
+    }
+    let pods = || rows.iter().map(Row::json).collect::<Vec<_>>();
+    let plan = || json!({"kind": "EvictionPlan", "warnings": selected.warnings, "pods": pods()});
     let text = |wide, columns| {
         if rows.is_empty() {
             write_stderr("no pod to evict\n");
@@ -57,30 +69,6 @@ pub(crate) async fn print_plan(
         session.output.list(table(&rows, wide, columns))
     };
     show(session, plan, text)
-}
-
-async fn rows(
-    session: &Session,
-    lifecycle: &KubeLifecycle,
-    selected: &SelectedPods,
-    mode: Mode,
-    dry_run: DryRun,
-) -> Result<Vec<Row>, ClusterError> {
-    let namespace = &session.connection.namespace;
-    let pdbs = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
-    let mut rows = Vec::new();
-    for target in &selected.targets {
-        let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
-        let declared = if mode == Mode::Api { &[][..] } else { &pod.responders };
-        let responders = in_order(declared);
-        let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).map_err(Clone::clone);
-        let answer = match dry_run {
-            DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
-            DryRun::None | DryRun::Client => None,
-        };
-        rows.push(Row { pod, responders, budgets, answer });
-    }
-    Ok(rows)
 }
 
 fn table(rows: &[Row], wide: bool, columns: usize) -> String {

@@ -1,5 +1,4 @@
-//! Warnings about permanent losses from an eviction: `emptyDir` data, pods without a controller, and Jobs that would
-//! fail.
+//! Warnings about permanent losses from an eviction: `emptyDir` data, pods without a controller, and failed Jobs.
 
 use std::collections::BTreeMap;
 
@@ -10,10 +9,10 @@ use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 
 /// Maximum number of names in a warning.
-pub(crate) const MAX_NAMES: usize = 5;
+pub(super) const MAX_NAMES: usize = 5;
 
 /// One warning per kind of loss.
-pub(crate) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
+pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
     let running = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
     let mut out = pod_warnings(&running);
     let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
@@ -31,7 +30,7 @@ pub(crate) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<Strin
     out
 }
 
-pub(crate) fn names(pods: &[&TargetPod]) -> String {
+pub(super) fn names(pods: &[&TargetPod]) -> String {
     text::list(pods.iter().map(|pod| &*pod.target.name), MAX_NAMES)
 }
 

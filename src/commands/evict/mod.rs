@@ -1,10 +1,10 @@
 //! `kubectl kapr evict`: graceful pod eviction that respects responders and PDBs.
 
-pub(crate) mod budget_warnings;
-pub(crate) mod cleanup;
-pub(crate) mod dry_run;
-pub(crate) mod loss_warnings;
-pub(crate) mod selection;
+mod budget_warnings;
+mod cleanup;
+mod dry_run;
+mod loss_warnings;
+mod selection;
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ use crate::engine::eviction::{EvictionRunner, EvictionSpec};
 use crate::error::{CommandError, CommandResult};
 use crate::render::eviction::reporter;
 use crate::render::prompt::Prompt;
-use crate::render::term::text::shell_quote;
+use crate::render::term::text::{list, plural, shell_quote};
 
 /// Evict pods gracefully, respecting responders and disruption budgets
 ///
@@ -114,7 +114,7 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     selected.warnings.extend(budget_warnings::warnings(session, &selected.pods, resolved.mode).await);
     if args.dry_run != DryRun::None {
         warn(&selected.warnings);
-        return self::dry_run::print_plan(session, &lifecycle, &selected, resolved.mode, args.dry_run).await;
+        return dry_run::print_plan(session, &lifecycle, &selected, resolved.mode, args.dry_run).await;
     }
     if selected.targets.is_empty() {
         if resolved.mode != Mode::Api {
@@ -141,16 +141,12 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
 }
 
 /// The initial mode. `fallback` is `Ok` if drive mode is available as a fallback, and otherwise says why it is not.
-struct ResolvedEvictMode {
+struct ResolvedMode {
     mode: Mode,
     fallback: Result<(), String>,
 }
 
-async fn resolve_mode(
-    flag: ModeFlag,
-    session: &Session,
-    lifecycle: &KubeLifecycle,
-) -> CommandResult<ResolvedEvictMode> {
+async fn resolve_mode(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> CommandResult<ResolvedMode> {
     let is_served = flag != ModeFlag::Api && lifecycle.is_served().await?;
     let mode = match flag {
         ModeFlag::Auto if !is_served => Mode::Api,
@@ -165,21 +161,19 @@ async fn resolve_mode(
     };
     let namespace = &session.connection.namespace;
     session.preflight().require_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
-    if flag != ModeFlag::Auto || mode != Mode::Request {
-        let no_fallback = || Err("--mode request does not fall back to drive mode".to_owned());
-        return Ok(ResolvedEvictMode {
-            mode,
-            fallback: if flag == ModeFlag::Request { no_fallback() } else { Ok(()) },
-        });
+    if mode != Mode::Request {
+        return Ok(ResolvedMode { mode, fallback: Ok(()) });
+    }
+    if flag == ModeFlag::Request {
+        return Ok(ResolvedMode { mode, fallback: Err("--mode request does not fall back to drive mode".to_owned()) });
     }
     let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
-    let mode = Mode::initial(is_served, session.version.minor, missing.is_empty());
     if missing.is_empty() {
-        return Ok(ResolvedEvictMode { mode, fallback: Ok(()) });
+        return Ok(ResolvedMode { mode: Mode::for_version(session.version.minor), fallback: Ok(()) });
     }
     let names = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     let reason = format!("drive mode lacks permissions ({names}); --mode api evicts without responders");
-    Ok(ResolvedEvictMode { mode, fallback: Err(reason) })
+    Ok(ResolvedMode { mode, fallback: Err(reason) })
 }
 
 fn confirmation_prompt(args: &EvictArgs, session: &Session, selected: &SelectedPods) -> Prompt {
@@ -187,20 +181,20 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, selected: &SelectedP
     let count = selected.targets.len();
     let title = format!(
         "Evict {} of {} in namespace {} of context {}, {} at a time.",
-        crate::render::term::text::plural(count, "pod"),
+        plural(count, "pod"),
         selected.description,
         session.connection.namespace,
         session.connection.context.as_deref().unwrap_or("none"),
         args.max_unavailable,
     );
-    Prompt::new(title).field("pods", crate::render::term::text::list(names, 10)).warnings(selected.warnings.clone())
+    Prompt::new(title).field("pods", list(names, 10)).warnings(selected.warnings.clone())
 }
 
 async fn execute(
     args: &EvictArgs,
     session: &Session,
     lifecycle: &KubeLifecycle,
-    resolved: ResolvedEvictMode,
+    resolved: ResolvedMode,
     selected: SelectedPods,
 ) -> CommandResult {
     let screen = session.screen(reporter);

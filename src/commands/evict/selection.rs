@@ -20,7 +20,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::store::{RecordOwner, Store as _};
 
 /// The selected pods.
-pub(crate) struct SelectedPods {
+pub(super) struct SelectedPods {
     pub targets: Vec<Target>,
     /// The targets that still exist.
     pub pods: Vec<TargetPod>,
@@ -38,7 +38,7 @@ impl SelectedPods {
 }
 
 /// Rejects an empty selector, such as an unset shell variable, which would match every pod.
-pub(crate) fn selector(text: &str) -> Result<String, &'static str> {
+pub(super) fn selector(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() {
         Err("an empty selector would match every pod in the namespace")
     } else {
@@ -46,15 +46,15 @@ pub(crate) fn selector(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(crate) async fn select_pods(
+pub(super) async fn select_pods(
     args: &EvictArgs,
     session: &Session,
     lifecycle: &KubeLifecycle,
     mode: Mode,
 ) -> CommandResult<SelectedPods> {
     if let Some(selector) = &args.selector {
-        let selection = TargetPodFilter { labels: selector.clone(), name: None };
-        let pods = lifecycle.targets(&session.connection.namespace, &selection).await?;
+        let filter = TargetPodFilter { labels: selector.clone(), name: None };
+        let pods = lifecycle.targets(&session.connection.namespace, &filter).await?;
         let description = format!("the selector {selector}");
         let targets = selection::all(&pods);
         let warnings = owner_warnings(session, &pods, &targets).await;
@@ -113,16 +113,14 @@ async fn by_name(
 ) -> CommandResult<SelectedPods> {
     let namespace = &session.connection.namespace;
     let name = if let [only] = names { Some(only.clone()) } else { None };
-    let selection = TargetPodFilter { labels: String::new(), name };
-    let pods = lifecycle.targets(namespace, &selection).await?;
+    let filter = TargetPodFilter { labels: String::new(), name };
+    let pods = lifecycle.targets(namespace, &filter).await?;
     let requests = if mode == Mode::Api { Vec::new() } else { lifecycle.requests(namespace).await? };
-    let selection::ResolvedPodNames { targets, replaced } =
-        selection::by_name(names, &pods, &requests, &session.holder.operator, session.clock.now()).map_err(
-            |missing| {
-                let message = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
-                CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
-            },
-        )?;
+    let resolved = selection::by_name(names, &pods, &requests, &session.holder.operator, session.clock.now());
+    let selection::ResolvedPodNames { targets, replaced } = resolved.map_err(|missing| {
+        let message = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
+        CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
+    })?;
     let mut warnings = owner_warnings(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {
         let name = &pod.name;
@@ -138,8 +136,8 @@ async fn by_workload(
     lifecycle: &KubeLifecycle,
 ) -> CommandResult<SelectedPods> {
     let workload = session.workload(reference).await?;
-    let selection = TargetPodFilter { labels: workload.selector.clone(), name: None };
-    let pods = lifecycle.targets(&reference.namespace, &selection).await?;
+    let filter = TargetPodFilter { labels: workload.selector.clone(), name: None };
+    let pods = lifecycle.targets(&reference.namespace, &filter).await?;
     let is_owned = |pod: &TargetPod| pod.owner_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
     let pods = pods.into_iter().filter(is_owned).collect::<Vec<_>>();
     let mut targets = selection::all(&pods);

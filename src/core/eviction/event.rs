@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::budget::BudgetView;
 use super::mode::Mode;
-use super::objects::ResponderView;
+use super::objects::{ResponderState, ResponderView};
 use super::outcome::EvictResult;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::types::event::Level;
@@ -62,6 +62,12 @@ pub struct PodEvent {
     pub blocked: Option<Blocked>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
+}
+
+impl PodEvent {
+    pub(crate) fn active_responder(&self) -> Option<&ResponderView> {
+        self.responders.iter().find(|responder| responder.state == ResponderState::Active)
+    }
 }
 
 /// The state of a pod's eviction.

@@ -18,12 +18,9 @@ pub enum Mode {
 const CONTROLLERS_SINCE_MINOR: u32 = 38;
 
 impl Mode {
-    /// The initial mode. Kubernetes 1.37 has the API but no controllers; if any are installed, kapr yields to them.
-    pub const fn initial(is_served: bool, minor: u32, may_drive: bool) -> Self {
-        match (is_served, may_drive) {
-            (false, _) => Self::Api,
-            (true, true) if minor < CONTROLLERS_SINCE_MINOR => Self::Drive,
-            (true, _) => Self::Request,
-        }
+    /// The initial mode on a cluster with the lifecycle API, for a user with the permissions to drive. Kubernetes 1.37
+    /// has the API but no controllers; if any are installed, kapr yields to them.
+    pub(crate) const fn for_version(minor: u32) -> Self {
+        if minor < CONTROLLERS_SINCE_MINOR { Self::Drive } else { Self::Request }
     }
 }

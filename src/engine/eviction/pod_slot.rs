@@ -18,6 +18,9 @@ const WRITE_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), ma
 
 const MAX_CLEANUP_RETRIES: u32 = 5;
 
+/// Extra time for controllers that have already written to this pod's `Eviction`: they exist, but may be slow.
+const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
+
 pub(super) struct PodSlot {
     pub eviction: PodEviction,
     /// A write is in flight.
@@ -40,20 +43,7 @@ pub(super) struct PodSlot {
     pub last: Option<PodEvent>,
 }
 
-/// Extra time for controllers that have already written to this pod's `Eviction`: they exist, but may be slow.
-const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
-
 impl PodSlot {
-    /// Tracks how long the controllers have left work pending.
-    pub(crate) fn track_stall(&mut self, is_stalled: bool, observation: &EvictionObservation<'_>) {
-        let from = if other_drivers(observation).is_empty() {
-            observation.now
-        } else {
-            after(observation.now, SLOW_CONTROLLER_GRACE)
-        };
-        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(from));
-    }
-
     pub(super) const fn new(eviction: PodEviction) -> Self {
         Self {
             eviction,
@@ -68,6 +58,12 @@ impl PodSlot {
             budgets_polled_at: None,
             last: None,
         }
+    }
+
+    /// Tracks how long the controllers have left work pending.
+    pub(super) fn track_stall(&mut self, is_stalled: bool, observation: &EvictionObservation<'_>) {
+        let grace = if other_drivers(observation).is_empty() { Duration::ZERO } else { SLOW_CONTROLLER_GRACE };
+        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(after(observation.now, grace)));
     }
 
     /// Whether to reconcile now.
@@ -113,26 +109,17 @@ impl PodSlot {
 
     /// The pod's outcome, including for an unfinished eviction.
     pub(super) fn result(&self, namespace: &str, mode: Mode) -> PodResult {
+        let not_evicted = |message: &str| PodEvictionOutcome::NotEvicted { message: message.to_owned() };
+        let unconfirmed = "the withdrawal was not confirmed, so the pod may still be evicted";
         let outcome = match &self.eviction.desired {
             DesiredEviction::Finished(outcome) => outcome.clone(),
-            DesiredEviction::Queued | DesiredEviction::Evict => {
-                PodEvictionOutcome::NotEvicted { message: "its eviction had not started".to_owned() }
-            }
+            DesiredEviction::Queued | DesiredEviction::Evict => not_evicted("its eviction had not started"),
             // No request was created.
-            DesiredEviction::Withdraw { reason, .. } if self.last.is_none() => {
-                PodEvictionOutcome::NotEvicted { message: reason.clone() }
-            }
+            DesiredEviction::Withdraw { reason, .. } if self.last.is_none() => not_evicted(reason),
+            DesiredEviction::Withdraw { .. } if mode == Mode::Api => not_evicted(unconfirmed),
             DesiredEviction::Withdraw { .. } => {
-                let request = &self.eviction.request_name;
-                let withdraw = match mode {
-                    Mode::Api => String::new(),
-                    Mode::Request | Mode::Drive => {
-                        format!("; to withdraw it, run: kubectl delete evictionrequest {request} -n {namespace}")
-                    }
-                };
-                PodEvictionOutcome::NotEvicted {
-                    message: format!("the withdrawal was not confirmed, so the pod may still be evicted{withdraw}"),
-                }
+                let command = format!("kubectl delete evictionrequest {} -n {namespace}", self.eviction.request_name);
+                not_evicted(&format!("{unconfirmed}; to withdraw it, run: {command}"))
             }
         };
         let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());

@@ -10,11 +10,10 @@ mod wording;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use plain::Plain;
-pub(crate) use plain::notice;
-pub(crate) use summary::Summary;
-pub(crate) use tree::Tree;
-
+use self::plain::Plain;
+pub(crate) use self::plain::notice;
+use self::summary::Summary;
+use self::tree::Tree;
 use super::format::json::Json;
 use super::term::live::Live;
 use super::term::mode::{Mode, OutputFlag, Progress};

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::wording;
 use crate::core::eviction::event::{Event, PodEvent, PodState};
-use crate::core::eviction::objects::{ResponderState, ResponderView};
+use crate::core::eviction::objects::ResponderView;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::types::event::Level;
@@ -43,7 +43,7 @@ impl Plain {
         // The first line already lists the queued pods.
         let has_changed = match &last {
             None => pod.state != PodState::Queued,
-            Some(last) => self::pod_message(last) != message,
+            Some(last) => pod_message(last) != message,
         };
         if has_changed {
             let tries =
@@ -83,8 +83,7 @@ fn responder_status(pod: &PodEvent, now: Timestamp) -> String {
     if let Some((name, since)) = wording::unresponsive_responder(pod) {
         return format!("no response from {} for {}", text::sanitize(name), text::age_at(since, now));
     }
-    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active);
-    active.map_or(String::new(), |active| {
+    pod.active_responder().map_or(String::new(), |active| {
         wording::report(&ResponderView { message: "".into(), ..active.clone() }, now, usize::MAX)
     })
 }
@@ -98,13 +97,8 @@ impl Reporter<Event> for Plain {
                 let pods = text::plural(started.pods.len(), "pod");
                 let names = text::list(started.pods.iter().map(|name| &**name), MAX_NAMES);
                 let head = format!("{pods} in namespace {}{context}, ", started.namespace);
-                let max_unavailable = started.max_unavailable;
-                let mode = wording::mode(started.mode);
-                self.line(
-                    at,
-                    "evict",
-                    &format!("{}{max_unavailable} at a time: {names}; {mode}", text::sanitize(&head)),
-                );
+                let (head, limit, mode) = (text::sanitize(&head), started.max_unavailable, wording::mode(started.mode));
+                self.line(at, "evict", &format!("{head}{limit} at a time: {names}; {mode}"));
             }
             Event::Pod(pod) => self.pod(at, pod),
             Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),

@@ -70,23 +70,24 @@ impl Summary {
             lines.push(field("", format!("{} {more} more: -o json lists all", text::ELLIPSIS)));
         }
         lines.extend(self.next_commands(result));
-        lines.iter().fold(String::new(), |mut out, line| {
-            let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
-            out
-        })
+        lines.iter().map(|line| line.render(usize::MAX, self.colored) + "\n").collect()
     }
 
-    /// Tracks unresponsive responders. The entry is kept during a withdrawal, since it explains why the pod remains.
-    fn track_unresponsive(&mut self, pod: &PodEvent) {
-        match wording::unresponsive_responder(pod) {
-            _ if matches!(pod.state, PodState::Withdrawing | PodState::Stays) => {}
-            Some((name, since)) => {
-                self.unresponsive.insert(pod.uid.clone(), (text::sanitize(name).into_owned(), since));
-            }
-            None => {
-                self.unresponsive.remove(&pod.uid);
-            }
+    /// Tracks what the pod waits for. That is kept during a withdrawal, since it explains why the pod remains.
+    fn track_blocker(&mut self, pod: &PodEvent) {
+        if matches!(pod.state, PodState::Withdrawing | PodState::Stays) {
+            return;
         }
+        match &pod.blocked {
+            Some(blocked) => self.blockers.insert(pod.uid.clone(), wording::blocker(blocked)),
+            None => self.blockers.remove(&pod.uid),
+        };
+        match wording::unresponsive_responder(pod) {
+            Some((name, since)) => {
+                self.unresponsive.insert(pod.uid.clone(), (text::sanitize(name).into_owned(), since))
+            }
+            None => self.unresponsive.remove(&pod.uid),
+        };
     }
 
     /// Suggested commands for pods that were not evicted because a responder was unresponsive.
@@ -101,10 +102,7 @@ impl Summary {
             next.push("or evict without responders: --mode api".to_owned());
         }
         let label = |index| if index == 0 { "next" } else { "" };
-        next.into_iter()
-            .enumerate()
-            .map(|(index, text)| field(label(index), text::sanitize(&text).into_owned()))
-            .collect()
+        next.iter().enumerate().map(|(index, text)| field(label(index), text::sanitize(text).into_owned())).collect()
     }
 }
 
@@ -143,19 +141,12 @@ pub(super) fn headline(result: &EvictResult) -> String {
         _ => "the rest withdrawn",
     };
     match &result.stopped {
-        _ if result.outcome == Outcome::Evicted => {}
-        Some(EvictStopReason::Interrupted { signal }) => {
-            let _ = write!(out, ": {action} after {}", signal_name(*signal));
-        }
-        Some(EvictStopReason::TimedOut) => {
-            let _ = write!(out, ": {action} after --timeout");
-        }
-        Some(EvictStopReason::Refused { message }) => {
-            let _ = write!(out, ": {}", text::sanitize(message));
-        }
-        None => {}
+        _ if result.outcome == Outcome::Evicted => out,
+        Some(EvictStopReason::Interrupted { signal }) => format!("{out}: {action} after {}", signal_name(*signal)),
+        Some(EvictStopReason::TimedOut) => format!("{out}: {action} after --timeout"),
+        Some(EvictStopReason::Refused { message }) => format!("{out}: {}", text::sanitize(message)),
+        None => out,
     }
-    out
 }
 
 impl Reporter<Event> for Summary {
@@ -169,19 +160,7 @@ impl Reporter<Event> for Summary {
                 let summary = self.render(at, result);
                 self.sink.write(&summary);
             }
-            Event::Pod(pod) => {
-                self.track_unresponsive(pod);
-                match (&pod.blocked, pod.state) {
-                    (Some(blocked), _) => {
-                        self.blockers.insert(pod.uid.clone(), wording::blocker(blocked));
-                    }
-                    // Keep the blocker during a withdrawal, since it explains why the pod remains.
-                    (None, PodState::Withdrawing | PodState::Stays) => {}
-                    (None, _) => {
-                        self.blockers.remove(&pod.uid);
-                    }
-                }
-            }
+            Event::Pod(pod) => self.track_blocker(pod),
             Event::Mode { .. } | Event::Notice { .. } => {}
         }
     }

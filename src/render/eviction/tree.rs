@@ -17,11 +17,10 @@ use crate::render::term::text;
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
     started: Option<(Timestamp, Started)>,
-    pods: BTreeMap<PodUid, PodEvent>,
     /// Each pod name's position in the eviction order.
     positions: BTreeMap<Box<str>, usize>,
-    /// Pods in eviction order.
-    order: BTreeSet<(usize, PodUid)>,
+    /// Keyed by position, so that they are in eviction order.
+    pods: BTreeMap<(usize, PodUid), PodEvent>,
     /// The message of the last mode change.
     mode: Option<String>,
     notice: Option<String>,
@@ -47,7 +46,7 @@ impl Tree {
     }
 
     /// The lines for a pod and, while it is being evicted, its responders.
-    fn pod_lines(pod: &PodEvent, now: Timestamp, (name_width, columns): (usize, usize), is_last: bool) -> Vec<Line> {
+    fn pod_lines(pod: &PodEvent, now: Timestamp, name_width: usize, columns: usize, is_last: bool) -> Vec<Line> {
         let (symbol, style, label) = wording::pod_style(pod.state);
         let name = text::pad(&text::sanitize(&pod.name), name_width);
         let (branch, trunk) = if is_last { ("└─ ", "   ") } else { ("├─ ", "│  ") };
@@ -130,8 +129,7 @@ impl LiveView for Tree {
             }
             Event::Pod(pod) => {
                 let position = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
-                self.order.insert((position, pod.uid.clone()));
-                self.pods.insert(pod.uid.clone(), pod.as_ref().clone());
+                self.pods.insert((position, pod.uid.clone()), pod.as_ref().clone());
             }
             Event::Mode { message, .. } => self.mode = Some(text::sanitize(message).into_owned()),
             Event::Notice { message, .. } => self.notice = Some(text::sanitize(message).into_owned()),
@@ -147,27 +145,19 @@ impl LiveView for Tree {
             footer.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
         }
         footer.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
-        let pods = self.order.iter().filter_map(|(_, uid)| self.pods.get(uid)).collect::<Vec<_>>();
+        let pods = self.pods.values().collect::<Vec<_>>();
         let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
         let available = height.saturating_sub(lines.len() + footer.len() + 1);
         let visible = visible_pods(&pods, available);
         for index in &visible {
-            lines.extend(Self::pod_lines(
-                pods[*index],
-                now,
-                (name_width, width),
-                index + 1 == pods.len() && visible.len() == pods.len(),
-            ));
+            let is_last = index + 1 == pods.len() && visible.len() == pods.len();
+            lines.extend(Self::pod_lines(pods[*index], now, name_width, width, is_last));
         }
         let hidden = (0..pods.len()).filter(|index| !visible.contains(index)).map(|index| pods[index].state);
         let hidden = hidden.collect::<Vec<_>>();
         if !hidden.is_empty() {
-            lines.push(
-                Line::new().with(
-                    TextStyle::Faint,
-                    format!("└─ and {}: {}", text::plural(hidden.len(), "pod"), counts(&hidden)),
-                ),
-            );
+            let summary = format!("└─ and {}: {}", text::plural(hidden.len(), "pod"), counts(&hidden));
+            lines.push(Line::new().with(TextStyle::Faint, summary));
         }
         lines.extend(footer);
         lines.truncate(height);

@@ -55,8 +55,7 @@ pub(super) fn detail(pod: &PodEvent) -> String {
     if let Some(blocked) = &pod.blocked {
         return blocker(blocked);
     }
-    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active);
-    match (pod.state, active) {
+    match (pod.state, pod.active_responder()) {
         (PodState::Responding, Some(active)) if active.message.is_empty() => text::sanitize(&active.name).into_owned(),
         (PodState::Responding, Some(active)) => {
             format!("{}: {}", text::sanitize(&active.name), text::sanitize(&active.message))
@@ -123,7 +122,7 @@ const UNRESPONSIVE_AFTER: SignedDuration = SignedDuration::from_secs(30);
 
 /// The active responder's name and start time, if it has never reported.
 pub(super) fn unresponsive_responder(pod: &PodEvent) -> Option<(&str, Timestamp)> {
-    let active = pod.responders.iter().find(|responder| responder.state == ResponderState::Active)?;
+    let active = pod.active_responder()?;
     unresponsive_since(active).map(|since| (&*active.name, since))
 }
 

@@ -96,7 +96,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     async fn run(&mut self, watches: &mut Watches) {
         loop {
             let now = self.runner.clock.now();
-            let synced = watches.unsynced.iter().all(|is_unsynced| !is_unsynced);
+            let synced = !watches.unsynced.contains(&true);
             self.check_read_permission(now);
             if synced {
                 self.reconcile(now);
@@ -116,11 +116,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 }
                 Some(change) = watches.requests.next() => {
                     watches.unsynced[1] &= !matches!(change, WatchEvent::Listed(_));
-                    self.on_object_event(change, EvictionCache::replace_requests, EvictionCache::update_request, |request| &request.target.uid);
+                    let (list, update) = (EvictionCache::replace_requests, EvictionCache::update_request);
+                    self.on_object_event(change, list, update, |request| &request.target.uid);
                 }
                 Some(change) = watches.evictions.next() => {
                     watches.unsynced[2] &= !matches!(change, WatchEvent::Listed(_));
-                    self.on_object_event(change, EvictionCache::replace_evictions, EvictionCache::update_eviction, |eviction| &eviction.target.uid);
+                    let (list, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
+                    self.on_object_event(change, list, update, |eviction| &eviction.target.uid);
                 }
                 () = until(wake) => {}
             }
@@ -212,8 +214,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             slot.eviction.is_in_flight() || slot.is_evicted() && self.availability.is_ready(uid)
         };
         let evicting = self.pods.iter().filter(|(uid, slot)| is_unavailable(uid, slot)).map(|(uid, _)| uid);
-        let (mut unavailable, mut has_started, now) =
-            (self.availability.unavailable(evicting), false, self.runner.clock.now());
+        let mut unavailable = self.availability.unavailable(evicting);
+        let (mut has_started, now) = (false, self.runner.clock.now());
         let is_queued =
             |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
         let queued = self.order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
@@ -227,9 +229,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             // evicting.
             let is_exempt = observation.is_terminated() || has_request && self.spec.mode == Mode::Request;
             let reduces_availability = self.availability.reduces_availability(&uid);
-            if !is_exempt
-                && !self.spec.max_unavailable.is_none_or(|limit| unavailable.allows(reduces_availability, limit))
-            {
+            let is_allowed = self.spec.max_unavailable.is_none_or(|max| unavailable.allows(reduces_availability, max));
+            if !is_exempt && !is_allowed {
                 continue;
             }
             unavailable.add(reduces_availability);
@@ -271,15 +272,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             if self.spec.mode == Mode::Api && in_memory::apply(&mut self.cache, &write, now) {
                 continue;
             }
+            slot.busy = true;
             self.send(uid, write);
             return;
         }
     }
 
     fn send(&mut self, uid: &PodUid, write: Write) {
-        if let Some(slot) = self.pods.get_mut(uid) {
-            slot.busy = true;
-        }
         let (runner, uid) = (self.runner, uid.clone());
         self.in_flight.push(Box::pin(async move {
             let written = runner.lifecycle.write(&runner.namespace, &write).await;
