@@ -151,14 +151,8 @@ fn report(
 ) -> Report {
     let (cpu, memory) = (args.cpu_price, args.memory_price);
     let prices = args.currency.clone().map(|currency| Prices { cpu, memory, currency });
-    Report {
-        generated_at: session.clock.now(),
-        context: session.connection.context.clone(),
-        scope,
-        prices,
-        runs,
-        unread,
-    }
+    let context = session.connection.context.clone();
+    Report { generated_at: session.clock.now(), context, scope, prices, runs, unread }
 }
 
 /// The live workload and its pods. A read error is noted in the report and does not fail it.

@@ -129,12 +129,10 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
     match &run.baselines[..] {
         // All pods had the same baseline, so it does not matter which ones remain.
         [(baseline, _)] => RunEffect::Changed(change(baseline, at_target)),
-        baselines if at_target == touched => RunEffect::Changed(
-            baselines
-                .iter()
-                .map(|(baseline, pods)| change(baseline, *pods))
-                .fold(RequestsChange::default(), RequestsChange::plus),
-        ),
+        baselines if at_target == touched => {
+            let changes = baselines.iter().map(|(baseline, pods)| change(baseline, *pods));
+            RunEffect::Changed(changes.fold(RequestsChange::default(), RequestsChange::plus))
+        }
         _ => RunEffect::Unknown(UnknownEffect::MixedBaselines { at_target, touched }),
     }
 }

@@ -10,13 +10,13 @@ mod tests;
 
 use jiff::Timestamp;
 
-pub(crate) use self::run::NewPodValues;
+pub(crate) use self::effect::{RequestsChange, RunEffect, UnknownEffect};
+pub(crate) use self::pods::{CurrentPod, LiveWorkload, PodRow, ReportPods};
+pub(crate) use self::price::Prices;
 pub(crate) use self::run::{
-    EvaluatorMeasurements, ObservationGap, ReportInputs, ReportStatus, RollbackOption, RunReport, TargetValue,
+    EvaluatorMeasurements, NewPodValues, ObservationGap, ReportInputs, ReportStatus, RollbackOption, RunReport,
+    TargetValue,
 };
-pub(crate) use effect::{RequestsChange, RunEffect, UnknownEffect};
-pub(crate) use pods::{CurrentPod, LiveWorkload, PodRow, ReportPods};
-pub(crate) use price::Prices;
 
 use super::model::workload::WorkloadRef;
 
@@ -63,6 +63,11 @@ impl Report {
             RunEffect::Unchanged | RunEffect::Lost => Totals { unchanged: totals.unchanged + 1, ..totals },
             RunEffect::Unknown(_) => Totals { unknown: totals.unknown + 1, ..totals },
         })
+    }
+
+    /// The run, if the report is about a single workload.
+    pub(crate) fn single_run(&self) -> Option<&RunReport> {
+        self.runs.first().filter(|_| self.scope == ReportScope::Workload)
     }
 
     /// The number of runs in this state.

@@ -96,8 +96,8 @@ fn actual_values(pod: &PodView, targets: &[TargetValue]) -> Vec<Option<u64>> {
     targets.iter().map(value).collect()
 }
 
-/// The number of current pods, and of those without the target values.
-pub(super) fn count_off_target(pods: &BTreeMap<PodUid, PodView>, targets: &[TargetValue]) -> (usize, usize) {
+/// The number of current pods without the target values.
+pub(super) fn count_off_target(pods: &BTreeMap<PodUid, PodView>, targets: &[TargetValue]) -> usize {
     let expected = targets.iter().map(|target| Some(target.value)).collect::<Vec<_>>();
-    (pods.len(), pods.values().filter(|pod| actual_values(pod, targets) != expected).count())
+    pods.values().filter(|pod| actual_values(pod, targets) != expected).count()
 }

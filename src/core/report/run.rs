@@ -145,13 +145,15 @@ impl RunReport {
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
     pub(crate) fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
         let mut entries = history_entries(source.record, source.operator, now);
-        let number = |history_entry: &HistoryEntry| history_entry.summary.started.run;
-        let index = run.map_or(entries.len().checked_sub(1), |run| {
-            entries.iter().position(|history_entry| number(history_entry) == run)
-        });
-        let Some(index) = index else { return Err(entries.iter().map(number).collect()) };
-        let history_entry = entries.remove(index);
-        let last = source.record.run.as_ref().filter(|last| last.started.run == number(&history_entry));
+        let numbers = entries.iter().map(|entry| entry.summary.started.run).collect::<Vec<_>>();
+        let index = match run {
+            Some(run) => numbers.iter().position(|number| *number == run),
+            None => numbers.len().checked_sub(1),
+        };
+        let Some(index) = index else { return Err(numbers) };
+        let (history_entry, number) = (entries.remove(index), numbers[index]);
+        let last = source.record.run.as_ref().filter(|last| last.started.run == number);
+        let later = source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number);
         let targets = target_values(&history_entry);
         let status = ReportStatus::of(&history_entry, source.operator);
         let pods = match last {
@@ -159,10 +161,12 @@ impl RunReport {
             None => ReportPods::Counted(history_entry.pods()),
         };
         let signals = measurements_by_evaluator(&history_entry.summary.steps);
-        let later =
-            source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number(&history_entry));
+        let mut gaps = analysis_gaps(&history_entry, &signals);
+        gaps.extend(pod_gaps(&pods, status, &targets, source.live));
+        gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
+        let validated = last.filter(|_| status == ReportStatus::Done);
         let unhealthy = match source.live {
-            LiveWorkload::Present { pods, .. } if last.is_some() && status == ReportStatus::Done => {
+            LiveWorkload::Present { pods, .. } if validated.is_some() => {
                 recheck::since_validation(source.record, pods.values(), now)
             }
             LiveWorkload::Present { .. } | LiveWorkload::Gone | LiveWorkload::Unreadable(_) => Vec::new(),
@@ -172,11 +176,8 @@ impl RunReport {
             unhealthy,
             workload: source.workload.clone(),
             effect: RunEffect::current(&history_entry, last, source.live),
-            gaps: gaps(
-                &GapInputs { history_entry: &history_entry, status, targets: &targets, signals: &signals, pods: &pods },
-                source,
-            ),
-            new_pods: last.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, status, source)),
+            gaps,
+            new_pods: validated.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, source)),
             undo: rollback_option(status, later, source),
             until: history_entry
                 .first_ended()
@@ -232,30 +233,20 @@ fn target_values(history_entry: &HistoryEntry) -> Vec<TargetValue> {
 
 fn measurements_by_evaluator(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
     let mut signals = Vec::<EvaluatorMeasurements>::new();
-    for (step, measurement) in
-        steps.iter().flat_map(|step| step.measurements.iter().map(|measurement| (step.step, measurement.clone())))
-    {
-        match signals.iter_mut().find(|signal| signal.evaluator == measurement.evaluator) {
-            Some(signal) => signal.measurements.push((step, measurement)),
-            None => signals.push(EvaluatorMeasurements {
-                evaluator: measurement.evaluator.clone(),
-                measurements: vec![(step, measurement)],
-            }),
+    for step in steps {
+        for measurement in &step.measurements {
+            let (evaluator, entry) = (measurement.evaluator.clone(), (step.step, measurement.clone()));
+            match signals.iter_mut().find(|signal| signal.evaluator == evaluator) {
+                Some(signal) => signal.measurements.push(entry),
+                None => signals.push(EvaluatorMeasurements { evaluator, measurements: vec![entry] }),
+            }
         }
     }
     signals
 }
 
-struct GapInputs<'a> {
-    history_entry: &'a HistoryEntry,
-    status: ReportStatus,
-    targets: &'a [TargetValue],
-    signals: &'a [EvaluatorMeasurements],
-    pods: &'a ReportPods,
-}
-
-fn gaps(inputs: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap> {
-    let run = &inputs.history_entry.summary;
+fn analysis_gaps(history_entry: &HistoryEntry, signals: &[EvaluatorMeasurements]) -> Vec<ObservationGap> {
+    let run = &history_entry.summary;
     let mut gaps = Vec::new();
     if run.started.policy.analysis.evaluators.is_empty() {
         gaps.push(ObservationGap::NothingMeasured);
@@ -263,24 +254,29 @@ fn gaps(inputs: &GapInputs<'_>, source: ReportInputs<'_>) -> Vec<ObservationGap>
         let unmeasured = run.steps.iter().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
         gaps.extend((unmeasured > 0).then_some(ObservationGap::StepsNotMeasured(unmeasured)));
     }
-    gaps.extend(inputs.signals.iter().flat_map(measurement_gaps));
-    if let ReportPods::Listed(rows) = inputs.pods {
-        let excluded = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
-        gaps.extend((!excluded.is_empty()).then_some(ObservationGap::Excluded(excluded)));
-        match source.live {
-            LiveWorkload::Present { pods, .. } if inputs.status == ReportStatus::Done => {
-                let (of, pods) = count_off_target(pods, inputs.targets);
-                gaps.extend((pods > 0).then_some(ObservationGap::WithoutValues { pods, of }));
-            }
-            LiveWorkload::Present { .. } => {}
-            LiveWorkload::Gone => gaps.push(ObservationGap::WorkloadGone),
-            LiveWorkload::Unreadable(why) => gaps.push(ObservationGap::PodsNotRead(why.clone())),
-        }
-    } else {
-        gaps.push(ObservationGap::PodsNotRecorded);
-    }
-    gaps.extend(inputs.history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
+    gaps.extend(signals.iter().flat_map(measurement_gaps));
     gaps
+}
+
+fn pod_gaps(
+    pods: &ReportPods,
+    status: ReportStatus,
+    targets: &[TargetValue],
+    live: &LiveWorkload,
+) -> Vec<ObservationGap> {
+    let ReportPods::Listed(rows) = pods else { return vec![ObservationGap::PodsNotRecorded] };
+    let excluded = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
+    let excluded = (!excluded.is_empty()).then_some(ObservationGap::Excluded(excluded));
+    let current = match live {
+        LiveWorkload::Present { pods, .. } if status == ReportStatus::Done => {
+            let off_target = count_off_target(pods, targets);
+            (off_target > 0).then_some(ObservationGap::WithoutValues { pods: off_target, of: pods.len() })
+        }
+        LiveWorkload::Present { .. } => None,
+        LiveWorkload::Gone => Some(ObservationGap::WorkloadGone),
+        LiveWorkload::Unreadable(error) => Some(ObservationGap::PodsNotRead(error.clone())),
+    };
+    excluded.into_iter().chain(current).collect()
 }
 
 const fn is_excluded(row: &PodRow) -> bool {
@@ -314,57 +310,35 @@ fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
     gaps
 }
 
-fn new_pod_values(run: &Run, status: ReportStatus, source: ReportInputs<'_>) -> NewPodValues {
-    match (status, source.live) {
-        (ReportStatus::Done, LiveWorkload::Present { template, managed_by, .. }) => {
-            let is_pending = source
-                .record
-                .compacted
-                .persistence
-                .as_ref()
-                .is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending());
-            let template_values = resources::template_differences(&run.started.target, template);
-            if resources::contains_values(template, &run.started.target) {
-                NewPodValues::InTemplate
-            } else if is_pending {
-                NewPodValues::WithNextDeploy
-            } else {
-                let verb = next_verbs(source.workload, *managed_by, run, source.operator).first().copied();
-                NewPodValues::OnThesePodsOnly {
-                    template_values,
-                    keep: command(verb.unwrap_or("adopt"), source.workload),
-                }
-            }
-        }
-        (ReportStatus::Done, LiveWorkload::Unreadable(_)) => NewPodValues::NotKnown,
-        (ReportStatus::Done, LiveWorkload::Gone)
-        | (
-            ReportStatus::RollbackIncomplete
-            | ReportStatus::Stopped
-            | ReportStatus::InProgress
-            | ReportStatus::RolledBack
-            | ReportStatus::Aborted
-            | ReportStatus::Superseded,
-            LiveWorkload::Present { .. } | LiveWorkload::Gone | LiveWorkload::Unreadable(_),
-        ) => NewPodValues::NotApplicable,
+/// Whether new pods get the values of a validated run.
+fn new_pod_values(run: &Run, source: ReportInputs<'_>) -> NewPodValues {
+    let (template, managed_by) = match source.live {
+        LiveWorkload::Present { template, managed_by, .. } => (template, *managed_by),
+        LiveWorkload::Unreadable(_) => return NewPodValues::NotKnown,
+        LiveWorkload::Gone => return NewPodValues::NotApplicable,
+    };
+    let persistence = source.record.compacted.persistence.as_ref();
+    if resources::contains_values(template, &run.started.target) {
+        NewPodValues::InTemplate
+    } else if persistence.is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending()) {
+        NewPodValues::WithNextDeploy
+    } else {
+        let template_values = resources::template_differences(&run.started.target, template);
+        let verb = next_verbs(source.workload, managed_by, run, source.operator).first().copied();
+        NewPodValues::OnThesePodsOnly { template_values, keep: command(verb.unwrap_or("adopt"), source.workload) }
     }
 }
 
 fn rollback_option(status: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
-    match (status, later, source.live) {
-        (_, _, LiveWorkload::Gone) => RollbackOption::WorkloadGone,
-        (ReportStatus::RolledBack, _, _) => RollbackOption::Nothing,
-        (_, Some(later), _) => RollbackOption::LaterRun(later),
-        _ if !source.record.run.as_ref().is_some_and(can_roll_back) => RollbackOption::InTemplate,
-        (
-            ReportStatus::RollbackIncomplete
-            | ReportStatus::Stopped
-            | ReportStatus::InProgress
-            | ReportStatus::Aborted
-            | ReportStatus::Superseded
-            | ReportStatus::Done,
-            None,
-            LiveWorkload::Present { .. } | LiveWorkload::Unreadable(_),
-        ) => RollbackOption::Command(command("rollback", source.workload)),
+    if *source.live == LiveWorkload::Gone {
+        RollbackOption::WorkloadGone
+    } else if status == ReportStatus::RolledBack {
+        RollbackOption::Nothing
+    } else if let Some(later) = later {
+        RollbackOption::LaterRun(later)
+    } else if source.record.run.as_ref().is_some_and(can_roll_back) {
+        RollbackOption::Command(command("rollback", source.workload))
+    } else {
+        RollbackOption::InTemplate
     }
 }

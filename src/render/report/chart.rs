@@ -4,9 +4,9 @@
 use jiff::Timestamp;
 
 use super::figures::{evaluator_description, format_value};
-use super::wording::{ReportWording, minute};
+use super::wording::{Format, minute};
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::measurement::GroupStats;
+use crate::core::analysis::measurement::{GroupStats, Measurement};
 use crate::core::report::{EvaluatorMeasurements, RunReport};
 use crate::render::analysis::measurement;
 use crate::render::term::text::{age_at, plural};
@@ -19,6 +19,7 @@ const TOP: i64 = 26;
 const BOTTOM: i64 = 186;
 
 /// A data point.
+#[derive(Clone)]
 pub(crate) struct Dot {
     pub x: String,
     pub y: i64,
@@ -73,17 +74,9 @@ impl Scale {
 
     /// The values of the grid lines: at most five round numbers.
     fn grid(&self) -> Vec<i64> {
-        let mut step = 1_i64;
-        let factors = [2, 5, 10];
-        let mut next = 0;
-        let mut power = 1_i64;
-        while (self.high - self.low) / step > 4 {
-            step = power.saturating_mul(factors[next]);
-            next = (next + 1) % factors.len();
-            if next == 0 {
-                power = power.saturating_mul(10);
-            }
-        }
+        // 1, 2, 5, 10, 20, 50, …
+        let mut steps = (0..=18).flat_map(|exponent| [1, 2, 5].map(|factor| factor * 10_i64.pow(exponent)));
+        let step = steps.find(|step| (self.high - self.low) / step <= 4).unwrap_or(i64::MAX);
         let first = self.low.div_euclid(step) * step;
         (0..=5).map(|n| first + n * step).filter(|at| (self.low..=self.high).contains(at)).collect()
     }
@@ -103,32 +96,34 @@ fn percent(tenths: i64) -> String {
 }
 
 impl Chart {
-    pub(crate) fn of(series: &EvaluatorMeasurements, run: &RunReport, wording: ReportWording) -> Option<Self> {
+    pub(crate) fn of(series: &EvaluatorMeasurements, run: &RunReport, format: Format) -> Option<Self> {
         let measurements = &series.measurements;
         let (from, to) = (measurements.first()?.1.at, measurements.last()?.1.at);
         let threshold = measurements.last()?.1.threshold;
         let x = |at: Timestamp| percent(x_position(at, [from, to], MARGIN));
-        let means = measurements
-            .iter()
-            .flat_map(|(_, measurement)| [measurement.canary.mean, measurement.control.mean])
-            .flatten();
+        let means =
+            measurements.iter().flat_map(|(_, measurement)| [measurement.canary.mean, measurement.control.mean]);
         let pod_values = measurements.iter().flat_map(|(_, measurement)| {
             measurement.pods.iter().filter_map(move |pod| Some((measurement.at, pod.sample.state.measured()?.value)))
         });
-        let values =
-            means.chain(pod_values.clone().map(|(_, value)| value)).chain([threshold]).map(Decimal::get_millionths);
+        let values = means
+            .flatten()
+            .chain(pod_values.clone().map(|(_, value)| value))
+            .chain([threshold])
+            .map(Decimal::get_millionths);
         let (low, high) = values.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
         let scale = Scale { low, high: high.saturating_add((high - low) / 8).max(low + 10_000) };
-        let dots = |value: fn(&GroupStats) -> Option<Decimal>, is_canary: bool| {
-            let stats = measurements.iter().map(move |(_, measurement)| {
-                (measurement.at, if is_canary { &measurement.canary } else { &measurement.control })
-            });
-            stats.map(|(at, stats)| value(stats).map(|mean| Dot { x: x(at), y: scale.y(mean) })).collect::<Vec<_>>()
-        };
-        let (canary, control) = (dots(|stats| stats.mean, true), dots(|stats| stats.mean, false));
+        let dot = |at: Timestamp, value: Decimal| Dot { x: x(at), y: scale.y(value) };
+        let (mut canary, mut control, mut blanks, mut rows) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for (step, measurement) in measurements {
+            canary.push(measurement.canary.mean.map(|mean| dot(measurement.at, mean)));
+            control.push(measurement.control.mean.map(|mean| dot(measurement.at, mean)));
+            blanks.extend(measurement.canary.mean.is_none().then(|| x(measurement.at)));
+            rows.push(row(series, measurement, share(run, *step), format));
+        }
         let name = &series.evaluator;
         let (title, about) = evaluator_description(name).map_or_else(
-            || ((wording.quote)(name), "The result of your custom query.".to_owned()),
+            || (format.quote(name), "The result of your custom query.".to_owned()),
             |(title, about)| (title.to_owned(), about.to_owned()),
         );
         let grid = scale.grid().into_iter().map(Decimal::millionths);
@@ -138,24 +133,17 @@ impl Chart {
             about,
             grid: grid.map(|value| (scale.y(value), format_value(name, value))).collect(),
             threshold: (scale.y(threshold), format!("threshold {}", format_value(name, threshold))),
-            is_compared: !control.iter().all(Option::is_none),
+            is_compared: control.iter().any(Option::is_some),
             canary_lines: lines(&canary),
             control_lines: lines(&control),
-            blanks: measurements
-                .iter()
-                .filter(|(_, measurement)| measurement.canary.mean.is_none())
-                .map(|(_, measurement)| x(measurement.at))
-                .collect(),
+            blanks,
             canary: canary.into_iter().flatten().collect(),
             control: control.into_iter().flatten().collect(),
-            single: pod_values.map(|(at, value)| Dot { x: x(at), y: scale.y(value) }).collect(),
+            single: pod_values.map(|(at, value)| dot(at, value)).collect(),
             steps: step_labels(series, run, from, to),
             from: minute(from),
             to: end_label(from, to),
-            rows: measurements
-                .iter()
-                .map(|(step, measurement)| row(series, measurement, share(run, *step), wording))
-                .collect(),
+            rows,
         })
     }
 }
@@ -190,8 +178,7 @@ fn step_labels(
 }
 
 fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
-    let copy = |dot: &Dot| Dot { x: dot.x.clone(), y: dot.y };
-    dots.windows(2).filter_map(|pair| Some([copy(pair[0].as_ref()?), copy(pair[1].as_ref()?)])).collect()
+    dots.windows(2).filter_map(|pair| Some([pair[0].clone()?, pair[1].clone()?])).collect()
 }
 
 /// The step's share of pods, as a label.
@@ -209,17 +196,12 @@ fn value(series: &EvaluatorMeasurements, stats: &GroupStats) -> String {
     }
 }
 
-fn row(
-    series: &EvaluatorMeasurements,
-    measurement: &crate::core::analysis::measurement::Measurement,
-    step: String,
-    wording: ReportWording,
-) -> MeasurementRow {
+fn row(series: &EvaluatorMeasurements, measurement: &Measurement, step: String, format: Format) -> MeasurementRow {
     MeasurementRow {
         time: measurement.at.strftime("%H:%M:%S").to_string(),
         step,
         verdict: measurement::verdict(measurement),
-        why: measurement::why(measurement).map(|why| (wording.quote)(&why)).unwrap_or_default(),
+        why: measurement::why(measurement).map(|why| format.quote(&why)).unwrap_or_default(),
         canary: value(series, &measurement.canary),
         control: value(series, &measurement.control),
     }

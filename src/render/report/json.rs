@@ -2,11 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::wording::{LOST, ReportWording, plain, reason};
+use super::wording::{Format, no_change_reason};
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::report::{
-    CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunEffect, RunReport,
-};
+use crate::core::report::{CurrentPod, NewPodValues, Report, ReportPods, RequestsChange, RollbackOption, RunReport};
 
 pub(crate) fn json(report: &Report) -> Value {
     let totals = report.totals();
@@ -46,14 +44,13 @@ fn change(change: &RequestsChange, report: &Report) -> Value {
 }
 
 fn run_json(run_report: &RunReport, report: &Report) -> Value {
-    let wording = ReportWording { quote: plain };
     let run = &run_report.history_entry.summary;
     json!({
         "workload": run_report.workload,
         "run": run.started.run,
         "revision": run.started.revision,
         "state": run_report.history_entry.state,
-        "summary": wording.outcome(run_report),
+        "summary": Format::Plain.outcome(run_report),
         "cause": run_report.history_entry.cause(),
         "startedAt": run.at,
         "endedAt": run_report.history_entry.ended,
@@ -62,19 +59,14 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
         "reason": run.started.reason,
         "origin": run.started.origin,
         "change": run_report.effect.change().map(|requests| change(requests, report)),
-        "noChange": match &run_report.effect {
-            RunEffect::Changed(_) => None,
-            RunEffect::Unchanged => Some("unchanged".to_owned()),
-            RunEffect::Lost => Some(LOST.to_owned()),
-            RunEffect::Unknown(why) => Some(reason(*why)),
-        },
+        "noChange": no_change_reason(&run_report.effect),
         "target": run.started.target,
         "steps": run.steps,
         "checks": run_report.checks,
         "unhealthy": run_report.unhealthy,
         "pods": pods(run_report),
         "preempted": run.preempted,
-        "notObserved": run_report.gaps.iter().map(|gap| wording.gap(gap, run_report)).collect::<Vec<_>>(),
+        "notObserved": run_report.gaps.iter().map(|gap| Format::Plain.gap(gap, run_report)).collect::<Vec<_>>(),
         "keep": match &run_report.new_pods {
             NewPodValues::OnThesePodsOnly { keep, .. } => Some(keep),
             NewPodValues::NotApplicable | NewPodValues::NotKnown

@@ -22,31 +22,26 @@ pub(crate) use markdown::markdown;
 
 use self::figures::{Figure, money};
 use self::section::Section;
-use self::wording::{LOST, ReportWording, minute, plain, prices_note, reason};
+use self::wording::{Format, minute, no_change_reason, plain, prices_note, subject};
 use crate::core::report::{Report, ReportScope, RunEffect, Totals};
 use crate::render::term::text::plural;
 
 const STYLE: &str = include_str!("../../../templates/report/style.css");
 const SCRIPT: &str = include_str!("../../../templates/report/sort.js");
 
+/// The view model of a whole report, for both the HTML template and Markdown.
 #[derive(Template)]
 #[template(path = "report/page.html")]
-struct Page<'a> {
+struct Page {
     version: &'static str,
-    policy: String,
-    style: &'static str,
-    script: &'static str,
-    made: String,
+    generated_at: String,
     context: Option<String>,
     title: String,
     summary: String,
-    /// Set if the report is about a single workload.
-    only: Option<&'a Section>,
-    sections: &'a [Section],
-    /// The column headers of the overview, and whether each column is numeric.
-    heads: Vec<(&'static str, bool)>,
-    has_money: bool,
-    /// The totals over all workloads.
+    is_single_workload: bool,
+    sections: Vec<Section>,
+    has_prices: bool,
+    /// The totals over all workloads; empty if none has new values.
     figures: Vec<Figure>,
     money: Option<String>,
     changed: String,
@@ -55,36 +50,41 @@ struct Page<'a> {
     unread: Vec<String>,
 }
 
+impl Page {
+    fn new(report: &Report, format: Format) -> Self {
+        let totals = report.totals();
+        let figures = [Figure::cpu(&totals.change), Figure::memory(&totals.change)];
+        let unread = report.unread.iter().map(|(workload, error)| {
+            let (name, namespace) = (format.quote(&workload.to_string()), format.quote(&workload.namespace));
+            format!("{name} in {namespace}: {}", format.quote(error))
+        });
+        Self {
+            version: env!("CARGO_PKG_VERSION"),
+            generated_at: minute(report.generated_at),
+            context: report.context.as_deref().map(plain),
+            title: format.title(report),
+            summary: format.summary(report),
+            is_single_workload: report.scope == ReportScope::Workload,
+            sections: report.runs.iter().enumerate().map(|(id, run)| Section::new(id, run, report, format)).collect(),
+            has_prices: report.prices.is_some(),
+            figures: if totals.changed == 0 { Vec::new() } else { figures.into() },
+            money: money(report.prices.as_ref(), &totals.change),
+            changed: plural(totals.changed, "workload"),
+            pods: totals.change.pods,
+            notes: notes(report, &totals),
+            unread: unread.collect(),
+        }
+    }
+
+    /// The section, if the report is about a single workload.
+    fn single_section(&self) -> Option<&Section> {
+        self.sections.first().filter(|_| self.is_single_workload)
+    }
+}
+
 /// Renders the HTML report.
 pub(crate) fn html(report: &Report) -> Result<String, askama::Error> {
-    let wording = ReportWording { quote: plain };
-    let runs = report.runs.iter().enumerate();
-    let sections = runs.map(|(id, run)| Section::new(id, run, report, wording)).collect::<Vec<_>>();
-    let totals = report.totals();
-    let has_money = report.prices.is_some();
-    let mut heads = vec![("Workload", false), ("Outcome", false), ("Pods", true), ("CPU", true), ("Memory", true)];
-    heads.extend(has_money.then_some(("Money", true)));
-    Page {
-        version: env!("CARGO_PKG_VERSION"),
-        policy: content_security_policy(),
-        style: STYLE,
-        script: SCRIPT,
-        made: minute(report.generated_at),
-        context: report.context.as_deref().map(plain),
-        title: wording.title(report),
-        summary: wording.summary(report),
-        only: sections.first().filter(|_| report.scope == ReportScope::Workload),
-        sections: &sections,
-        heads,
-        has_money,
-        figures: figures(&totals),
-        money: money(report.prices.as_ref(), &totals.change),
-        changed: plural(totals.changed, "workload"),
-        pods: totals.change.pods,
-        notes: notes(report, &totals),
-        unread: report.unread.iter().map(|(workload, why)| unread(workload, why, wording)).collect(),
-    }
-    .render()
+    Page::new(report, Format::Plain).render()
 }
 
 /// The Content-Security-Policy. It allows only the inline style and script, so nothing loads and injected markup is
@@ -98,11 +98,6 @@ fn content_security_policy() -> String {
     )
 }
 
-/// The totals; empty if no workload has new values.
-fn figures(totals: &Totals) -> Vec<Figure> {
-    if totals.changed == 0 { Vec::new() } else { vec![Figure::cpu(&totals.change), Figure::memory(&totals.change)] }
-}
-
 /// Notes that explain the totals.
 fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     let mut notes = Vec::new();
@@ -111,11 +106,10 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
             "Totals are the capacity that the scheduler reserves for the running pods that still have the new values, including their init containers and sidecars."
                 .to_owned(),
         );
-    } else if let (ReportScope::Workload, [run]) = (&report.scope, &report.runs[..]) {
-        notes.push(match &run.effect {
-            RunEffect::Unknown(why) => format!("No total: {}.", reason(*why)),
-            RunEffect::Lost => format!("No total: {LOST}."),
-            RunEffect::Changed(_) | RunEffect::Unchanged => "The pods' requests are unchanged.".to_owned(),
+    } else if let Some(run) = report.single_run() {
+        notes.push(match no_change_reason(&run.effect) {
+            Some(reason) if run.effect != RunEffect::Unchanged => format!("No total: {reason}."),
+            _ => "The pods' requests are unchanged.".to_owned(),
         });
     } else {
         notes.push("No workload has new values, so there is no total.".to_owned());
@@ -124,21 +118,9 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
         notes.push("Only the last run of each workload is counted. Earlier runs are in its details.".to_owned());
     }
     if report.scope != ReportScope::Workload && totals.unknown > 0 {
-        notes.push(format!("{} left out of the totals; the table gives the reason.", workloads_are(totals.unknown)));
+        let workloads_are = subject(totals.unknown, "workload", "is", "are");
+        notes.push(format!("{workloads_are} left out of the totals; the table gives the reason."));
     }
     notes.extend(report.prices.as_ref().map(prices_note));
     notes
-}
-
-fn workloads_are(workloads: usize) -> String {
-    if workloads == 1 { "1 workload is".to_owned() } else { format!("{workloads} workloads are") }
-}
-
-fn unread(workload: &crate::core::model::workload::WorkloadRef, why: &str, wording: ReportWording) -> String {
-    format!(
-        "{} in {}: {}",
-        (wording.quote)(&workload.to_string()),
-        (wording.quote)(&workload.namespace),
-        (wording.quote)(why)
-    )
 }

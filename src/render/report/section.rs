@@ -4,15 +4,16 @@ use jiff::Timestamp;
 
 use super::chart::{Bar, Chart, bars, share};
 use super::figures::{Figure, money, setting};
-use super::wording::{Advice, LOST, ReportWording, before, minute, plain, reason, status_badge, undo};
+use super::wording::{Advice, Format, before, minute, no_change_reason, status_badge, undo};
 use crate::core::evidence::recheck;
 use crate::core::journal::PodDisposition;
 use crate::core::report::{
-    CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue, UnknownEffect,
+    CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue,
 };
 use crate::core::status::history::HistoryEntry;
 use crate::core::usage::{UsageHistory, short_duration};
-use crate::render::rollout::{checks, wording};
+use crate::render::rollout::checks;
+use crate::render::rollout::wording::{outcome_label, preempted_summary};
 use crate::render::term::text::{age, plural, sanitize};
 use crate::render::usage::charts;
 
@@ -43,7 +44,7 @@ pub(crate) struct Section {
     /// What the run did not observe.
     pub gaps: Vec<String>,
     /// Whether new pods get the values, or how to resume an unfinished run.
-    pub new_pods_advice: Option<Advice>,
+    pub next_step: Option<Advice>,
     pub undo: Advice,
     pub facts: Vec<(&'static str, String)>,
     pub others: Vec<OtherRunRow>,
@@ -84,53 +85,44 @@ pub(crate) struct OtherRunRow {
 }
 
 impl Section {
-    pub(crate) fn new(id: usize, run_report: &RunReport, report: &Report, wording: ReportWording) -> Self {
-        let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| (wording.quote)(&crashes));
+    pub(crate) fn new(id: usize, run_report: &RunReport, report: &Report, format: Format) -> Self {
+        let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| format.quote(&crashes));
         // Unhealthy pods get the "Needs attention" badge of an incomplete rollback.
         let status = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
-        let (symbol, word) = status_badge(status);
+        let (symbol, word, class) = status_badge(status);
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
         Self {
             id,
-            name: (wording.quote)(&run_report.workload.name),
-            place: place(run_report, report, wording),
+            name: format.quote(&run_report.workload.name),
+            place: place(run_report, report, format),
             symbol,
             word,
-            class: class(status),
-            outcome: wording.outcome(run_report),
-            cause: wording.cause(run_report).or(crashes),
+            class,
+            outcome: format.outcome(run_report),
+            cause: format.cause(run_report).or(crashes),
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             money: change.and_then(|change| money(report.prices.as_ref(), change)),
             cost_sort_key: change
                 .and_then(|change| report.prices.as_ref()?.saved(change))
                 .map_or(0, |saved| -saved.get_millionths()),
-            unknown: unknown(&run_report.effect),
-            values: values(run_report, wording),
+            unknown: no_change_reason(&run_report.effect),
+            values: values(run_report, format),
             usage: run.started.history.iter().map(usage_section).collect(),
-            charts: run_report.signals.iter().filter_map(|series| Chart::of(series, run_report, wording)).collect(),
+            charts: run_report.signals.iter().filter_map(|series| Chart::of(series, run_report, format)).collect(),
             bars: bars(run_report),
-            settings: settings(run_report, wording),
+            settings: settings(run_report, format),
             rows: match &run_report.pods {
-                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, run_report, wording)).collect(),
+                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, run_report, format)).collect(),
                 ReportPods::Counted(_) => Vec::new(),
             },
-            gaps: run_report.gaps.iter().map(|gap| wording.gap(gap, run_report)).collect(),
-            new_pods_advice: wording.new_pods_advice(&run_report.new_pods).or_else(|| resume(run_report)),
+            gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
+            next_step: format.next_step(run_report),
             undo: undo(&run_report.undo),
-            facts: facts(run_report, report.generated_at, wording),
+            facts: facts(run_report, report.generated_at, format),
             others: others(run_report),
         }
-        .with_step_count(run.started.policy.steps.shares().len())
-    }
-
-    /// Adds the total number of steps if not all were started.
-    fn with_step_count(mut self, total: usize) -> Self {
-        if self.bars.len() < total {
-            self.facts.push(("Steps", format!("{} of {total} started", self.bars.len())));
-        }
-        self
     }
 
     pub(crate) fn chart_height(&self) -> usize {
@@ -138,46 +130,22 @@ impl Section {
     }
 }
 
-const fn class(status: ReportStatus) -> &'static str {
-    match status {
-        ReportStatus::Done => "good",
-        ReportStatus::RollbackIncomplete => "bad",
-        ReportStatus::Stopped | ReportStatus::InProgress | ReportStatus::RolledBack => "attention",
-        ReportStatus::Aborted | ReportStatus::Superseded => "quiet",
-    }
-}
-
-fn place(run: &RunReport, report: &Report, wording: ReportWording) -> String {
+fn place(run: &RunReport, report: &Report, format: Format) -> String {
     let kind = run.workload.kind.singular();
     match report.scope {
-        ReportScope::AllNamespaces => format!("{kind} in {}", (wording.quote)(&run.workload.namespace)),
+        ReportScope::AllNamespaces => format!("{kind} in {}", format.quote(&run.workload.namespace)),
         ReportScope::Workload | ReportScope::Namespace(_) => kind.to_owned(),
     }
 }
 
-fn resume(run: &RunReport) -> Option<Advice> {
-    let command = run.resume.as_deref()?;
-    Some(("To resume the run:".to_owned(), Some(plain(command))))
-}
-
-/// The text shown in place of totals.
-fn unknown(effect: &RunEffect) -> Option<String> {
-    match effect {
-        RunEffect::Changed(_) => None,
-        RunEffect::Unchanged => Some("unchanged".to_owned()),
-        RunEffect::Lost => Some(LOST.to_owned()),
-        RunEffect::Unknown(why) => Some(reason(*why)),
-    }
-}
-
-fn values(run: &RunReport, wording: ReportWording) -> Vec<ValueRow> {
+fn values(run: &RunReport, format: Format) -> Vec<ValueRow> {
     let value_row = |target: &TargetValue| {
         let after = match run.status {
             ReportStatus::RolledBack => format!("as before; {} was tried", target.key.display(target.value)),
             _ => target.key.display(target.value),
         };
         ValueRow {
-            container: (wording.quote)(&target.container),
+            container: format.quote(&target.container),
             setting: setting(target.key),
             before: before(target),
             after,
@@ -194,16 +162,16 @@ fn usage_section(history: &UsageHistory) -> UsageSection {
     }
 }
 
-fn settings(run: &RunReport, wording: ReportWording) -> Vec<String> {
+fn settings(run: &RunReport, format: Format) -> Vec<String> {
     let several = run.history_entry.summary.started.target.len() > 1;
     let label = |target: &TargetValue| {
-        let container = if several { format!("{}: ", (wording.quote)(&target.container)) } else { String::new() };
+        let container = if several { format!("{}: ", format.quote(&target.container)) } else { String::new() };
         format!("{container}{}", setting(target.key))
     };
     run.targets.iter().map(label).collect()
 }
 
-fn pod(row: &PodRow, run: &RunReport, wording: ReportWording) -> Row {
+fn pod(row: &PodRow, run: &RunReport, format: Format) -> Row {
     let (step, note) = match row.disposition {
         PodDisposition::Selected { step } => (share(run, step), ""),
         PodDisposition::Superseded => ("–".to_owned(), "released by this run"),
@@ -221,10 +189,10 @@ fn pod(row: &PodRow, run: &RunReport, wording: ReportWording) -> Row {
     };
     let values = row.before.iter().enumerate().map(|(index, old)| before_and_after(index, *old));
     Row {
-        name: (wording.quote)(&row.name),
+        name: format.quote(&row.name),
         step,
         note: if note.is_empty() && row.now == CurrentPod::Gone { "since deleted" } else { note },
-        values: settings(run, wording).into_iter().zip(values).collect(),
+        values: settings(run, format).into_iter().zip(values).collect(),
         restarts: match &row.now {
             CurrentPod::Present { restarts: 0, .. } => "none".to_owned(),
             CurrentPod::Present { restarts, .. } => restarts.to_string(),
@@ -233,31 +201,31 @@ fn pod(row: &PodRow, run: &RunReport, wording: ReportWording) -> Row {
     }
 }
 
-fn facts(run_report: &RunReport, now: Timestamp, wording: ReportWording) -> Vec<(&'static str, String)> {
+fn facts(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'static str, String)> {
     let run = &run_report.history_entry.summary;
     let took = age(run_report.history_entry.duration(now));
-    let ended = run_report
-        .history_entry
-        .first_ended()
-        .map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {took}", minute(at)));
+    let ended = run_report.history_entry.first_ended();
+    let ended = ended.map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {took}", minute(at)));
     let mut facts = vec![
-        ("Workload", (wording.quote)(&run_report.workload.to_string())),
+        ("Workload", format.quote(&run_report.workload.to_string())),
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Started", minute(run.at)),
         ("Ended", ended),
         ("Checks", checks::lines(run_report.checks).join(", ")),
-        ("By", (wording.quote)(&run.by)),
+        ("By", format.quote(&run.by)),
     ];
-    facts.extend(
-        run.takeovers
-            .iter()
-            .map(|takeover| ("Taken over", format!("{}, {}", (wording.quote)(&takeover.by), minute(takeover.at)))),
-    );
+    for takeover in &run.takeovers {
+        facts.push(("Taken over", format!("{}, {}", format.quote(&takeover.by), minute(takeover.at))));
+    }
     let preempted = Some(&run.preempted).filter(|pods| !pods.is_empty());
-    facts.extend(preempted.map(|pods| ("Preemption", (wording.quote)(&wording::preempted_summary(pods)))));
-    facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", (wording.quote)(reason))));
-    facts.push(("Values from", (wording.quote)(&run.started.origin)));
-    facts.push(("Program", format!("kubectl-kapr {}", (wording.quote)(&run.started.version))));
+    facts.extend(preempted.map(|pods| ("Preemption", format.quote(&preempted_summary(pods)))));
+    facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", format.quote(reason))));
+    facts.push(("Values from", format.quote(&run.started.origin)));
+    facts.push(("Program", format!("kubectl-kapr {}", format.quote(&run.started.version))));
+    let planned_steps = run.started.policy.steps.shares().len();
+    if run.steps.len() < planned_steps {
+        facts.push(("Steps", format!("{} of {planned_steps} started", run.steps.len())));
+    }
     facts
 }
 
@@ -265,16 +233,15 @@ fn others(run: &RunReport) -> Vec<OtherRunRow> {
     let other_run_row = |(entry, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
         run: entry.summary.started.run,
         began: minute(entry.summary.at),
-        word: wording::outcome_label(entry),
+        word: outcome_label(entry),
         effect: match effect {
             RunEffect::Changed(change) => {
                 let [cpu, memory] = [Figure::cpu(change), Figure::memory(change)];
                 format!("{}: CPU {}, memory {}", plural(change.pods, "pod"), cpu.difference, memory.difference)
             }
-            RunEffect::Unchanged | RunEffect::Lost | RunEffect::Unknown(UnknownEffect::Superseded { .. }) => {
-                unknown(effect).unwrap_or_default()
+            RunEffect::Unchanged | RunEffect::Lost | RunEffect::Unknown(_) => {
+                no_change_reason(effect).unwrap_or_default()
             }
-            RunEffect::Unknown(why) => reason(*why),
         },
     };
     run.other_runs.iter().map(other_run_row).collect()

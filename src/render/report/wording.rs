@@ -1,10 +1,9 @@
-//! Report text shared by HTML and Markdown. Text from the cluster passes through `quote`, which sanitizes it for the
-//! format.
+//! Report text shared by HTML and Markdown. Text from the cluster passes through [`Format::quote`].
 
 use jiff::Timestamp;
 
-use super::figures::{self, setting};
-use crate::core::model::resources::ContainerResources;
+use super::figures::{Figure, evaluator_description, setting};
+use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
     RunReport, TargetValue, UnknownEffect,
@@ -14,12 +13,23 @@ use crate::core::rollout::types::outcome::RunOutcome;
 use crate::render::term::text::{self, plural};
 
 /// A sentence and its optional command.
-pub(crate) type Advice = (String, Option<String>);
+pub(crate) struct Advice {
+    pub text: String,
+    pub command: Option<String>,
+}
 
-/// Builds report text with a format-specific sanitizer.
+impl Advice {
+    fn new(text: &str, command: Option<&str>) -> Self {
+        Self { text: text.to_owned(), command: command.map(plain) }
+    }
+}
+
+/// The output format, which decides how text from the cluster is quoted.
 #[derive(Clone, Copy)]
-pub(crate) struct ReportWording {
-    pub quote: fn(&str) -> String,
+pub(crate) enum Format {
+    /// For HTML and JSON, whose writers do their own escaping.
+    Plain,
+    Markdown,
 }
 
 /// `2026-03-01 10:00 UTC`.
@@ -27,51 +37,55 @@ pub(crate) fn minute(at: Timestamp) -> String {
     at.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
-/// The symbol and label for a run's state.
-pub(crate) const fn status_badge(status: ReportStatus) -> (&'static str, &'static str) {
+/// The symbol, label and CSS class for a run's state.
+pub(crate) const fn status_badge(status: ReportStatus) -> (&'static str, &'static str, &'static str) {
     match status {
-        ReportStatus::Done => ("✔", "Done"),
-        ReportStatus::RolledBack => ("↩", "Rolled back"),
-        ReportStatus::RollbackIncomplete => ("✖", "Needs attention"),
-        ReportStatus::Stopped => ("‖", "Stopped"),
-        ReportStatus::InProgress => ("…", "In progress"),
-        ReportStatus::Aborted => ("■", "Aborted"),
-        ReportStatus::Superseded => ("→", "Superseded"),
+        ReportStatus::Done => ("✔", "Done", "good"),
+        ReportStatus::RolledBack => ("↩", "Rolled back", "attention"),
+        ReportStatus::RollbackIncomplete => ("✖", "Needs attention", "bad"),
+        ReportStatus::Stopped => ("‖", "Stopped", "attention"),
+        ReportStatus::InProgress => ("…", "In progress", "attention"),
+        ReportStatus::Aborted => ("■", "Aborted", "quiet"),
+        ReportStatus::Superseded => ("→", "Superseded", "quiet"),
     }
 }
 
 /// `2 cores of CPU instead of 6.4 cores, and …`; `None` if the requests are unchanged.
 fn requests_text(change: &RequestsChange) -> Option<String> {
-    let parts = [figures::Figure::cpu(change), figures::Figure::memory(change)]
-        .into_iter()
-        .filter(figures::Figure::is_changed)
-        .map(|figure| format!("{} of {} instead of {}", figure.after, resource_name(figure.name), figure.before))
-        .collect::<Vec<_>>();
+    let figures = [("CPU", Figure::cpu(change)), ("memory", Figure::memory(change))];
+    let changed = figures.iter().filter(|(_, figure)| figure.is_changed());
+    let parts = changed.map(|(name, figure)| format!("{} of {name} instead of {}", figure.after, figure.before));
+    let parts = parts.collect::<Vec<_>>();
     (!parts.is_empty()).then(|| parts.join(", and "))
 }
 
-fn resource_name(name: &str) -> &str {
-    if name == "CPU" { "CPU" } else { "memory" }
-}
+impl Format {
+    /// Makes text from the cluster safe to include. In Markdown it becomes a code span, where markup, mentions and
+    /// links are inert.
+    pub(crate) fn quote(self, text: &str) -> String {
+        match self {
+            Self::Plain => plain(text),
+            Self::Markdown => code_span(&plain(text)),
+        }
+    }
 
-impl ReportWording {
     fn name(self, run: &RunReport) -> String {
-        (self.quote)(&run.workload.name)
+        self.quote(&run.workload.name)
     }
 
     /// A run's outcome in one or two sentences, without kapr-specific terms.
     pub(crate) fn outcome(self, run_report: &RunReport) -> String {
         let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
         let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
-        let reserved = |change: &RequestsChange| match requests_text(change) {
-            Some(requests) => {
-                format!("The cluster now reserves {requests} for {} of {name}.", plural(change.pods, "pod"))
+        let reserved = |change: &RequestsChange| {
+            let pods = plural(change.pods, "pod");
+            match requests_text(change) {
+                Some(requests) => format!("The cluster now reserves {requests} for {pods} of {name}."),
+                None => format!("The cluster reserves the same capacity as before for {pods} of {name}."),
             }
-            None => format!(
-                "The cluster reserves the same capacity as before for {} of {name}.",
-                plural(change.pods, "pod")
-            ),
         };
+        let is_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
+        let progress = format!("{steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, RunEffect::Changed(change)) => {
                 let tried = if steps > 1 {
@@ -83,9 +97,7 @@ impl ReportWording {
             }
             (ReportStatus::Done, RunEffect::Lost) => format!("The new values of {name} passed every step, but {LOST}."),
             (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
-            (ReportStatus::RolledBack, _)
-                if matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. })) =>
-            {
+            (ReportStatus::RolledBack, _) if is_requested => {
                 let validated =
                     if run_report.history_entry.was_validated() { "had passed every step, and " } else { "" };
                 format!("The change of {name} {validated}was rolled back on request. {ALL_RESTORED}")
@@ -109,40 +121,37 @@ impl ReportWording {
                 }
                 _ => format!("A later run took over before this change of {name} was finished."),
             },
-            (ReportStatus::InProgress, _) => format!("The change of {name} is in progress: {}.", progress(run_report)),
-            (ReportStatus::Stopped, _) => {
-                format!(
-                    "The change of {name} stopped before finishing and needs to be resumed or rolled back: {}.",
-                    progress(run_report)
-                )
-            }
+            (ReportStatus::InProgress, _) => format!("The change of {name} is in progress: {progress}."),
+            (ReportStatus::Stopped, _) => format!(
+                "The change of {name} stopped before finishing and needs to be resumed or rolled back: {progress}."
+            ),
         }
     }
 
     /// The recorded cause of the rollback.
     pub(crate) fn cause(self, run: &RunReport) -> Option<String> {
-        run.history_entry.cause().map(|cause| (self.quote)(&cause.to_string()))
+        run.history_entry.cause().map(|cause| self.quote(&cause.to_string()))
     }
 
     pub(crate) fn title(self, report: &Report) -> String {
         match (&report.scope, &report.runs[..]) {
             (ReportScope::Workload, [run]) => {
-                format!("{} in {}", self.name(run), (self.quote)(&run.workload.namespace))
+                format!("{} in {}", self.name(run), self.quote(&run.workload.namespace))
             }
             (ReportScope::Workload, _) => "Workload".to_owned(),
-            (ReportScope::Namespace(namespace), _) => format!("Workloads in {}", (self.quote)(namespace)),
+            (ReportScope::Namespace(namespace), _) => format!("Workloads in {}", self.quote(namespace)),
             (ReportScope::AllNamespaces, _) => "Workloads in all namespaces".to_owned(),
         }
     }
 
     /// The summary of the whole report.
     pub(crate) fn summary(self, report: &Report) -> String {
-        if let (ReportScope::Workload, [run]) = (&report.scope, &report.runs[..]) {
+        if let Some(run) = report.single_run() {
             return self.outcome(run);
         }
         let totals = report.totals();
         let workloads = report.runs.len() + report.unread.len();
-        let mut out = format!("{} of {} new values.", totals.changed, workloads_have(workloads));
+        let mut out = format!("{} of {} new values.", totals.changed, subject(workloads, "workload", "has", "have"));
         if let Some(requests) = requests_text(&totals.change) {
             out = format!("{out} The cluster now reserves {requests} for their {}.", plural(totals.change.pods, "pod"));
         }
@@ -164,8 +173,7 @@ impl ReportWording {
 
     pub(crate) fn gap(self, gap: &ObservationGap, run: &RunReport) -> String {
         let title = |evaluator: &str| {
-            figures::evaluator_description(evaluator)
-                .map_or_else(|| (self.quote)(evaluator), |(name, _)| name.to_owned())
+            evaluator_description(evaluator).map_or_else(|| self.quote(evaluator), |(name, _)| name.to_owned())
         };
         match gap {
             ObservationGap::NothingMeasured => {
@@ -176,25 +184,25 @@ impl ReportWording {
                 format!("{} passed without a measurement.", plural(*steps, "step"))
             }
             ObservationGap::Inconclusive { evaluator, count, of } => {
-                format!(
-                    "{}: {count} of {} gave no result, which never counts as a pass.",
-                    title(evaluator),
-                    plural(*of, "measurement")
-                )
+                let (title, of) = (title(evaluator), plural(*of, "measurement"));
+                format!("{title}: {count} of {of} gave no result, which never counts as a pass.")
             }
-            ObservationGap::NoControl { evaluator, count, of } => format!(
-                "{}: in {count} of {} there were no unchanged pods left to compare with.",
-                title(evaluator),
-                plural(*of, "measurement")
-            ),
+            ObservationGap::NoControl { evaluator, count, of } => {
+                let (title, of) = (title(evaluator), plural(*of, "measurement"));
+                format!("{title}: in {count} of {of} there were no unchanged pods left to compare with.")
+            }
             ObservationGap::Excluded(pods) => {
-                format!("{} left out: {}.", pods_were(pods.len()), self.name_list(pods.iter().map(AsRef::as_ref)))
+                format!(
+                    "{} left out: {}.",
+                    subject(pods.len(), "pod", "was", "were"),
+                    self.name_list(pods.iter().map(AsRef::as_ref))
+                )
             }
             ObservationGap::WithoutValues { pods, of } => {
                 format!("{pods} of the {} now running do not have the new values.", plural(*of, "pod"))
             }
             ObservationGap::PodsNotRead(why) => {
-                format!("The current pod state could not be read: {}", (self.quote)(why))
+                format!("The current pod state could not be read: {}", self.quote(why))
             }
             ObservationGap::PodsNotRecorded => {
                 "Per-pod details are recorded only for the last run; this run has only pod counts.".to_owned()
@@ -209,36 +217,31 @@ impl ReportWording {
         }
     }
 
-    /// Whether new pods get the values, and the command that persists them.
-    pub(crate) fn new_pods_advice(self, new_pods_advice: &NewPodValues) -> Option<Advice> {
-        match new_pods_advice {
-            NewPodValues::NotApplicable => None,
-            NewPodValues::NotKnown => Some(("It is unknown whether new pods get these values.".to_owned(), None)),
-            NewPodValues::InTemplate => {
-                Some(("New pods also get these values: the template has them.".to_owned(), None))
-            }
-            NewPodValues::WithNextDeploy => Some((
-                "The next deploy writes these values into the template. Until then, new pods may get the old ones."
-                    .to_owned(),
+    /// Whether new pods get the values and the command that persists them, or how to resume an unfinished run.
+    pub(crate) fn next_step(self, run: &RunReport) -> Option<Advice> {
+        Some(match &run.new_pods {
+            NewPodValues::NotApplicable => Advice::new("To resume the run:", Some(run.resume.as_deref()?)),
+            NewPodValues::NotKnown => Advice::new("It is unknown whether new pods get these values.", None),
+            NewPodValues::InTemplate => Advice::new("New pods also get these values: the template has them.", None),
+            NewPodValues::WithNextDeploy => Advice::new(
+                "The next deploy writes these values into the template. Until then, new pods may get the old ones.",
                 None,
-            )),
+            ),
             NewPodValues::OnThesePodsOnly { template_values, keep } => {
                 let old =
                     if template_values.is_empty() { "old values".to_owned() } else { self.values(template_values) };
-                Some((
-                    format!(
-                        "Only the running pods have these values. New pods, such as those of the next deploy, get {old}. To keep the new values:"
-                    ),
-                    Some(plain(keep)),
-                ))
+                let text = format!(
+                    "Only the running pods have these values. New pods, such as those of the next deploy, get {old}. To keep the new values:"
+                );
+                Advice::new(&text, Some(keep))
             }
-        }
+        })
     }
 
     /// `CPU request 250m, memory limit 192Mi`, with the container where there are several.
     fn values(self, values: &ContainerResources) -> String {
-        let describe = |(name, resources): (&String, &crate::core::model::resources::Resources)| {
-            let container = if values.len() > 1 { format!("{}: ", (self.quote)(name)) } else { String::new() };
+        let describe = |(name, resources): (&String, &Resources)| {
+            let container = if values.len() > 1 { format!("{}: ", self.quote(name)) } else { String::new() };
             let resources = resources.present().map(|(key, value)| format!("{} {}", setting(key), key.display(value)));
             format!("{container}{}", resources.collect::<Vec<_>>().join(", "))
         };
@@ -248,14 +251,20 @@ impl ReportWording {
     /// The first few names, and a count of the rest.
     fn name_list<'a>(self, names: impl ExactSizeIterator<Item = &'a str>) -> String {
         let total = names.len();
-        let named = names.take(MAX_PODS).map(self.quote).collect::<Vec<_>>().join(", ");
+        let named = names.take(MAX_PODS).map(|name| self.quote(name)).collect::<Vec<_>>().join(", ");
         if total > MAX_PODS { format!("{named} and {} more", total - MAX_PODS) } else { named }
     }
 }
 
-/// Why a workload is excluded from the totals.
-pub(crate) fn reason(why: UnknownEffect) -> String {
-    match why {
+/// The text shown in place of a run's change in requests; `None` if there is a change to show.
+pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
+    let unknown = match effect {
+        RunEffect::Changed(_) => return None,
+        RunEffect::Unchanged => return Some("unchanged".to_owned()),
+        RunEffect::Lost => return Some(LOST.to_owned()),
+        RunEffect::Unknown(unknown) => *unknown,
+    };
+    Some(match unknown {
         UnknownEffect::Unfinished => "not finished".to_owned(),
         UnknownEffect::Superseded { by_run } => format!("run {by_run} took over"),
         UnknownEffect::NotRestored { pods } => format!("{} could not be restored", plural(pods, "pod")),
@@ -264,21 +273,22 @@ pub(crate) fn reason(why: UnknownEffect) -> String {
         UnknownEffect::MixedBaselines { at_target, touched } => {
             format!("{at_target} of {touched} pods were resized, and the baselines differ between pods")
         }
-    }
+    })
 }
 
 pub(crate) fn undo(undo: &RollbackOption) -> Advice {
-    match undo {
+    let text = match undo {
         RollbackOption::Command(command) => {
-            ("To restore every pod's values from before this run:".to_owned(), Some(plain(command)))
+            return Advice::new("To restore every pod's values from before this run:", Some(command));
         }
-        RollbackOption::Nothing => ("There is nothing to undo: the old values are back.".to_owned(), None),
-        RollbackOption::LaterRun(later) => (format!("Only the last run (run {later}) can be undone."), None),
+        RollbackOption::Nothing => "There is nothing to undo: the old values are back.",
+        RollbackOption::LaterRun(later) => &format!("Only the last run (run {later}) can be undone."),
         RollbackOption::InTemplate => {
-            ("The template has the values now. To undo them, deploy a manifest with the old ones.".to_owned(), None)
+            "The template has the values now. To undo them, deploy a manifest with the old ones."
         }
-        RollbackOption::WorkloadGone => ("The workload no longer exists.".to_owned(), None),
-    }
+        RollbackOption::WorkloadGone => "The workload no longer exists.",
+    };
+    Advice::new(text, None)
 }
 
 /// The note on the prices used.
@@ -292,7 +302,7 @@ pub(crate) fn prices_note(prices: &Prices) -> String {
 }
 
 /// Why a validated run is excluded from the totals.
-pub(crate) const LOST: &str = "no running pod has the values any more";
+const LOST: &str = "no running pod has the values any more";
 
 /// The sentence for a complete rollback.
 const ALL_RESTORED: &str = "Every resized pod has its old values again.";
@@ -314,18 +324,9 @@ pub(crate) fn before(target: &TargetValue) -> String {
     }
 }
 
-fn progress(run_report: &RunReport) -> String {
-    let run = &run_report.history_entry.summary;
-    let passed = run.steps.iter().filter(|step| step.passed.is_some()).count();
-    format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"))
-}
-
-fn workloads_have(count: usize) -> String {
-    if count == 1 { "1 workload has".to_owned() } else { format!("{count} workloads have") }
-}
-
-fn pods_were(pods: usize) -> String {
-    if pods == 1 { "1 pod was".to_owned() } else { format!("{pods} pods were") }
+/// A counted noun with the matching form of its verb: `1 pod was`, `2 pods were`.
+pub(crate) fn subject(count: usize, noun: &str, one: &str, many: &str) -> String {
+    format!("{} {}", plural(count, noun), if count == 1 { one } else { many })
 }
 
 /// `a, b and c`.
@@ -339,4 +340,12 @@ fn join_with_and(parts: &[String]) -> String {
 /// Escapes terminal control characters. The template does the HTML escaping.
 pub(crate) fn plain(text: &str) -> String {
     text::sanitize(text).into_owned()
+}
+
+/// A Markdown code span whose fence is longer than any run of backticks in the text.
+fn code_span(text: &str) -> String {
+    let longest_run = text.split(|c| c != '`').map(str::len).max().unwrap_or(0);
+    let fence = "`".repeat(longest_run + 1);
+    let padding = if text.starts_with('`') || text.ends_with('`') || text.is_empty() { " " } else { "" };
+    format!("{fence}{padding}{text}{padding}{fence}")
 }
