@@ -94,7 +94,7 @@ async fn workload_report(args: &ReportArgs, session: &Session, reference: &Workl
     }
     let WorkloadRecord { record, holder } = read_workload_record(session, reference).await?;
     let live = live(session, reference, &record).await;
-    let inputs = ReportInputs { workload: reference, record: &record, operator: &holder, live: &live };
+    let inputs = ReportInputs { workload: reference, record: &record, holder: &holder, live: &live };
     let run_report = RunReport::of(inputs, args.run, session.clock.now())
         .map_err(|recorded_runs| no_run_error(reference, args.run, &recorded_runs))?;
     Ok(report(args, session, ReportScope::Workload, vec![run_report], Vec::new()))
@@ -128,8 +128,8 @@ async fn list_report(args: &ReportArgs, session: &Session) -> CommandResult<Repo
     }
     let live_workloads = records.iter().map(|(workload, record, _)| live(session, workload, record));
     let live_workloads = stream::iter(live_workloads).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
-    for ((workload, record, operator), live) in records.iter().zip(&live_workloads) {
-        let inputs = ReportInputs { workload, record, operator, live };
+    for ((workload, record, holder), live) in records.iter().zip(&live_workloads) {
+        let inputs = ReportInputs { workload, record, holder, live };
         // A record may have no run, for example only denied revisions.
         runs.extend(RunReport::of(inputs, None, session.clock.now()));
     }

@@ -23,7 +23,6 @@ pub(crate) struct EvictionCache {
 struct CachedTargetPod {
     /// `None` once the pod is gone.
     pod: Option<TargetPod>,
-    /// When the pod terminated.
     terminated_at: Option<Timestamp>,
 }
 
@@ -73,17 +72,16 @@ impl EvictionCache {
         if is_stale {
             return;
         }
-        let ended = pod.terminated.as_ref().map(|ended| ended_at(&pod, ended.at, now));
-        let terminated_at = known.and_then(|known| known.terminated_at).or(ended);
+        let observed_at = pod.terminated.as_ref().map(|termination| termination_time(&pod, termination.at, now));
+        let terminated_at = known.and_then(|known| known.terminated_at).or(observed_at);
         self.pods.insert(uid, CachedTargetPod { pod: Some(pod), terminated_at });
     }
 
-    /// Marks a pod as gone.
     pub(crate) fn remove_pod(&mut self, uid: &PodUid, now: Timestamp) {
         let known = self.pods.get(uid);
         let terminated_at = known.and_then(|known| known.terminated_at).or_else(|| {
             let last = known.and_then(|known| known.pod.as_ref());
-            Some(last.map_or(now, |pod| ended_at(pod, None, now)))
+            Some(last.map_or(now, |pod| termination_time(pod, None, now)))
         });
         self.pods.insert(uid.clone(), CachedTargetPod { pod: None, terminated_at });
     }
@@ -218,7 +216,7 @@ fn is_older(version: &str, than: &str) -> bool {
 }
 
 /// The later of the last container's exit and the end of the grace period; `now` if that is unknown or in the future.
-fn ended_at(pod: &TargetPod, last_exit: Option<Timestamp>, now: Timestamp) -> Timestamp {
+fn termination_time(pod: &TargetPod, last_exit: Option<Timestamp>, now: Timestamp) -> Timestamp {
     let latest = last_exit.into_iter().chain(pod.deleting_at).max();
     latest.filter(|at| *at <= now).unwrap_or(now)
 }

@@ -53,7 +53,7 @@ pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> Ev
 /// Whether no controller appears to be running: work that controllers do at once is pending, or only kapr has driven
 /// this eviction. If this persists, the cluster has no controllers.
 pub(crate) fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
-    let unanswered = observation.requests.iter().any(|request| {
+    let is_unobserved = observation.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
     let awaits_controller = |active: &ResponderView| {
@@ -62,7 +62,7 @@ pub(crate) fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
     };
     let mut open = observation.open_evictions().peekable();
     let is_driven_only_by_kapr = open.peek().is_some() && other_drivers(observation).is_empty();
-    unanswered || is_driven_only_by_kapr || open.filter_map(EvictionView::active).any(awaits_controller)
+    is_unobserved || is_driven_only_by_kapr || open.filter_map(EvictionView::active).any(awaits_controller)
 }
 
 /// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.

@@ -20,10 +20,9 @@ pub enum Event {
     Started(Started),
     /// A pod's eviction changed.
     Pod(Box<PodEvent>),
-    /// The mode changed.
+    /// The mode changed, for the reason in `message`.
     Mode {
         mode: Mode,
-        /// The reason.
         message: String,
     },
     /// An informational message or warning.

@@ -1,4 +1,4 @@
-//! The core's views of `lifecycle.k8s.io` objects and their target pods.
+//! Views of `lifecycle.k8s.io` objects and their target pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -201,7 +201,6 @@ impl EvictionView {
         self.conditions.is_final()
     }
 
-    /// The active responder.
     pub fn active(&self) -> Option<&ResponderView> {
         self.responders.iter().find(|responder| responder.state == ResponderState::Active)
     }

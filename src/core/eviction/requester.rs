@@ -220,7 +220,7 @@ impl PodEviction {
         let outcome = match observation.pod {
             None => PodEvictionOutcome::Evicted,
             Some(pod) if pod.deleting_at.is_none() => {
-                let phase = pod.terminated.as_ref().map_or("ended", |ended| ended.phase);
+                let phase = pod.terminated.as_ref().map_or("ended", |termination| termination.phase);
                 PodEvictionOutcome::Terminated { message: format!("it had already terminated ({phase})") }
             }
             Some(_) if waited < DELETION_TIMEOUT => {

@@ -17,8 +17,8 @@ pub(crate) fn orphaned_requests<'a>(
     operator: &'a str,
 ) -> impl Iterator<Item = &'a RequestView> {
     requests.iter().filter(move |request| {
-        let is_ours = &*request.requester == REQUESTER && request_name(&request.target, operator) == request.name;
-        is_ours && !pods.iter().any(|pod| pod.target.uid == request.target.uid)
+        let is_own = &*request.requester == REQUESTER && request_name(&request.target, operator) == request.name;
+        is_own && !pods.iter().any(|pod| pod.target.uid == request.target.uid)
     })
 }
 

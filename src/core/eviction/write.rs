@@ -99,7 +99,7 @@ pub struct EvictionStatusPatch {
 /// A responder's complete status entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ResponderReport {
-    /// The responder.
+    /// The responder's name.
     pub name: Box<str>,
     /// The controller owns this field. The imperative evictor repeats the controller's value; other responders omit it.
     pub started_at: Option<Timestamp>,

@@ -20,7 +20,7 @@ use crate::core::status::{LeaseHolder, command, next_verbs};
 pub(crate) struct ReportInputs<'a> {
     pub workload: &'a WorkloadRef,
     pub record: &'a Record,
-    pub operator: &'a LeaseHolder,
+    pub holder: &'a LeaseHolder,
     pub live: &'a LiveWorkload,
 }
 
@@ -34,7 +34,7 @@ pub(crate) struct RunReport {
     pub unhealthy: Vec<UnhealthyPod>,
     pub effect: RunEffect,
     pub targets: Vec<TargetValue>,
-    pub signals: Vec<EvaluatorMeasurements>,
+    pub series: Vec<EvaluatorMeasurements>,
     pub pods: ReportPods,
     pub gaps: Vec<ObservationGap>,
     pub new_pods: NewPodValues,
@@ -143,8 +143,8 @@ pub(crate) enum RollbackOption {
 
 impl RunReport {
     /// The report of the given run, or of the last one. `Err` lists the recorded run numbers.
-    pub(crate) fn of(source: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
-        let mut entries = history_entries(source.record, source.operator, now);
+    pub(crate) fn of(inputs: ReportInputs<'_>, run: Option<u32>, now: jiff::Timestamp) -> Result<Self, Vec<u32>> {
+        let mut entries = history_entries(inputs.record, inputs.holder, now);
         let numbers = entries.iter().map(|entry| entry.summary.started.run).collect::<Vec<_>>();
         let index = match run {
             Some(run) => numbers.iter().position(|number| *number == run),
@@ -152,43 +152,43 @@ impl RunReport {
         };
         let Some(index) = index else { return Err(numbers) };
         let (history_entry, number) = (entries.remove(index), numbers[index]);
-        let last = source.record.run.as_ref().filter(|last| last.started.run == number);
-        let later = source.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number);
+        let last = inputs.record.run.as_ref().filter(|last| last.started.run == number);
+        let later = inputs.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number);
         let targets = target_values(&history_entry);
-        let status = ReportStatus::of(&history_entry, source.operator);
+        let status = ReportStatus::of(&history_entry, inputs.holder);
         let pods = match last {
-            Some(run) => ReportPods::Listed(pod_rows(run, &targets, source.live)),
+            Some(run) => ReportPods::Listed(pod_rows(run, &targets, inputs.live)),
             None => ReportPods::Counted(history_entry.pods()),
         };
-        let signals = measurements_by_evaluator(&history_entry.summary.steps);
-        let mut gaps = analysis_gaps(&history_entry, &signals);
-        gaps.extend(pod_gaps(&pods, status, &targets, source.live));
+        let series = measurements_by_evaluator(&history_entry.summary.steps);
+        let mut gaps = analysis_gaps(&history_entry, &series);
+        gaps.extend(pod_gaps(&pods, status, &targets, inputs.live));
         gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
         let validated = last.filter(|_| status == ReportStatus::Done);
-        let unhealthy = match source.live {
+        let unhealthy = match inputs.live {
             LiveWorkload::Present { pods, .. } if validated.is_some() => {
-                recheck::since_validation(source.record, pods.values(), now)
+                recheck::since_validation(inputs.record, pods.values(), now)
             }
             LiveWorkload::Present { .. } | LiveWorkload::Gone | LiveWorkload::Unreadable(_) => Vec::new(),
         };
         Ok(Self {
             checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
             unhealthy,
-            workload: source.workload.clone(),
-            effect: RunEffect::current(&history_entry, last, source.live),
+            workload: inputs.workload.clone(),
+            effect: RunEffect::current(&history_entry, last, inputs.live),
             gaps,
-            new_pods: validated.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, source)),
-            undo: rollback_option(status, later, source),
+            new_pods: validated.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
+            undo: rollback_option(status, later, inputs),
             until: history_entry
                 .first_ended()
                 .or(last.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
-            resume: (status == ReportStatus::Stopped).then(|| command("resume", source.workload)),
+            resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload)),
             other_runs: entries.into_iter().rev().map(|entry| (entry.clone(), RunEffect::at_end(&entry))).collect(),
             history_entry,
             status,
             targets,
-            signals,
+            series,
             pods,
         })
     }
@@ -232,20 +232,20 @@ fn target_values(history_entry: &HistoryEntry) -> Vec<TargetValue> {
 }
 
 fn measurements_by_evaluator(steps: &[StepRecord]) -> Vec<EvaluatorMeasurements> {
-    let mut signals = Vec::<EvaluatorMeasurements>::new();
+    let mut series = Vec::<EvaluatorMeasurements>::new();
     for step in steps {
         for measurement in &step.measurements {
             let (evaluator, entry) = (measurement.evaluator.clone(), (step.step, measurement.clone()));
-            match signals.iter_mut().find(|signal| signal.evaluator == evaluator) {
-                Some(signal) => signal.measurements.push(entry),
-                None => signals.push(EvaluatorMeasurements { evaluator, measurements: vec![entry] }),
+            match series.iter_mut().find(|known| known.evaluator == evaluator) {
+                Some(known) => known.measurements.push(entry),
+                None => series.push(EvaluatorMeasurements { evaluator, measurements: vec![entry] }),
             }
         }
     }
-    signals
+    series
 }
 
-fn analysis_gaps(history_entry: &HistoryEntry, signals: &[EvaluatorMeasurements]) -> Vec<ObservationGap> {
+fn analysis_gaps(history_entry: &HistoryEntry, series: &[EvaluatorMeasurements]) -> Vec<ObservationGap> {
     let run = &history_entry.summary;
     let mut gaps = Vec::new();
     if run.started.policy.analysis.evaluators.is_empty() {
@@ -254,7 +254,7 @@ fn analysis_gaps(history_entry: &HistoryEntry, signals: &[EvaluatorMeasurements]
         let unmeasured = run.steps.iter().filter(|step| step.passed.is_some() && step.measurements.is_empty()).count();
         gaps.extend((unmeasured > 0).then_some(ObservationGap::StepsNotMeasured(unmeasured)));
     }
-    gaps.extend(signals.iter().flat_map(measurement_gaps));
+    gaps.extend(series.iter().flat_map(measurement_gaps));
     gaps
 }
 
@@ -289,13 +289,13 @@ const fn is_excluded(row: &PodRow) -> bool {
 /// Evaluators that use a control group.
 const USES_CONTROL_GROUP: [&str; 2] = [cpu_throttling::NAME, cpu_pressure::NAME];
 
-fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
-    let of = signal.measurements.len();
+fn measurement_gaps(series: &EvaluatorMeasurements) -> Vec<ObservationGap> {
+    let of = series.measurements.len();
     let count = |predicate: fn(&Measurement) -> bool| {
-        signal.measurements.iter().filter(|(_, measurement)| predicate(measurement)).count()
+        series.measurements.iter().filter(|(_, measurement)| predicate(measurement)).count()
     };
     let mut gaps = Vec::new();
-    let evaluator = || signal.evaluator.clone();
+    let evaluator = || series.evaluator.clone();
     let inconclusive = count(|measurement| match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Inconclusive { .. }) | MeasurementOutcome::Error { .. } => true,
         MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => false,
@@ -304,40 +304,40 @@ fn measurement_gaps(signal: &EvaluatorMeasurements) -> Vec<ObservationGap> {
         gaps.push(ObservationGap::Inconclusive { evaluator: evaluator(), count: inconclusive, of });
     }
     let without_control = count(|measurement| measurement.control.is_empty() && !measurement.canary.is_empty());
-    if without_control > 0 && USES_CONTROL_GROUP.contains(&signal.evaluator.as_str()) {
+    if without_control > 0 && USES_CONTROL_GROUP.contains(&series.evaluator.as_str()) {
         gaps.push(ObservationGap::NoControl { evaluator: evaluator(), count: without_control, of });
     }
     gaps
 }
 
 /// Whether new pods get the values of a validated run.
-fn new_pod_values(run: &Run, source: ReportInputs<'_>) -> NewPodValues {
-    let (template, managed_by) = match source.live {
+fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
+    let (template, managed_by) = match inputs.live {
         LiveWorkload::Present { template, managed_by, .. } => (template, *managed_by),
         LiveWorkload::Unreadable(_) => return NewPodValues::NotKnown,
         LiveWorkload::Gone => return NewPodValues::NotApplicable,
     };
-    let persistence = source.record.compacted.persistence.as_ref();
+    let persistence = inputs.record.compacted.persistence.as_ref();
     if resources::contains_values(template, &run.started.target) {
         NewPodValues::InTemplate
     } else if persistence.is_some_and(|persistence| persistence.run == run.started.run && persistence.is_pending()) {
         NewPodValues::WithNextDeploy
     } else {
         let template_values = resources::template_differences(&run.started.target, template);
-        let verb = next_verbs(source.workload, managed_by, run, source.operator).first().copied();
-        NewPodValues::OnThesePodsOnly { template_values, keep: command(verb.unwrap_or("adopt"), source.workload) }
+        let verb = next_verbs(inputs.workload, managed_by, run, inputs.holder).first().copied();
+        NewPodValues::OnThesePodsOnly { template_values, keep: command(verb.unwrap_or("adopt"), inputs.workload) }
     }
 }
 
-fn rollback_option(status: ReportStatus, later: Option<u32>, source: ReportInputs<'_>) -> RollbackOption {
-    if *source.live == LiveWorkload::Gone {
+fn rollback_option(status: ReportStatus, later: Option<u32>, inputs: ReportInputs<'_>) -> RollbackOption {
+    if *inputs.live == LiveWorkload::Gone {
         RollbackOption::WorkloadGone
     } else if status == ReportStatus::RolledBack {
         RollbackOption::Nothing
     } else if let Some(later) = later {
         RollbackOption::LaterRun(later)
-    } else if source.record.run.as_ref().is_some_and(can_roll_back) {
-        RollbackOption::Command(command("rollback", source.workload))
+    } else if inputs.record.run.as_ref().is_some_and(can_roll_back) {
+        RollbackOption::Command(command("rollback", inputs.workload))
     } else {
         RollbackOption::InTemplate
     }

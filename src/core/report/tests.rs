@@ -68,8 +68,8 @@ fn workload() -> WorkloadRef {
 }
 
 fn report_of(record: &Record, live: &LiveWorkload) -> RunReport {
-    let source = ReportInputs { workload: &workload(), record, operator: &LeaseHolder::Vacant, live };
-    RunReport::of(source, None, at(100)).unwrap()
+    let inputs = ReportInputs { workload: &workload(), record, holder: &LeaseHolder::Vacant, live };
+    RunReport::of(inputs, None, at(100)).unwrap()
 }
 
 fn unreadable() -> LiveWorkload {
@@ -256,12 +256,12 @@ fn an_earlier_run_is_reported_from_its_summary() {
     let append = |entry| Append { schema: SCHEMA, at: at(50), by: "bob@desk".into(), entries: vec![entry] };
     record = record.append(append(Entry::RunStarted(Box::new(second)))).unwrap();
     let live = Arc::new(unreadable());
-    let source = ReportInputs { workload: &workload(), record: &record, operator: &LeaseHolder::Vacant, live: &live };
-    let first = RunReport::of(source, Some(1), at(100)).unwrap();
+    let inputs = ReportInputs { workload: &workload(), record: &record, holder: &LeaseHolder::Vacant, live: &live };
+    let first = RunReport::of(inputs, Some(1), at(100)).unwrap();
     assert_eq!((&first.pods, &first.undo), (&ReportPods::Counted(2), &RollbackOption::LaterRun(2)));
     assert!(first.gaps.contains(&ObservationGap::PodsNotRecorded));
     assert_eq!(first.effect, RunEffect::Unknown(UnknownEffect::PodsNotRead));
-    assert_eq!(RunReport::of(source, Some(7), at(100)), Err(vec![1, 2]));
+    assert_eq!(RunReport::of(inputs, Some(7), at(100)), Err(vec![1, 2]));
 }
 
 fn add_init_container(pod: &mut PodView) {

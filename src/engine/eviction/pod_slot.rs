@@ -23,8 +23,7 @@ const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
 
 pub(super) struct PodSlot {
     pub eviction: PodEviction,
-    /// A write is in flight.
-    pub busy: bool,
+    pub is_writing: bool,
     /// An event arrived since the last reconcile.
     pub dirty: bool,
     /// When to reconcile if no event arrives.
@@ -39,15 +38,14 @@ pub(super) struct PodSlot {
     pub budgets: Vec<BudgetView>,
     /// When the PDBs were last requested.
     pub budgets_polled_at: Option<Timestamp>,
-    /// The last event that was emitted for the pod.
-    pub last: Option<PodEvent>,
+    pub last_event: Option<PodEvent>,
 }
 
 impl PodSlot {
     pub(super) const fn new(eviction: PodEviction) -> Self {
         Self {
             eviction,
-            busy: false,
+            is_writing: false,
             dirty: true,
             requeue_at: None,
             backoff_until: None,
@@ -56,7 +54,7 @@ impl PodSlot {
             stalled_since: None,
             budgets: Vec::new(),
             budgets_polled_at: None,
-            last: None,
+            last_event: None,
         }
     }
 
@@ -69,12 +67,12 @@ impl PodSlot {
     /// Whether to reconcile now.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
         let is_backing_off = self.backoff_until.is_some_and(|until| now < until);
-        !self.busy && !is_backing_off && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
+        !self.is_writing && !is_backing_off && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
     }
 
     /// Whether no writes remain. Cleanup writes are retried a limited number of times.
     pub(super) fn is_finished(&self) -> bool {
-        self.eviction.is_finished() && !self.busy && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
+        self.eviction.is_finished() && !self.is_writing && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
     }
 
     /// Whether the pod's eviction has completed.
@@ -84,7 +82,7 @@ impl PodSlot {
 
     /// The next requeue time.
     pub(super) fn next_reconcile(&self) -> Option<Timestamp> {
-        if self.busy {
+        if self.is_writing {
             return None;
         }
         match self.backoff_until {
@@ -115,7 +113,7 @@ impl PodSlot {
             DesiredEviction::Finished(outcome) => outcome.clone(),
             DesiredEviction::Queued | DesiredEviction::Evict => not_evicted("its eviction had not started"),
             // No request was created.
-            DesiredEviction::Withdraw { reason, .. } if self.last.is_none() => not_evicted(reason),
+            DesiredEviction::Withdraw { reason, .. } if self.last_event.is_none() => not_evicted(reason),
             DesiredEviction::Withdraw { .. } if mode == Mode::Api => not_evicted(unconfirmed),
             DesiredEviction::Withdraw { .. } => {
                 let command = format!("kubectl delete evictionrequest {} -n {namespace}", self.eviction.request_name);
@@ -123,6 +121,6 @@ impl PodSlot {
             }
         };
         let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());
-        PodResult { name, uid, node: self.last.as_ref().and_then(|last| last.node.clone()), outcome }
+        PodResult { name, uid, node: self.last_event.as_ref().and_then(|last| last.node.clone()), outcome }
     }
 }

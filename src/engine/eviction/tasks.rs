@@ -38,7 +38,8 @@ pub struct EvictionTasks<L> {
 impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<L> {
     fn begin(&self, target: Target) {
         let (stop_sender, mut stops) = mpsc::unbounded_channel();
-        let (lifecycle, clock, report) = (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
+        let (lifecycle, clock, on_event) =
+            (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
         let (namespace, operator) = (self.namespace.clone(), self.operator.clone());
         let task = tokio::spawn(async move {
             // Never assume that the API is absent: that would skip the pod's responders.
@@ -58,7 +59,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 stops,
             };
             let runner = EvictionRunner { lifecycle: &lifecycle, clock: &*clock, namespace, operator, context: None };
-            runner.evict(spec, &mut |at, event| report(at, event)).await;
+            runner.evict(spec, &mut |at, event| on_event(at, event)).await;
         });
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((stop_sender, task));
     }

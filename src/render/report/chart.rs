@@ -28,9 +28,9 @@ pub(crate) struct Dot {
 /// One evaluator's canary and control values over the run.
 pub(crate) struct Chart {
     pub title: String,
-    pub about: String,
+    pub description: String,
     /// Alternative text for screen readers.
-    pub text: String,
+    pub alt_text: String,
     pub grid: Vec<(i64, String)>,
     pub threshold: (i64, String),
     pub canary: Vec<Dot>,
@@ -39,11 +39,11 @@ pub(crate) struct Chart {
     pub canary_lines: Vec<[Dot; 2]>,
     pub control_lines: Vec<[Dot; 2]>,
     /// The values of individual pods.
-    pub single: Vec<Dot>,
+    pub pod_values: Vec<Dot>,
     /// The x positions of measurements without a canary value.
-    pub blanks: Vec<String>,
+    pub missing: Vec<String>,
     /// Whether there was a control group.
-    pub is_compared: bool,
+    pub has_control: bool,
     pub steps: Vec<(String, String)>,
     pub from: String,
     pub to: String,
@@ -55,7 +55,7 @@ pub(crate) struct MeasurementRow {
     pub time: String,
     pub step: String,
     pub verdict: &'static str,
-    pub why: String,
+    pub reason: String,
     pub canary: String,
     pub control: String,
 }
@@ -114,33 +114,33 @@ impl Chart {
         let (low, high) = values.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
         let scale = Scale { low, high: high.saturating_add((high - low) / 8).max(low + 10_000) };
         let dot = |at: Timestamp, value: Decimal| Dot { x: x(at), y: scale.y(value) };
-        let (mut canary, mut control, mut blanks, mut rows) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let (mut canary, mut control, mut missing, mut rows) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for (step, measurement) in measurements {
             canary.push(measurement.canary.mean.map(|mean| dot(measurement.at, mean)));
             control.push(measurement.control.mean.map(|mean| dot(measurement.at, mean)));
-            blanks.extend(measurement.canary.mean.is_none().then(|| x(measurement.at)));
-            rows.push(row(series, measurement, share(run, *step), format));
+            missing.extend(measurement.canary.mean.is_none().then(|| x(measurement.at)));
+            rows.push(row(series, measurement, step_label(run, *step), format));
         }
         let name = &series.evaluator;
-        let (title, about) = evaluator_description(name).map_or_else(
+        let (title, description) = evaluator_description(name).map_or_else(
             || (format.quote(name), "The result of your custom query.".to_owned()),
-            |(title, about)| (title.to_owned(), about.to_owned()),
+            |(title, description)| (title.to_owned(), description.to_owned()),
         );
         let grid = scale.grid().into_iter().map(Decimal::millionths);
         Some(Self {
-            text: alt_text(series, &title),
+            alt_text: alt_text(series, &title),
             title,
-            about,
+            description,
             grid: grid.map(|value| (scale.y(value), format_value(name, value))).collect(),
             threshold: (scale.y(threshold), format!("threshold {}", format_value(name, threshold))),
-            is_compared: control.iter().any(Option::is_some),
+            has_control: control.iter().any(Option::is_some),
             canary_lines: lines(&canary),
             control_lines: lines(&control),
-            blanks,
+            missing,
             canary: canary.into_iter().flatten().collect(),
             control: control.into_iter().flatten().collect(),
-            single: pod_values.map(|(at, value)| dot(at, value)).collect(),
-            steps: step_labels(series, run, from, to),
+            pod_values: pod_values.map(|(at, value)| dot(at, value)).collect(),
+            steps: step_markers(series, run, from, to),
             from: minute(from),
             to: end_label(from, to),
             rows,
@@ -159,7 +159,7 @@ fn end_label(from: Timestamp, to: Timestamp) -> String {
 }
 
 /// Labels at each step's first measurement, skipping those that would overlap.
-fn step_labels(
+fn step_markers(
     series: &EvaluatorMeasurements,
     run: &RunReport,
     from: Timestamp,
@@ -169,7 +169,7 @@ fn step_labels(
     for (step, measurement) in &series.measurements {
         let at = x_position(measurement.at, [from, to], MARGIN);
         if last_step != Some(*step) && at >= next_free_x {
-            labels.push((percent(at), share(run, *step)));
+            labels.push((percent(at), step_label(run, *step)));
             next_free_x = at + 120;
         }
         last_step = Some(*step);
@@ -182,12 +182,12 @@ fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
 }
 
 /// The step's share of pods, as a label.
-pub(crate) fn share(run: &RunReport, step: usize) -> String {
+pub(crate) fn step_label(run: &RunReport, step: usize) -> String {
     let shares = run.history_entry.summary.started.policy.steps.shares();
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
 }
 
-fn value(series: &EvaluatorMeasurements, stats: &GroupStats) -> String {
+fn group_value(series: &EvaluatorMeasurements, stats: &GroupStats) -> String {
     match stats.mean {
         _ if stats.is_empty() => "no pods".to_owned(),
         Some(mean) => format!("{} ({})", format_value(&series.evaluator, mean), plural(stats.pods, "pod")),
@@ -201,9 +201,9 @@ fn row(series: &EvaluatorMeasurements, measurement: &Measurement, step: String, 
         time: measurement.at.strftime("%H:%M:%S").to_string(),
         step,
         verdict: measurement::verdict(measurement),
-        why: measurement::why(measurement).map(|why| format.quote(&why)).unwrap_or_default(),
-        canary: value(series, &measurement.canary),
-        control: value(series, &measurement.control),
+        reason: measurement::why(measurement).map(|why| format.quote(&why)).unwrap_or_default(),
+        canary: group_value(series, &measurement.canary),
+        control: group_value(series, &measurement.control),
     }
 }
 
@@ -214,8 +214,8 @@ fn alt_text(series: &EvaluatorMeasurements, title: &str) -> String {
     format!(
         "{title} in {}, {failed} failed. Last measurement: pods with the new values: {}; unchanged pods: {}; threshold: {}. The table below lists every measurement.",
         plural(series.measurements.len(), "measurement"),
-        value(series, &last.canary),
-        value(series, &last.control),
+        group_value(series, &last.canary),
+        group_value(series, &last.control),
         format_value(&series.evaluator, last.threshold),
     )
 }
@@ -225,12 +225,10 @@ pub(crate) struct Bar {
     pub label: String,
     pub y: i64,
     pub x: String,
-    /// The width of the resize phase.
-    pub changing: String,
-    /// The start and width of the observation phase.
-    pub watching_x: String,
-    pub watching: String,
-    pub began: String,
+    pub resize_width: String,
+    pub observe_x: String,
+    pub observe_width: String,
+    pub started_at: String,
     pub at_target: String,
     pub passed: String,
 }
@@ -252,13 +250,13 @@ pub(crate) fn bars(run_report: &RunReport) -> Vec<Bar> {
             at.map_or_else(|| "no".to_owned(), |at| format!("after {}", age_at(step.started, at)))
         };
         bars.push(Bar {
-            label: format!("{}: {}", share(run_report, step.step), plural(step.pods, "pod")),
+            label: format!("{}: {}", step_label(run_report, step.step), plural(step.pods, "pod")),
             y,
             x: percent(begin),
-            changing: percent((at_target - begin).max(4)),
-            watching_x: percent(at_target),
-            watching: percent((end - at_target).max(0)),
-            began: step.started.strftime("%H:%M:%S").to_string(),
+            resize_width: percent((at_target - begin).max(4)),
+            observe_x: percent(at_target),
+            observe_width: percent((end - at_target).max(0)),
+            started_at: step.started.strftime("%H:%M:%S").to_string(),
             at_target: after(step.at_target),
             passed: after(step.passed),
         });

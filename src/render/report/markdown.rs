@@ -31,7 +31,7 @@ pub(crate) fn markdown(report: &Report) -> String {
             let _ = writeln!(out, "Not read: {unread}\n");
         }
         for section in &page.sections {
-            let _ = writeln!(out, "### {}, {}\n\n{}\n", section.name, section.place, section.outcome);
+            let _ = writeln!(out, "### {}, {}\n\n{}\n", section.name, section.kind, section.outcome);
             out.push_str("<details><summary>Details</summary>\n\n");
             write_section(&mut out, section, 4);
             out.push_str("</details>\n\n");
@@ -45,11 +45,11 @@ fn overview(out: &mut String, sections: &[Section]) {
     let rows = sections.iter().map(|section| {
         let cell = |at: usize| {
             let figure = section.figures.get(at).map(|figure| figure.difference.clone());
-            figure.or_else(|| section.unknown.clone()).unwrap_or_default()
+            figure.or_else(|| section.no_change_reason.clone()).unwrap_or_default()
         };
         [
-            format!("{}, {}", section.name, section.place),
-            format!("{} {}", section.symbol, section.word),
+            format!("{}, {}", section.name, section.kind),
+            format!("{} {}", section.symbol, section.label),
             section.pods.to_string(),
             cell(0),
             cell(1),
@@ -72,7 +72,7 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
     for usage in &section.usage {
         subheading(out, "Usage history");
         let lines = std::iter::once(usage.title.as_str()).chain(usage.sentences.iter().map(String::as_str));
-        for line in lines.chain(usage.picture.lines()) {
+        for line in lines.chain(usage.charts.lines()) {
             let _ = writeln!(out, "    {line}");
         }
         out.push('\n');
@@ -82,9 +82,9 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
     }
     subheading(out, "Steps");
     let rows = section.bars.iter();
-    let rows = rows.map(|bar| [bar.label.clone(), bar.began.clone(), bar.at_target.clone(), bar.passed.clone()]);
+    let rows = rows.map(|bar| [bar.label.clone(), bar.started_at.clone(), bar.at_target.clone(), bar.passed.clone()]);
     table(out, &["Step", "Began (UTC)", "At new values", "Passed"], rows);
-    if !section.rows.is_empty() {
+    if !section.pod_rows.is_empty() {
         subheading(out, "Pods");
         pods(out, section);
     }
@@ -100,9 +100,9 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
         let _ = writeln!(out, "- {name}: {value}");
     }
     out.push('\n');
-    let others = section.others.iter();
-    let others =
-        others.map(|other| [other.run.to_string(), other.began.clone(), other.word.to_owned(), other.effect.clone()]);
+    let others = section.other_runs.iter();
+    let others = others
+        .map(|other| [other.run.to_string(), other.started_at.clone(), other.label.to_owned(), other.effect.clone()]);
     table(out, &["Other run", "Began", "Outcome", "What it changed"], others);
 }
 
@@ -112,21 +112,21 @@ fn heading(out: &mut String, title: &str, level: usize) {
 
 fn measurements_table(out: &mut String, chart: &Chart, level: usize) {
     heading(out, &chart.title, level);
-    let _ = writeln!(out, "{} ({}).\n", chart.about.trim_end_matches('.'), chart.threshold.1);
+    let _ = writeln!(out, "{} ({}).\n", chart.description.trim_end_matches('.'), chart.threshold.1);
     let rows = chart.rows.iter().map(|row| {
-        let why = if row.why.is_empty() { String::new() } else { format!(": {}", row.why) };
-        let verdict = format!("{}{why}", row.verdict);
+        let reason = if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
+        let verdict = format!("{}{reason}", row.verdict);
         [row.time.clone(), row.step.clone(), row.canary.clone(), row.control.clone(), verdict]
     });
     table(out, &["Time (UTC)", "Step", "With new values", "Unchanged", "Verdict"], rows);
 }
 
 fn pods(out: &mut String, section: &Section) {
-    let _ = writeln!(out, "<details><summary>{}</summary>\n", plural(section.rows.len(), "pod"));
+    let _ = writeln!(out, "<details><summary>{}</summary>\n", plural(section.pod_rows.len(), "pod"));
     let mut headers = vec!["Pod", "Step"];
-    headers.extend(section.settings.iter().map(String::as_str));
+    headers.extend(section.value_columns.iter().map(String::as_str));
     headers.push("Restarts since");
-    let rows = section.rows.iter().map(|row| {
+    let rows = section.pod_rows.iter().map(|row| {
         let note = if row.note.is_empty() { String::new() } else { format!(", {}", row.note) };
         let mut cells = vec![format!("{}{note}", row.name), row.step.clone()];
         cells.extend(row.values.iter().map(|(_, value)| value.clone()));

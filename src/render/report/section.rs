@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::chart::{Bar, Chart, bars, share};
+use super::chart::{Bar, Chart, bars, step_label};
 use super::figures::{Figure, money, setting};
 use super::wording::{Advice, Format, before, minute, no_change_reason, status_badge, undo};
 use crate::core::evidence::recheck;
@@ -20,10 +20,10 @@ use crate::render::usage::charts;
 pub(crate) struct Section {
     pub id: usize,
     pub name: String,
-    /// `deployment`, with its namespace where there are several.
-    pub place: String,
+    /// `deployment`, or `deployment in shop` in a report of all namespaces.
+    pub kind: String,
     pub symbol: &'static str,
-    pub word: &'static str,
+    pub label: &'static str,
     pub class: &'static str,
     pub outcome: String,
     pub cause: Option<String>,
@@ -32,22 +32,22 @@ pub(crate) struct Section {
     pub money: Option<String>,
     /// The cost change in millionths, used as the sort key.
     pub cost_sort_key: i64,
-    /// Why there are no figures.
-    pub unknown: Option<String>,
+    /// Shown if there are no figures.
+    pub no_change_reason: Option<String>,
     pub values: Vec<ValueRow>,
     pub usage: Vec<UsageSection>,
     pub charts: Vec<Chart>,
     pub bars: Vec<Bar>,
     /// The headers of the value columns in the pod table.
-    pub settings: Vec<String>,
-    pub rows: Vec<Row>,
+    pub value_columns: Vec<String>,
+    pub pod_rows: Vec<PodTableRow>,
     /// What the run did not observe.
     pub gaps: Vec<String>,
     /// Whether new pods get the values, or how to resume an unfinished run.
     pub next_step: Option<Advice>,
     pub undo: Advice,
     pub facts: Vec<(&'static str, String)>,
-    pub others: Vec<OtherRunRow>,
+    pub other_runs: Vec<OtherRunRow>,
 }
 
 /// One target value of the run.
@@ -63,11 +63,11 @@ pub(crate) struct UsageSection {
     pub title: String,
     pub sentences: Vec<String>,
     /// Text charts.
-    pub picture: String,
+    pub charts: String,
 }
 
 /// One row of the pod table.
-pub(crate) struct Row {
+pub(crate) struct PodTableRow {
     pub name: String,
     pub step: String,
     pub note: &'static str,
@@ -79,8 +79,8 @@ pub(crate) struct Row {
 /// Another run of the same workload.
 pub(crate) struct OtherRunRow {
     pub run: u32,
-    pub began: String,
-    pub word: &'static str,
+    pub started_at: String,
+    pub label: &'static str,
     pub effect: String,
 }
 
@@ -89,15 +89,15 @@ impl Section {
         let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| format.quote(&crashes));
         // Unhealthy pods get the "Needs attention" badge of an incomplete rollback.
         let status = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
-        let (symbol, word, class) = status_badge(status);
+        let (symbol, label, class) = status_badge(status);
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
         Self {
             id,
             name: format.quote(&run_report.workload.name),
-            place: place(run_report, report, format),
+            kind: kind(run_report, report, format),
             symbol,
-            word,
+            label,
             class,
             outcome: format.outcome(run_report),
             cause: format.cause(run_report).or(crashes),
@@ -107,21 +107,21 @@ impl Section {
             cost_sort_key: change
                 .and_then(|change| report.prices.as_ref()?.saved(change))
                 .map_or(0, |saved| -saved.get_millionths()),
-            unknown: no_change_reason(&run_report.effect),
+            no_change_reason: no_change_reason(&run_report.effect),
             values: values(run_report, format),
             usage: run.started.history.iter().map(usage_section).collect(),
-            charts: run_report.signals.iter().filter_map(|series| Chart::of(series, run_report, format)).collect(),
+            charts: run_report.series.iter().filter_map(|series| Chart::of(series, run_report, format)).collect(),
             bars: bars(run_report),
-            settings: settings(run_report, format),
-            rows: match &run_report.pods {
-                ReportPods::Listed(rows) => rows.iter().map(|row| pod(row, run_report, format)).collect(),
+            value_columns: value_columns(run_report, format),
+            pod_rows: match &run_report.pods {
+                ReportPods::Listed(rows) => rows.iter().map(|row| pod_row(row, run_report, format)).collect(),
                 ReportPods::Counted(_) => Vec::new(),
             },
             gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
             next_step: format.next_step(run_report),
             undo: undo(&run_report.undo),
             facts: facts(run_report, report.generated_at, format),
-            others: others(run_report),
+            other_runs: other_runs(run_report),
         }
     }
 
@@ -130,7 +130,7 @@ impl Section {
     }
 }
 
-fn place(run: &RunReport, report: &Report, format: Format) -> String {
+fn kind(run: &RunReport, report: &Report, format: Format) -> String {
     let kind = run.workload.kind.singular();
     match report.scope {
         ReportScope::AllNamespaces => format!("{kind} in {}", format.quote(&run.workload.namespace)),
@@ -158,11 +158,11 @@ fn usage_section(history: &UsageHistory) -> UsageSection {
     UsageSection {
         title: format!("{} in the {} before the run", sanitize(&history.container), short_duration(history.span)),
         sentences: history.findings().iter().map(|(_, message)| sanitize(message).into_owned()).collect(),
-        picture: charts(history).join("\n"),
+        charts: charts(history).join("\n"),
     }
 }
 
-fn settings(run: &RunReport, format: Format) -> Vec<String> {
+fn value_columns(run: &RunReport, format: Format) -> Vec<String> {
     let several = run.history_entry.summary.started.target.len() > 1;
     let label = |target: &TargetValue| {
         let container = if several { format!("{}: ", format.quote(&target.container)) } else { String::new() };
@@ -171,9 +171,9 @@ fn settings(run: &RunReport, format: Format) -> Vec<String> {
     run.targets.iter().map(label).collect()
 }
 
-fn pod(row: &PodRow, run: &RunReport, format: Format) -> Row {
+fn pod_row(row: &PodRow, run: &RunReport, format: Format) -> PodTableRow {
     let (step, note) = match row.disposition {
-        PodDisposition::Selected { step } => (share(run, step), ""),
+        PodDisposition::Selected { step } => (step_label(run, step), ""),
         PodDisposition::Superseded => ("–".to_owned(), "released by this run"),
         PodDisposition::Skipped => ("–".to_owned(), "skipped: not enough node capacity"),
         PodDisposition::Evicted => ("–".to_owned(), "evicted and replaced"),
@@ -188,11 +188,11 @@ fn pod(row: &PodRow, run: &RunReport, format: Format) -> Row {
         CurrentPod::Gone | CurrentPod::Unreadable => format!("{} before", show(index, old)),
     };
     let values = row.before.iter().enumerate().map(|(index, old)| before_and_after(index, *old));
-    Row {
+    PodTableRow {
         name: format.quote(&row.name),
         step,
         note: if note.is_empty() && row.now == CurrentPod::Gone { "since deleted" } else { note },
-        values: settings(run, format).into_iter().zip(values).collect(),
+        values: value_columns(run, format).into_iter().zip(values).collect(),
         restarts: match &row.now {
             CurrentPod::Present { restarts: 0, .. } => "none".to_owned(),
             CurrentPod::Present { restarts, .. } => restarts.to_string(),
@@ -229,11 +229,11 @@ fn facts(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'stati
     facts
 }
 
-fn others(run: &RunReport) -> Vec<OtherRunRow> {
+fn other_runs(run: &RunReport) -> Vec<OtherRunRow> {
     let other_run_row = |(entry, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
         run: entry.summary.started.run,
-        began: minute(entry.summary.at),
-        word: outcome_label(entry),
+        started_at: minute(entry.summary.at),
+        label: outcome_label(entry),
         effect: match effect {
             RunEffect::Changed(change) => {
                 let [cpu, memory] = [Figure::cpu(change), Figure::memory(change)];

@@ -104,14 +104,14 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     } else {
         LiveWorkload::Present { template, pod_level, managed_by: None, pods }
     };
-    let source =
-        ReportInputs { workload: &workload, record: &builder.record, operator: &LeaseHolder::Vacant, live: &live };
+    let inputs =
+        ReportInputs { workload: &workload, record: &builder.record, holder: &LeaseHolder::Vacant, live: &live };
     Report {
         generated_at: record_fixtures::at(builder.now + 60),
         context: Some(name.to_owned()),
         scope,
         prices: Some(Prices { cpu: Some(Decimal::from_integer(25)), memory: None, currency: "EUR".to_owned() }),
-        runs: vec![RunReport::of(source, None, record_fixtures::at(builder.now)).unwrap()],
+        runs: vec![RunReport::of(inputs, None, record_fixtures::at(builder.now)).unwrap()],
         unread: vec![(workload, name.to_owned())],
     }
 }

@@ -10,7 +10,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use self::polling::{EvictionResponse, ReplicaPoll};
+use self::polling::{ApiResponse, ReplicaPoll};
 use super::pod_slot::PodSlot;
 use super::watches::Watches;
 use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec};
@@ -41,23 +41,25 @@ const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct EvictionLoop<'a, L> {
     runner: &'a EvictionRunner<'a, L>,
-    report: EvictionEventSink<'a>,
+    on_event: EvictionEventSink<'a>,
     spec: EvictionSpec,
     cache: EvictionCache,
     pods: BTreeMap<PodUid, PodSlot>,
     availability: Availability,
-    in_flight: FuturesUnordered<BoxFuture<'a, EvictionResponse>>,
+    in_flight: FuturesUnordered<BoxFuture<'a, ApiResponse>>,
     /// When to refresh PDBs next.
     budgets_due: Option<Timestamp>,
-    workloads: ReplicaPoll,
+    replica_poll: ReplicaPoll,
+    /// When a watch was first forbidden. A future time postpones the next permission check.
     forbidden_since: Option<Timestamp>,
     is_disconnected: bool,
+    /// Why and when the command began to stop early.
     stopped: Option<(EvictStopReason, Timestamp)>,
 }
 
 impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
     /// Runs until every pod is evicted or its eviction is withdrawn.
-    pub async fn evict(&self, spec: EvictionSpec, report: EvictionEventSink<'_>) -> EvictResult {
+    pub async fn evict(&self, spec: EvictionSpec, on_event: EvictionEventSink<'_>) -> EvictResult {
         let EvictionSpec { targets, mode, max_unavailable, .. } = &spec;
         let mut watches = Watches::open(self.lifecycle, &self.namespace, &spec);
         let slot =
@@ -71,17 +73,17 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             pods: targets.iter().map(|target| target.name.clone()).collect(),
             max_unavailable: max_unavailable.unwrap_or(targets.len()),
         };
-        report(self.clock.now(), &Event::Started(started));
+        on_event(self.clock.now(), &Event::Started(started));
         let mut state = EvictionLoop {
             runner: self,
-            report,
+            on_event,
             spec,
             cache: EvictionCache::default(),
             pods,
             availability: Availability::default(),
             in_flight: FuturesUnordered::new(),
             budgets_due: None,
-            workloads: ReplicaPoll::default(),
+            replica_poll: ReplicaPoll::default(),
             forbidden_since: None,
             is_disconnected: false,
             stopped: None,
@@ -130,7 +132,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn emit(&mut self, event: &Event) {
-        (self.report)(self.runner.clock.now(), event);
+        (self.on_event)(self.runner.clock.now(), event);
     }
 
     fn notice(&mut self, level: Level, message: String) {
@@ -141,8 +143,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let all_finished = self.pods.values().all(PodSlot::is_finished);
         // Nothing is written before the caches sync, so there is nothing to withdraw.
         let not_started = self.stopped.is_some() && !synced;
-        let gave_up = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= WITHDRAWAL_TIMEOUT);
-        (synced && all_finished) || not_started || gave_up
+        let has_timed_out = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= WITHDRAWAL_TIMEOUT);
+        (synced && all_finished) || not_started || has_timed_out
     }
 
     /// The delay until the next timer fires.
@@ -157,7 +159,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let next = stall_deadlines
             .chain(slots)
             .chain(self.budgets_due)
-            .chain(self.workloads.requeue_at())
+            .chain(self.replica_poll.requeue_at())
             .chain(forbidden)
             .chain(stopped)
             .min()?;
@@ -259,10 +261,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let is_stalled =
                 self.spec.mode == Mode::Request && slot.eviction.is_in_flight() && controller::is_stalled(&observation);
             slot.track_stall(is_stalled, &observation);
-            let event = pod_event(&slot.eviction, &observation, &slot.budgets, slot.last.as_ref());
-            if slot.last.as_ref() != Some(&event) {
-                slot.last = Some(event.clone());
-                (self.report)(now, &Event::Pod(Box::new(event)));
+            let event = pod_event(&slot.eviction, &observation, &slot.budgets, slot.last_event.as_ref());
+            if slot.last_event.as_ref() != Some(&event) {
+                slot.last_event = Some(event.clone());
+                (self.on_event)(now, &Event::Pod(Box::new(event)));
             }
             if let Some(other) = step.yielded_to {
                 self.yield_to(&other);
@@ -272,7 +274,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             if self.spec.mode == Mode::Api && in_memory::apply(&mut self.cache, &write, now) {
                 continue;
             }
-            slot.busy = true;
+            slot.is_writing = true;
             self.send(uid, write);
             return;
         }
@@ -282,14 +284,14 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let (runner, uid) = (self.runner, uid.clone());
         self.in_flight.push(Box::pin(async move {
             let written = runner.lifecycle.write(&runner.namespace, &write).await;
-            EvictionResponse::Written(uid, Box::new((write, written)))
+            ApiResponse::Written(uid, Box::new((write, written)))
         }));
     }
 
     fn on_write_response(&mut self, uid: &PodUid, write: &Write, written: LifecycleWriteResult) {
         let now = self.runner.clock.now();
         let Some(slot) = self.pods.get_mut(uid) else { return };
-        (slot.busy, slot.dirty) = (false, true);
+        (slot.is_writing, slot.dirty) = (false, true);
         let is_same_version =
             |version: &str| write.object().is_some_and(|base| base.version.as_deref() == Some(version));
         match written {

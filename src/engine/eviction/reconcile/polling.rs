@@ -1,4 +1,4 @@
-//! Polled state of an eviction: the PDBs that block a pod, and the workloads' desired replicas.
+//! Polled state of an eviction: the PDBs that block a pod, the workloads' desired replicas, and read permission.
 
 use std::time::Duration;
 
@@ -34,13 +34,12 @@ const REPLACEMENT_NOTICE_DELAY: Duration = Duration::from_secs(30);
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The response to an in-flight request.
-pub(super) enum EvictionResponse {
+pub(super) enum ApiResponse {
     Written(PodUid, Box<(Write, LifecycleWriteResult)>),
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
     /// Each workload's desired replicas; `None` if unknown.
     DesiredReplicas(Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>),
-    /// The result of a read permission check.
-    Read(Result<(), ClusterError>),
+    ReadPermission(Result<(), ClusterError>),
 }
 
 /// Polling state for the pods' workloads.
@@ -63,23 +62,23 @@ impl ReplicaPoll {
 }
 
 impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
-    pub(super) fn on_response(&mut self, response: EvictionResponse) {
+    pub(super) fn on_response(&mut self, response: ApiResponse) {
         let now = self.runner.clock.now();
         match response {
-            EvictionResponse::Written(uid, response) => self.on_write_response(&uid, &response.0, response.1),
-            EvictionResponse::Budgets(uid, budgets) => {
+            ApiResponse::Written(uid, response) => self.on_write_response(&uid, &response.0, response.1),
+            ApiResponse::Budgets(uid, budgets) => {
                 self.budgets_due = Some(after(now, POLL_INTERVAL));
                 // If PDBs cannot be read, only the API server's message is shown.
                 if let (Some(slot), Ok(budgets)) = (self.pods.get_mut(&uid), budgets) {
                     (slot.budgets, slot.dirty) = (budgets, true);
                 }
             }
-            EvictionResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
-            EvictionResponse::Read(Ok(())) => self.on_reconnected(),
-            EvictionResponse::Read(Err(error @ ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
+            ApiResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
+            ApiResponse::ReadPermission(Ok(())) => self.on_reconnected(),
+            ApiResponse::ReadPermission(Err(error @ ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
                 self.stop(EvictStopReason::Refused { message: error.to_string() });
             }
-            EvictionResponse::Read(Err(_)) => self.forbidden_since = Some(now),
+            ApiResponse::ReadPermission(Err(_)) => self.forbidden_since = Some(now),
         }
     }
 
@@ -101,7 +100,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             Ok(())
         };
-        self.in_flight.push(Box::pin(read.map(EvictionResponse::Read)));
+        self.in_flight.push(Box::pin(read.map(ApiResponse::ReadPermission)));
     }
 
     /// Refreshes the PDBs of blocked pods, one pod at a time.
@@ -109,7 +108,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if self.budgets_due.is_some_and(|due| now < due) {
             return;
         }
-        let blocked = |slot: &&mut PodSlot| slot.last.as_ref().is_some_and(|last| last.state == PodState::Blocked);
+        let blocked =
+            |slot: &&mut PodSlot| slot.last_event.as_ref().is_some_and(|last| last.state == PodState::Blocked);
         let slot = self.pods.values_mut().filter(blocked).min_by_key(|slot| slot.budgets_polled_at);
         let observation = slot.as_ref().map(|slot| self.cache.observe(&slot.eviction.target, now));
         let labels = observation.and_then(|observation| observation.pod).map(|pod| pod.labels.clone());
@@ -123,33 +123,32 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let (runner, uid) = (self.runner, slot.eviction.target.uid.clone());
         self.in_flight.push(Box::pin(async move {
             let budgets = runner.lifecycle.budgets(&runner.namespace, &labels).await;
-            EvictionResponse::Budgets(uid, budgets)
+            ApiResponse::Budgets(uid, budgets)
         }));
     }
 
-    /// Whether availability is tracked.
     fn tracks_availability(&self) -> bool {
         self.spec.max_unavailable.is_some() && self.availability.controllers().next().is_some()
     }
 
     /// Whether the desired replicas are known or not needed.
     pub(super) fn knows_desired_replicas(&self) -> bool {
-        self.workloads.is_known || !self.tracks_availability()
+        self.replica_poll.is_known || !self.tracks_availability()
     }
 
     /// Polls the workloads' desired replicas while pods are queued.
     pub(super) fn poll_desired_replicas(&mut self, now: Timestamp) {
         let is_queued = self.pods.values().any(|slot| slot.eviction.desired == DesiredEviction::Queued);
         if !is_queued || self.stopped.is_some() || !self.tracks_availability() {
-            (self.workloads.due, self.workloads.notify_at) = (None, None);
+            (self.replica_poll.due, self.replica_poll.notify_at) = (None, None);
             return;
         }
         self.report_shortage(now);
-        if self.workloads.due.is_some_and(|due| now < due) {
+        if self.replica_poll.due.is_some_and(|due| now < due) {
             return;
         }
         // Reset when the response arrives.
-        self.workloads.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
+        self.replica_poll.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
         let (runner, controllers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
         self.in_flight.push(Box::pin(async move {
             let mut desired = Vec::new();
@@ -161,10 +160,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 match replicas {
                     // A deleted workload has zero desired replicas.
                     Ok(replicas) => desired.push((controller, replicas.map(Option::unwrap_or_default))),
-                    Err(error) => return EvictionResponse::DesiredReplicas(Err(error)),
+                    Err(error) => return ApiResponse::DesiredReplicas(Err(error)),
                 }
             }
-            EvictionResponse::DesiredReplicas(Ok(desired))
+            ApiResponse::DesiredReplicas(Ok(desired))
         }));
     }
 
@@ -173,37 +172,37 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         now: Timestamp,
         response: Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>,
     ) {
-        let has_shortage = self.workloads.notify_at.is_some();
+        let has_shortage = self.replica_poll.notify_at.is_some();
         let mut interval = if has_shortage { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
         match response {
             Ok(replicas) => {
                 for (controller, replicas) in replicas {
                     self.availability.set_desired(&controller, replicas);
                 }
-                self.workloads.is_known = true;
+                self.replica_poll.is_known = true;
             }
             // Without read permission, the peak ready count is used instead.
-            Err(ClusterError::Forbidden { .. }) => self.workloads.is_known = true,
+            Err(ClusterError::Forbidden { .. }) => self.replica_poll.is_known = true,
             Err(error @ ClusterError::Unknown { .. }) => {
                 interval = POLL_INTERVAL;
-                if !self.workloads.is_known {
+                if !self.replica_poll.is_known {
                     self.notice(Level::Warning, format!("{error}; evictions wait until the replica count is known"));
                 }
             }
         }
-        self.workloads.due = Some(after(now, interval));
+        self.replica_poll.due = Some(after(now, interval));
     }
 
     /// Reports once that evictions are waiting only for unready pods.
     fn report_shortage(&mut self, now: Timestamp) {
         let is_evicting = self.pods.values().any(|slot| slot.eviction.is_in_flight());
         if is_evicting || self.availability.missing() == 0 {
-            (self.workloads.notify_at, self.workloads.is_notified) = (None, false);
+            (self.replica_poll.notify_at, self.replica_poll.is_notified) = (None, false);
             return;
         }
-        if self.workloads.notify_at.is_none() {
+        if self.replica_poll.notify_at.is_none() {
             // The workloads may have scaled down.
-            self.workloads.due = self.workloads.due.map(|due| due.min(after(now, POLL_INTERVAL)));
+            self.replica_poll.due = self.replica_poll.due.map(|due| due.min(after(now, POLL_INTERVAL)));
         }
         // If nothing was evicted yet, the unready pods are not replacements: report at once.
         let delay = match self.availability.unschedulable().next() {
@@ -212,10 +211,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             None => REPLACEMENT_NOTICE_DELAY,
         };
         let notify_at = after(now, delay);
-        let notify_at = self.workloads.notify_at.map_or(notify_at, |at| at.min(notify_at));
-        self.workloads.notify_at = Some(notify_at);
-        if !self.workloads.is_notified && notify_at <= now {
-            self.workloads.is_notified = true;
+        let notify_at = self.replica_poll.notify_at.map_or(notify_at, |at| at.min(notify_at));
+        self.replica_poll.notify_at = Some(notify_at);
+        if !self.replica_poll.is_notified && notify_at <= now {
+            self.replica_poll.is_notified = true;
             let (ready, expected) = self.availability.ready_and_expected();
             let shortage = format!("waiting for ready pods before the next eviction: {ready} of {expected} ready");
             let message =
