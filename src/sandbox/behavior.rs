@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::object::{entries_of, name_of, namespace_of};
 use super::quantity;
 
 /// The prefix of the behavior annotations.
@@ -182,14 +183,12 @@ impl Rules {
     /// A pod's effective behavior.
     pub(super) fn of(&self, pod: &Value) -> Behaviour {
         let mut behaviour = self.base.clone();
-        let metadata = &pod["metadata"];
-        let (namespace, name) = (metadata["namespace"].as_str().unwrap_or_default(), metadata["name"].as_str());
         for rule in &self.rules {
-            if rule.namespace == namespace && name.is_some_and(|n| n.starts_with(&rule.name_prefix)) {
+            if rule.namespace == namespace_of(pod) && name_of(pod).starts_with(&rule.name_prefix) {
                 (rule.change)(&mut behaviour);
             }
         }
-        for (key, value) in metadata["annotations"].as_object().into_iter().flatten() {
+        for (key, value) in entries_of(&pod["metadata"]["annotations"]) {
             if let (Some(name), Some(text)) = (key.strip_prefix(ANNOTATION_PREFIX), value.as_str()) {
                 behaviour.apply_annotation(name, text);
             }

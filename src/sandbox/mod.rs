@@ -10,7 +10,9 @@ mod apiserver;
 mod behavior;
 mod clock;
 mod controllers;
+mod ids;
 mod kubelet;
+mod object;
 mod prometheus;
 mod quantity;
 mod resources;
@@ -20,16 +22,15 @@ mod state;
 mod tests;
 mod validation;
 
-use std::future::Future;
 use std::net::SocketAddr;
-use std::pin::Pin;
-use std::sync::{Arc, PoisonError};
-use std::task::{Context, Poll};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use serde_json::{Value, json};
+use kube::client::Body;
+use serde_json::Value;
+use tower::util::BoxService;
 
 pub use self::apiserver::authorization::DenyRule;
 pub use self::apiserver::error::StatusError;
@@ -41,7 +42,10 @@ pub use self::behavior::Behaviour;
 pub use self::prometheus::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode};
 pub use self::rng::SeededRng;
 
+use self::apiserver::registry;
 use self::apiserver::service::Shared;
+use self::apiserver::storage::Key;
+use self::object::{is_healthy, name_of, namespace_of, str_of};
 
 /// The simulated version of Kubernetes, `1.minor.patch`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +67,7 @@ impl Version {
     pub const V1_33: Self = Self { minor: 33, patch: 0 };
 }
 
-/// An initial node.
+/// An initial node. Its pod capacity is practically unlimited.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub name: String,
@@ -71,14 +75,11 @@ pub struct NodeConfig {
     pub cpu: String,
     /// Allocatable memory, as a quantity.
     pub memory: String,
-    /// Pod capacity.
-    pub pods: u32,
 }
 
 impl NodeConfig {
-    /// A node with a practically unlimited pod capacity.
     pub fn new(name: &str, cpu: &str, memory: &str) -> Self {
-        Self { name: name.to_owned(), cpu: cpu.to_owned(), memory: memory.to_owned(), pods: 100_000 }
+        Self { name: name.to_owned(), cpu: cpu.to_owned(), memory: memory.to_owned() }
     }
 }
 
@@ -101,14 +102,10 @@ pub struct SandboxConfig {
     pub nodes: Vec<NodeConfig>,
     /// The default behavior of pods and kubelets.
     pub behaviour: Behaviour,
-    /// Denied permissions.
-    pub denied: Vec<DenyRule>,
     /// Seed for names and UIDs.
     pub seed: u64,
     /// The initial cluster time; defaults to the system time.
     pub start_time: Option<jiff::Timestamp>,
-    /// The number of changes per resource that the watch log retains.
-    pub watch_window: usize,
 }
 
 impl Default for SandboxConfig {
@@ -118,24 +115,23 @@ impl Default for SandboxConfig {
             lifecycle: Lifecycle::Api,
             nodes: vec![NodeConfig::new("node-1", "16", "64Gi"), NodeConfig::new("node-2", "16", "64Gi")],
             behaviour: Behaviour::default(),
-            denied: Vec::new(),
             seed: 1,
             start_time: None,
-            watch_window: 20_000,
         }
     }
 }
 
 impl SandboxConfig {
-    /// Whether the eviction controllers run.
     fn runs_eviction_controllers(&self) -> bool {
-        self.lifecycle == Lifecycle::Controllers && self.serves(&apiserver::registry::EVICTIONS)
+        self.lifecycle == Lifecycle::Controllers && self.serves(&registry::EVICTIONS)
     }
 
-    /// Whether a resource is served.
-    fn serves(&self, kind: &apiserver::registry::Kind) -> bool {
-        let has_lifecycle = self.version.minor >= 37 && self.lifecycle != Lifecycle::Absent;
-        kind.is_served(self.version.minor) && (has_lifecycle || !validation::lifecycle::is_lifecycle_kind(kind))
+    fn serves(&self, kind: &registry::Kind) -> bool {
+        match kind.plural {
+            "evictionrequests" | "evictions" => self.version.minor >= 37 && self.lifecycle != Lifecycle::Absent,
+            "mutatingadmissionpolicies" | "mutatingadmissionpolicybindings" => self.version.minor >= 36,
+            _ => true,
+        }
     }
 }
 
@@ -156,39 +152,21 @@ impl Sandbox {
     /// runtime with timers enabled.
     #[expect(clippy::unused_async, reason = "signals that a tokio runtime is required")]
     pub async fn start(config: SandboxConfig) -> Self {
-        let (nodes, minor, patch) = (config.nodes.clone(), config.version.minor, config.version.patch);
+        let nodes = config.nodes.clone();
         let shared = Shared::start(config);
         shared.with_state(|state| {
             for name in ["default", "kube-system"] {
                 apiserver::handlers::writes::create_namespace(state, name);
             }
-            for node in nodes {
-                let mut metadata = state.metadata("", &node.name);
-                metadata["labels"] = json!({"kubernetes.io/hostname": node.name, "kubernetes.io/os": "linux",
-                    "kubernetes.io/arch": "amd64"});
-                let size = json!({"cpu": node.cpu, "memory": node.memory, "pods": node.pods.to_string()});
-                let now = state.clock.stamp();
-                state.put(
-                    &apiserver::registry::NODES,
-                    json!({"kind": "Node", "apiVersion": "v1", "metadata": metadata, "spec": {},
-                    "status": {"capacity": size, "allocatable": size,
-                        "conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady",
-                            "lastHeartbeatTime": now, "lastTransitionTime": now}],
-                        "nodeInfo": {"kubeletVersion": format!("v1.{minor}.{patch}"), "operatingSystem": "linux",
-                            "architecture": "amd64", "bootID": "", "containerRuntimeVersion": "sandbox://1",
-                            "kernelVersion": "", "kubeProxyVersion": "", "machineID": "", "osImage": "sandbox",
-                            "systemUUID": ""}}}),
-                );
+            for node in &nodes {
+                kubelet::register_node(state, node);
             }
         });
         Self { shared }
     }
 
     /// Handles one request. Fails if an interceptor drops the connection.
-    pub async fn handle(
-        &self,
-        request: ::http::Request<Bytes>,
-    ) -> Result<::http::Response<SandboxBody>, ConnectionLost> {
+    pub async fn handle(&self, request: http::Request<Bytes>) -> Result<http::Response<SandboxBody>, ConnectionLost> {
         self.shared.clone().handle(request).await
     }
 
@@ -198,8 +176,16 @@ impl Sandbox {
     }
 
     /// The tower service behind [`Sandbox::client`], for adding layers.
-    pub fn service(&self) -> SandboxService {
-        SandboxService { sandbox: self.clone() }
+    pub fn service(&self) -> BoxService<http::Request<Body>, http::Response<SandboxBody>, tower::BoxError> {
+        let sandbox = self.clone();
+        BoxService::new(tower::service_fn(move |request: http::Request<Body>| {
+            let sandbox = sandbox.clone();
+            async move {
+                let (parts, body) = request.into_parts();
+                let body = body.collect().await?.to_bytes();
+                Ok(sandbox.handle(http::Request::from_parts(parts, body)).await?)
+            }
+        }))
     }
 
     /// Serves on `address` until the result is dropped. Port 0 picks a free port.
@@ -209,8 +195,8 @@ impl Sandbox {
 
     /// Applies one or more YAML documents, like `kubectl apply`.
     pub async fn apply_yaml(&self, text: &str) -> Result<Vec<Value>, StatusError> {
-        let documents: Vec<Value> = serde_saphyr::from_multiple(text)
-            .map_err(|e| StatusError::new(400, "BadRequest", format!("not YAML: {e}")))?;
+        let documents: Vec<Value> =
+            serde_saphyr::from_multiple(text).map_err(|e| StatusError::bad_request(format!("not YAML: {e}")))?;
         let mut results = Vec::new();
         for document in documents.into_iter().filter(|d| !d.is_null()) {
             results.push(self.apply(document).await?);
@@ -220,14 +206,13 @@ impl Sandbox {
 
     /// Applies one object; see [`Sandbox::apply_yaml`].
     pub async fn apply(&self, object: Value) -> Result<Value, StatusError> {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let (api, kind) = (text(&object["apiVersion"]), text(&object["kind"]));
-        let kind = apiserver::registry::of_manifest(&api, &kind)
+        let (api, kind) = (str_of(&object["apiVersion"]), str_of(&object["kind"]));
+        let kind = registry::of_manifest(api, kind)
             .ok_or_else(|| StatusError::new(404, "NotFound", format!("the sandbox does not serve {kind} of {api}")))?;
         let base = if kind.group.is_empty() { "/api".to_owned() } else { format!("/apis/{}", kind.group) };
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
         let scope = if kind.namespaced { format!("/namespaces/{namespace}") } else { String::new() };
-        let name = text(&object["metadata"]["name"]);
+        let name = name_of(&object);
         let path = format!("{base}/{}{scope}/{}/{name}?fieldManager=sandbox", kind.version, kind.plural);
         self.request("PATCH", &path, "application/apply-patch+yaml", object.to_string().into()).await
     }
@@ -240,13 +225,13 @@ impl Sandbox {
         content_type: &str,
         body: Bytes,
     ) -> Result<Value, StatusError> {
-        let request = ::http::Request::builder()
+        let request = http::Request::builder()
             .method(method)
             .uri(path)
             .header("content-type", content_type)
             .header("user-agent", "sandbox/1")
             .body(body)
-            .map_err(|e| StatusError::new(400, "BadRequest", e.to_string()))?;
+            .map_err(|e| StatusError::bad_request(e.to_string()))?;
         let lost = |e: ConnectionLost| StatusError::new(503, "ServiceUnavailable", e.to_string());
         let response = self.handle(request).await.map_err(lost)?;
         let code = response.status().as_u16();
@@ -255,21 +240,18 @@ impl Sandbox {
         if code < 400 {
             return Ok(value);
         }
-        let text = |field: &str| value[field].as_str().unwrap_or_default().to_owned();
-        Err(StatusError {
-            details: value["details"].clone(),
-            ..StatusError::new(code, &text("reason"), text("message"))
-        })
+        let error = StatusError::new(code, str_of(&value["reason"]), str_of(&value["message"]));
+        Err(StatusError { details: value["details"].clone(), ..error })
     }
 
     /// A snapshot of all stored objects, bypassing the API.
     pub fn view(&self) -> ClusterSnapshot {
         self.shared.with_state(|state| {
             let mut objects = Vec::new();
-            for kind in apiserver::registry::KINDS {
-                objects.extend(state.store.list(kind.id, None).map(|(_, object)| (kind.plural, object.clone())));
+            for kind in registry::KINDS {
+                objects.extend(state.store.list(kind.id, None).map(|object| (kind.plural, object.clone())));
             }
-            ClusterSnapshot { objects, version: state.store.version() }
+            ClusterSnapshot { objects }
         })
     }
 
@@ -325,11 +307,10 @@ impl Sandbox {
     /// OOM-kills a pod's first container, regardless of its usage.
     pub fn oom_kill(&self, namespace: &str, pod: &str) {
         self.shared.with_state(|state| {
-            let key = (namespace.to_owned(), pod.to_owned());
-            let kubelet_pod =
-                state.kubelets.pods.values().find(|kubelet_pod| kubelet_pod.key == key && kubelet_pod.started);
-            if let Some((uid, epoch)) = kubelet_pod.map(|kubelet_pod| (kubelet_pod.uid.clone(), kubelet_pod.epoch)) {
-                kubelet::faults::crash(state, &uid, epoch, true);
+            let key = Key::new(namespace, pod);
+            let running = state.kubelets.pods.values().find(|pod| pod.key == key && pod.started);
+            if let Some(uid) = running.map(|pod| pod.uid.clone()) {
+                kubelet::faults::crash(state, &uid, true);
             }
         });
     }
@@ -352,22 +333,22 @@ impl Sandbox {
 
     /// Replaces the denied permissions.
     pub fn deny(&self, denied: Vec<DenyRule>) {
-        *self.shared.denied.lock().unwrap_or_else(PoisonError::into_inner) = denied;
+        self.shared.with_state(|state| state.denied = denied);
     }
 
     /// Sets or removes the interceptor.
     pub fn intercept(&self, hook: Option<Interceptor>) {
-        *self.shared.interceptor.lock().unwrap_or_else(PoisonError::into_inner) = hook;
+        self.shared.with_state(|state| state.interceptor = hook);
     }
 
     /// The request log, including [`Sandbox::apply`] requests (user agent `sandbox/1`).
     pub fn requests(&self) -> Vec<LoggedRequest> {
-        self.shared.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.with_state(|state| state.request_log.clone())
     }
 
     /// Clears the request log.
     pub fn clear_requests(&self) {
-        self.shared.log.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.shared.with_state(|state| state.request_log.clear());
     }
 
     /// The cluster's time.
@@ -384,15 +365,13 @@ pub type Observer = Arc<dyn Fn(&str, Option<&Value>, Option<&Value>) + Send + Sy
 #[derive(Clone, Debug)]
 pub struct ClusterSnapshot {
     objects: Vec<(&'static str, Arc<Value>)>,
-    /// The newest resourceVersion.
-    pub version: u64,
 }
 
 impl ClusterSnapshot {
     /// The objects of a resource, by its plural, in one namespace.
     pub fn list(&self, plural: &str, namespace: &str) -> Vec<&Value> {
         let of_kind = self.objects.iter().filter(|(p, _)| *p == plural).map(|(_, o)| o.as_ref());
-        of_kind.filter(|o| o["metadata"]["namespace"].as_str().unwrap_or_default() == namespace).collect()
+        of_kind.filter(|o| namespace_of(o) == namespace).collect()
     }
 
     pub fn get(&self, plural: &str, namespace: &str, name: &str) -> Option<&Value> {
@@ -402,33 +381,6 @@ impl ClusterSnapshot {
     /// Counts a namespace's ready, non-terminating pods whose names start with `name_prefix`.
     pub fn ready_pods(&self, namespace: &str, name_prefix: &str) -> usize {
         let pods = self.list("pods", namespace).into_iter();
-        pods.filter(|p| p["metadata"]["name"].as_str().is_some_and(|n| n.starts_with(name_prefix)))
-            .filter(|p| state::health(p).alive && state::health(p).ready)
-            .count()
-    }
-}
-
-/// The sandbox as a [`tower::Service`] for [`kube::Client::new`].
-#[derive(Clone, Debug)]
-pub struct SandboxService {
-    sandbox: Sandbox,
-}
-
-impl tower::Service<::http::Request<kube::client::Body>> for SandboxService {
-    type Response = ::http::Response<SandboxBody>;
-    type Error = tower::BoxError;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Self::Error>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: ::http::Request<kube::client::Body>) -> Self::Future {
-        let sandbox = self.sandbox.clone();
-        Box::pin(async move {
-            let (parts, body) = request.into_parts();
-            let body = body.collect().await?.to_bytes();
-            Ok(sandbox.handle(::http::Request::from_parts(parts, body)).await?)
-        })
+        pods.filter(|pod| name_of(pod).starts_with(name_prefix) && is_healthy(pod)).count()
     }
 }

@@ -3,11 +3,14 @@
 use serde_json::Value;
 
 const NANOS: i128 = 1_000_000_000;
+/// The powers of 1000, from 10^-9.
+const DECIMAL_SUFFIXES: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
+/// The powers of 1024, from 1.
+const BINARY_SUFFIXES: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
 /// A quantity in billionths, rounded up; `None` when the text is not a quantity.
 pub(super) fn nanos(text: &str) -> Option<i128> {
     let (number, suffix) = split(text)?;
-    let scale = Scale::of(suffix)?;
     let (negative, digits) = match number.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, number.strip_prefix('+').unwrap_or(number)),
@@ -18,10 +21,13 @@ pub(super) fn nanos(text: &str) -> Option<i128> {
     }
     let mantissa: i128 = format!("0{whole}{fraction}").parse().ok()?;
     let divisor = 10i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let factor = scale.nanos()?;
-    let (multiplier, divisor) = match factor {
-        Factor::Times(n) => (n, divisor),
-        Factor::Over(n) => (1, divisor.checked_mul(n)?),
+    let (multiplier, divisor) = match Scale::of(suffix)? {
+        Scale::Binary(power) => (1024i128.pow(power) * NANOS, divisor),
+        Scale::Decimal(power) | Scale::Exponent(power) => {
+            let power = power.checked_add(9)?;
+            let factor = 10i128.checked_pow(power.unsigned_abs())?;
+            if power >= 0 { (factor, divisor) } else { (1, divisor.checked_mul(factor)?) }
+        }
     };
     let value = mantissa.checked_mul(multiplier)?;
     let rounded = (value + divisor - 1) / divisor;
@@ -69,43 +75,15 @@ enum Scale {
     Exponent(i32),
 }
 
-enum Factor {
-    Times(i128),
-    Over(i128),
-}
-
 impl Scale {
     fn of(suffix: &str) -> Option<Self> {
-        Some(match suffix {
-            "Ki" => Self::Binary(1),
-            "Mi" => Self::Binary(2),
-            "Gi" => Self::Binary(3),
-            "Ti" => Self::Binary(4),
-            "Pi" => Self::Binary(5),
-            "Ei" => Self::Binary(6),
-            "n" => Self::Decimal(-9),
-            "u" => Self::Decimal(-6),
-            "m" => Self::Decimal(-3),
-            "" => Self::Decimal(0),
-            "k" => Self::Decimal(3),
-            "M" => Self::Decimal(6),
-            "G" => Self::Decimal(9),
-            "T" => Self::Decimal(12),
-            "P" => Self::Decimal(15),
-            "E" => Self::Decimal(18),
-            other => Self::Exponent(other.strip_prefix(['e', 'E'])?.parse().ok()?),
-        })
-    }
-
-    fn nanos(&self) -> Option<Factor> {
-        Some(match *self {
-            Self::Binary(n) => Factor::Times(1024i128.checked_pow(n)?.checked_mul(NANOS)?),
-            Self::Decimal(n) | Self::Exponent(n) => {
-                let exponent = n.checked_add(9)?;
-                let power = 10i128.checked_pow(exponent.unsigned_abs())?;
-                if exponent >= 0 { Factor::Times(power) } else { Factor::Over(power) }
-            }
-        })
+        if let Some((power, _)) = (0..).zip(DECIMAL_SUFFIXES).find(|(_, known)| *known == suffix) {
+            return Some(Self::Decimal(3 * power - 9));
+        }
+        if let Some((power, _)) = (0..).zip(BINARY_SUFFIXES).find(|(_, known)| *known == suffix) {
+            return Some(Self::Binary(power));
+        }
+        suffix.strip_prefix(['e', 'E'])?.parse().ok().map(Self::Exponent)
     }
 }
 
@@ -128,7 +106,7 @@ fn binary(value: i128) -> String {
         units /= 1024;
         steps += 1;
     }
-    format!("{units}{}", ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"][steps])
+    format!("{units}{}", BINARY_SUFFIXES[steps])
 }
 
 fn decimal(value: i128) -> String {
@@ -140,7 +118,7 @@ fn decimal(value: i128) -> String {
         number /= 1000;
         steps += 1;
     }
-    format!("{number}{}", ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"][steps])
+    format!("{number}{}", DECIMAL_SUFFIXES[steps])
 }
 
 fn exponent(value: i128) -> String {

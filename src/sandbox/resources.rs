@@ -2,6 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
+use super::object::{entries_of, items_of};
 use super::quantity;
 use super::validation::pod_resources;
 
@@ -50,7 +51,7 @@ fn amounts(resources: &Value, section: &str) -> Amounts {
 }
 
 /// Formats an amount as a canonical quantity.
-pub(super) fn text(resource: &str, amount: i64) -> String {
+pub(super) fn format_amount(resource: &str, amount: i64) -> String {
     let text = match resource {
         "cpu" => format!("{amount}m"),
         _ if amount % 1024 == 0 => format!("{}Ki", amount / 1024),
@@ -60,33 +61,54 @@ pub(super) fn text(resource: &str, amount: i64) -> String {
 }
 
 /// Whether two `resources` blocks are numerically equal.
-pub(super) fn same(a: &Value, b: &Value) -> bool {
+pub(super) fn are_equal(a: &Value, b: &Value) -> bool {
     ["requests", "limits"].iter().all(|section| {
         let key_count = |v: &Value| v[section].as_object().map_or(0, Map::len);
-        let mut keys = a[section].as_object().into_iter().flatten().map(|(key, _)| key);
+        let mut keys = entries_of(&a[section]).map(|(key, _)| key);
         key_count(a) == key_count(b) && keys.all(|key| amount(a, section, key) == amount(b, section, key))
     })
 }
 
+/// The sections of a `resources` block from which `new` removes a resource.
+pub(super) fn sections_with_removals(old: &Value, new: &Value) -> impl Iterator<Item = &'static str> {
+    let has_removal = |section: &&str| entries_of(&old[section]).any(|(key, _)| new[section].get(key).is_none());
+    ["requests", "limits"].into_iter().filter(has_removal)
+}
+
+pub(super) fn all_containers(spec: &Value) -> impl Iterator<Item = &Value> {
+    items_of(&spec["containers"]).iter().chain(items_of(&spec["initContainers"]))
+}
+
 /// The sidecars, then the regular containers. The flag is `true` for a sidecar.
 pub(super) fn long_running(spec: &Value) -> impl Iterator<Item = (&Value, bool)> {
-    let list = |field: &str| spec[field].as_array().into_iter().flatten();
+    let list = |field: &str| items_of(&spec[field]).iter();
     let sidecars = list("initContainers").filter(|c| c["restartPolicy"] == "Always").map(|c| (c, true));
     sidecars.chain(list("containers").map(|c| (c, false)))
+}
+
+/// The long-running container with this name, or null.
+pub(super) fn container<'a>(spec: &'a Value, name: &str) -> &'a Value {
+    long_running(spec).map(|(container, _)| container).find(|c| c["name"] == name).unwrap_or(&Value::Null)
+}
+
+/// Whether the container's resize policy for `resource` is `RestartContainer`.
+pub(super) fn restarts_on_resize(container: &Value, resource: &str) -> bool {
+    let mut policies = items_of(&container["resizePolicy"]).iter();
+    policies.any(|policy| policy["resourceName"] == resource && policy["restartPolicy"] == "RestartContainer")
 }
 
 /// The aggregate container requests or limits: the sum over the long-running containers, or the peak during
 /// initialization (an init container plus the sidecars before it) if that is larger.
 pub(super) fn aggregate(spec: &Value, section: &str) -> Amounts {
     let (mut sidecars, mut init_peak) = (Amounts::default(), Amounts::default());
-    for container in spec["initContainers"].as_array().into_iter().flatten() {
+    for container in items_of(&spec["initContainers"]) {
         let with_sidecars = sidecars.plus(amounts(&container["resources"], section));
         if container["restartPolicy"] == "Always" {
             sidecars = with_sidecars;
         }
         init_peak = init_peak.max(with_sidecars);
     }
-    let containers = spec["containers"].as_array().into_iter().flatten();
+    let containers = items_of(&spec["containers"]).iter();
     let running = containers.map(|c| amounts(&c["resources"], section)).fold(sidecars, Amounts::plus);
     running.max(init_peak)
 }
@@ -107,9 +129,8 @@ pub(super) fn pod_requests(spec: &Value) -> Amounts {
 /// The `QoS` class, from pod-level resources if set, else from all containers and init containers.
 pub(super) fn qos(spec: &Value) -> &'static str {
     let (mut has_resources, mut guaranteed) = (false, true);
-    let containers = ["containers", "initContainers"].into_iter().filter_map(|field| spec[field].as_array()).flatten();
-    let pod_level = Some(spec).filter(|spec| pod_resources::is_set(spec));
-    for pod_or_container in pod_level.into_iter().chain(containers.filter(|_| pod_level.is_none())) {
+    let holders: Vec<&Value> = if pod_resources::is_set(spec) { vec![spec] } else { all_containers(spec).collect() };
+    for pod_or_container in holders {
         for resource in ["cpu", "memory"] {
             let request = amount(&pod_or_container["resources"], "requests", resource).filter(|a| *a > 0);
             let limit = amount(&pod_or_container["resources"], "limits", resource).filter(|a| *a > 0);
@@ -125,8 +146,8 @@ pub(super) fn qos(spec: &Value) -> &'static str {
 }
 
 /// Canonicalizes quantities and defaults requests to limits. Applies to pods, not templates.
-pub(super) fn normalise(spec: &mut Value) -> Result<(), String> {
-    canonical(spec)?;
+pub(super) fn normalize(spec: &mut Value) -> Result<(), String> {
+    canonicalize(spec)?;
     for field in ["containers", "initContainers"] {
         for container in spec[field].as_array_mut().into_iter().flatten() {
             let resources = &mut container["resources"];
@@ -142,7 +163,7 @@ pub(super) fn normalise(spec: &mut Value) -> Result<(), String> {
 }
 
 /// Canonicalizes every quantity in a pod spec. The error is the invalid text.
-pub(super) fn canonical(spec: &mut Value) -> Result<(), String> {
+pub(super) fn canonicalize(spec: &mut Value) -> Result<(), String> {
     if spec["resources"].is_object() {
         canonicalize_resources(&mut spec["resources"])?;
     }
@@ -195,12 +216,12 @@ mod tests {
     #[test]
     fn decoding_writes_canonical_text_and_requests_from_limits() {
         let mut pod = spec(json!({"limits": {"cpu": "1000m"}, "requests": {"memory": 1024}}));
-        assert_eq!(normalise(&mut pod), Ok(()));
+        assert_eq!(normalize(&mut pod), Ok(()));
         assert_eq!(
             pod["containers"][0]["resources"],
             json!({"limits": {"cpu": "1"}, "requests": {"memory": "1024", "cpu": "1"}})
         );
-        assert_eq!(normalise(&mut spec(json!({"requests": {"cpu": "abc"}}))), Err("abc".to_owned()));
+        assert_eq!(normalize(&mut spec(json!({"requests": {"cpu": "abc"}}))), Err("abc".to_owned()));
     }
 
     #[test]

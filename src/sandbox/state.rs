@@ -9,12 +9,21 @@ use serde_json::{Value, json};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use super::SandboxConfig;
-use super::apiserver::registry::{BUDGETS, DAEMON_SETS, Kind};
+use super::admission::policies::Policies;
+use super::apiserver::registry::{DAEMON_SETS, KINDS, Kind};
 use super::apiserver::storage::{Key, Storage};
 use super::behavior::Rules;
-use super::clock::{Clock, Ids};
+use super::clock::Clock;
+use super::controllers::disruption;
+use super::ids::Ids;
 use super::kubelet::{Kubelets, Timer};
+use super::object::{controller_of, is_alive, is_deleting, is_healthy, is_ready, key_of, namespace_of, str_of, uid_of};
+use super::prometheus::PrometheusConfig;
+use super::prometheus::cadvisor::Meters;
+use super::{DenyRule, Interceptor, LoggedRequest, SandboxConfig};
+
+/// The number of changes per resource that the watch log retains.
+const WATCH_WINDOW: usize = 20_000;
 
 /// A work queue item. The queue is FIFO and deduplicated.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,10 +40,14 @@ pub(crate) enum Work {
     Schedule(Key),
     /// A bound pod for its kubelet to sync.
     Pod(Key),
-    /// A possible eviction target, by namespace and UID.
-    Eviction(Key),
+    /// A possible eviction target.
+    Eviction {
+        namespace: String,
+        pod_uid: String,
+    },
     /// The dependents of a deleted owner.
-    Collect(String),
+    CollectGarbage(String),
+    /// A terminating namespace.
     Namespace(String),
 }
 
@@ -45,13 +58,6 @@ pub(crate) struct OwnedPodCounts {
     pub ready: usize,
 }
 
-/// An object's storage location.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct StorageRef {
-    pub id: &'static str,
-    pub key: Key,
-}
-
 pub(crate) struct SandboxState {
     pub config: SandboxConfig,
     pub rules: Rules,
@@ -59,17 +65,21 @@ pub(crate) struct SandboxState {
     pub clock: Clock,
     pub ids: Ids,
     pub kubelets: Kubelets,
-    pub meters: super::prometheus::cadvisor::Meters,
-    pub prometheus: super::prometheus::PrometheusConfig,
+    pub meters: Meters,
+    pub prometheus: PrometheusConfig,
     /// Pod counts by controller UID.
-    pub pod_counts_by_owner: BTreeMap<String, OwnedPodCounts>,
+    pod_counts_by_owner: BTreeMap<String, OwnedPodCounts>,
     /// When the eviction controller saw each pod terminate, by UID.
     pub terminated_at: BTreeMap<String, Instant>,
     /// The evictor's last attempt for each pod, by UID.
     pub last_evict_attempt: BTreeMap<String, Instant>,
-    pub policies: super::admission::policies::Policies,
+    pub policies: Policies,
     pub observer: Option<super::Observer>,
-    dependents_by_owner: BTreeMap<String, BTreeSet<StorageRef>>,
+    pub denied: Vec<DenyRule>,
+    pub interceptor: Option<Interceptor>,
+    pub request_log: Vec<LoggedRequest>,
+    /// The resource ID and key of each dependent, by owner UID.
+    dependents_by_owner: BTreeMap<String, BTreeSet<(&'static str, Key)>>,
     timers: BTreeMap<(Instant, u64), Timer>,
     timer_count: u64,
     queue: VecDeque<Work>,
@@ -80,23 +90,23 @@ pub(crate) struct SandboxState {
 
 impl SandboxState {
     pub(super) fn new(config: SandboxConfig, wake: Arc<Notify>, versions: watch::Sender<u64>) -> Self {
-        let store = Storage::new(config.watch_window);
-        let clock = Clock::new(config.start_time);
-        let ids = Ids::new(config.seed);
         Self {
             rules: Rules::new(config.behaviour.clone()),
+            store: Storage::new(WATCH_WINDOW),
+            clock: Clock::new(config.start_time),
+            ids: Ids::new(config.seed),
             config,
-            store,
-            clock,
-            ids,
             kubelets: Kubelets::default(),
-            meters: super::prometheus::cadvisor::Meters::default(),
-            prometheus: super::prometheus::PrometheusConfig::default(),
+            meters: Meters::default(),
+            prometheus: PrometheusConfig::default(),
             pod_counts_by_owner: BTreeMap::new(),
             terminated_at: BTreeMap::new(),
             last_evict_attempt: BTreeMap::new(),
-            policies: super::admission::policies::Policies::default(),
+            policies: Policies::default(),
             observer: None,
+            denied: Vec::new(),
+            interceptor: None,
+            request_log: Vec::new(),
             dependents_by_owner: BTreeMap::new(),
             timers: BTreeMap::new(),
             timer_count: 0,
@@ -113,25 +123,28 @@ impl SandboxState {
     }
 
     pub(super) fn get(&self, kind: &Kind, key: &Key) -> Option<Arc<Value>> {
-        self.store.get(kind.id, &key.0, &key.1).cloned()
+        self.store.get(kind.id, key).cloned()
+    }
+
+    /// A resource's objects in one namespace, by name.
+    pub(super) fn list(&self, kind: &Kind, namespace: &str) -> impl Iterator<Item = &Arc<Value>> {
+        self.store.list(kind.id, Some(namespace))
     }
 
     /// Stores an object and queues the affected controllers.
     pub(super) fn put(&mut self, kind: &'static Kind, object: Value) -> Arc<Value> {
-        let (namespace, name) = key_of(&object);
-        let (after, before) = self.store.put(kind.id, &namespace, &name, object);
+        let (after, before) = self.store.put(kind.id, object);
         self.on_change(kind, before.as_deref(), Some(&after));
         after
     }
 
-    /// Removes an object from storage.
-    pub(super) fn remove(&mut self, kind: &'static Kind, key: &Key) -> Option<Arc<Value>> {
-        let last = self.store.remove(kind.id, &key.0, &key.1)?;
+    /// Removes an object from storage and queues the garbage collection of its dependents.
+    pub(super) fn remove(&mut self, kind: &'static Kind, key: &Key) {
+        let Some(last) = self.store.remove(kind.id, key) else { return };
         self.on_change(kind, Some(&last), None);
-        if let Some(uid) = last["metadata"]["uid"].as_str().filter(|uid| self.dependents_by_owner.contains_key(*uid)) {
-            self.queue(Work::Collect(uid.to_owned()));
+        if self.dependents_by_owner.contains_key(uid_of(&last)) {
+            self.queue(Work::CollectGarbage(uid_of(&last).to_owned()));
         }
-        Some(last)
     }
 
     /// Updates a stored object. Does nothing if it is missing or unchanged.
@@ -152,11 +165,21 @@ impl SandboxState {
 
     /// Metadata of an object that the cluster itself creates.
     pub(super) fn metadata(&mut self, namespace: &str, name: &str) -> Value {
-        let mut metadata = json!({"name": name, "uid": self.ids.uid(), "creationTimestamp": self.clock.stamp()});
+        let mut metadata = json!({"name": name, "uid": self.ids.uid(), "creationTimestamp": self.clock.timestamp()});
         if !namespace.is_empty() {
             metadata["namespace"] = namespace.into();
         }
         metadata
+    }
+
+    /// An unused name for `generateName`. Five-character suffixes do collide among 10,000 pods.
+    pub(super) fn generate_name(&mut self, kind: &Kind, namespace: &str, prefix: &str) -> String {
+        loop {
+            let key = Key::new(namespace, &format!("{prefix}{}", self.ids.suffix()));
+            if self.get(kind, &key).is_none() {
+                return key.name;
+            }
+        }
     }
 
     pub(super) fn queue(&mut self, work: Work) {
@@ -175,32 +198,33 @@ impl SandboxState {
     /// Schedules a timer.
     pub(super) fn after(&mut self, wait: Duration, timer: Timer) {
         self.timer_count += 1;
-        self.timers.insert((Clock::instant() + wait, self.timer_count), timer);
+        self.timers.insert((Instant::now() + wait, self.timer_count), timer);
         self.wake.notify_one();
     }
 
     /// Removes and returns the earliest timer if it is due.
-    pub(super) fn due(&mut self) -> Option<Timer> {
+    pub(super) fn pop_due_timer(&mut self) -> Option<Timer> {
         let (at, _) = *self.timers.first_key_value()?.0;
-        (at <= Clock::instant()).then(|| self.timers.pop_first())?.map(|(_, timer)| timer)
+        (at <= Instant::now()).then(|| self.timers.pop_first())?.map(|(_, timer)| timer)
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {
         self.timers.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// The keys of an owner's dependents that belong to the resource `id`.
-    pub(super) fn dependents(&self, owner: &str, id: &str) -> Vec<Key> {
-        let references = self.dependents_by_owner.get(owner).into_iter().flatten();
-        references.filter(|p| p.id == id).map(|p| p.key.clone()).collect()
+    /// An owner's dependents of one resource, by name.
+    pub(super) fn dependents(&self, owner: &Value, kind: &Kind) -> Vec<Arc<Value>> {
+        let dependents = self.dependents_by_owner.get(uid_of(owner)).into_iter().flatten();
+        dependents.filter(|(id, _)| *id == kind.id).filter_map(|(_, key)| self.get(kind, key)).collect()
     }
 
-    pub(super) fn all_dependents(&self, owner: &str) -> Vec<StorageRef> {
-        self.dependents_by_owner.get(owner).into_iter().flatten().cloned().collect()
+    pub(super) fn all_dependents(&self, owner_uid: &str) -> Vec<(&'static Kind, Key)> {
+        let dependents = self.dependents_by_owner.get(owner_uid).into_iter().flatten();
+        dependents.filter_map(|(id, key)| Some((*KINDS.iter().find(|kind| kind.id == *id)?, key.clone()))).collect()
     }
 
-    pub(super) fn pod_counts(&self, owner: &str) -> OwnedPodCounts {
-        self.pod_counts_by_owner.get(owner).copied().unwrap_or_default()
+    pub(super) fn pod_counts(&self, owner: &Value) -> OwnedPodCounts {
+        self.pod_counts_by_owner.get(uid_of(owner)).copied().unwrap_or_default()
     }
 
     fn on_change(&mut self, kind: &'static Kind, before: Option<&Value>, after: Option<&Value>) {
@@ -217,27 +241,22 @@ impl SandboxState {
                 &object["spec"]["target"]["pod"]["uid"]
             };
             if let Some(uid) = pod.as_str() {
-                self.queue(Work::Eviction((key.0.clone(), uid.to_owned())));
+                self.queue(Work::Eviction { namespace: key.namespace.clone(), pod_uid: uid.to_owned() });
             }
         }
         match kind.plural {
             "pods" => self.pod_changed(&key, before, after),
-            "deployments" => self.queue(Work::Deployment(key)),
             "replicasets" => {
                 self.queue_owner(object);
                 self.queue(Work::ReplicaSet(key));
             }
-            "statefulsets" => self.queue(Work::StatefulSet(key)),
-            "daemonsets" => self.queue(Work::DaemonSet(key)),
-            "jobs" => self.queue(Work::Job(key)),
-            "rollouts" => self.queue(Work::Rollout(key)),
             "poddisruptionbudgets" => self.queue(Work::Budget(key)),
-            "namespaces" if after.is_some_and(is_deleting) => self.queue(Work::Namespace(key.1)),
-            "nodes" => self.node_changed(&key.1, after),
+            "namespaces" if after.is_some_and(is_deleting) => self.queue(Work::Namespace(key.name)),
+            "nodes" => self.node_changed(&key.name, after),
             "mutatingadmissionpolicies" | "mutatingadmissionpolicybindings" => {
-                self.policies.record_change(kind, &key.1, after);
+                self.policies.record_change(kind, &key.name, after);
             }
-            _ => {}
+            _ => self.queue_workload(kind.kind, key),
         }
         self.versions.send_replace(self.store.version());
     }
@@ -248,11 +267,8 @@ impl SandboxState {
             list.into_iter().flatten().filter_map(|o| o["uid"].as_str().map(str::to_owned)).collect()
         };
         let (old, new) = (owners(before), owners(after));
-        if old == new && before.is_some() {
-            return;
-        }
-        let Some(object) = after.or(before) else { return };
-        let reference = StorageRef { id: kind.id, key: key_of(object) };
+        let Some(object) = after.or(before).filter(|_| old != new) else { return };
+        let reference = (kind.id, key_of(object));
         for uid in old.difference(&new) {
             if let Some(set) = self.dependents_by_owner.get_mut(uid) {
                 set.remove(&reference);
@@ -271,10 +287,10 @@ impl SandboxState {
             self.update_pod_counts(before, after);
             let object = after.or(before).unwrap_or(&Value::Null);
             self.queue_owner(object);
-            self.queue_budgets(&key.0, object);
+            self.queue_budgets(object);
         }
         match after {
-            None => self.pod_gone(before),
+            None => self.pod_deleted(before),
             Some(pod) if pod["spec"]["nodeName"].is_null() => {
                 if before.is_none() || is_deleting(pod) {
                     self.queue(Work::Schedule(key.clone()));
@@ -292,13 +308,13 @@ impl SandboxState {
 
     fn update_pod_counts(&mut self, before: Option<&Value>, after: Option<&Value>) {
         for (object, sign) in [(before, -1isize), (after, 1)] {
-            let Some((pod, owner)) = object.and_then(|o| Some((o, controller(o)?["uid"].as_str()?.to_owned()))) else {
+            let Some((pod, owner)) = object.and_then(|o| Some((o, controller_of(o)?["uid"].as_str()?.to_owned())))
+            else {
                 continue;
             };
-            let health = health(pod);
             let counts = self.pod_counts_by_owner.entry(owner.clone()).or_default();
-            counts.alive = counts.alive.saturating_add_signed(if health.alive { sign } else { 0 });
-            counts.ready = counts.ready.saturating_add_signed(if health.alive && health.ready { sign } else { 0 });
+            counts.alive = counts.alive.saturating_add_signed(if is_alive(pod) { sign } else { 0 });
+            counts.ready = counts.ready.saturating_add_signed(if is_healthy(pod) { sign } else { 0 });
             if *counts == OwnedPodCounts::default() {
                 self.pod_counts_by_owner.remove(&owner);
             }
@@ -307,38 +323,33 @@ impl SandboxState {
 
     /// Queues the controller of an object.
     pub(super) fn queue_owner(&mut self, object: &Value) {
-        let Some(owner) = controller(object) else { return };
-        let key = (
-            object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned(),
-            owner["name"].as_str().unwrap_or_default().to_owned(),
-        );
-        match owner["kind"].as_str() {
-            Some("ReplicaSet") => self.queue(Work::ReplicaSet(key)),
-            Some("StatefulSet") => self.queue(Work::StatefulSet(key)),
-            Some("DaemonSet") => self.queue(Work::DaemonSet(key)),
-            Some("Job") => self.queue(Work::Job(key)),
-            Some("Rollout") => self.queue(Work::Rollout(key)),
-            Some("Deployment") => self.queue(Work::Deployment(key)),
+        if let Some(owner) = controller_of(object) {
+            self.queue_workload(str_of(&owner["kind"]), Key::new(namespace_of(object), str_of(&owner["name"])));
+        }
+    }
+
+    /// Queues a reconcile if `kind` is a workload kind.
+    fn queue_workload(&mut self, kind: &str, key: Key) {
+        match kind {
+            "Deployment" => self.queue(Work::Deployment(key)),
+            "ReplicaSet" => self.queue(Work::ReplicaSet(key)),
+            "StatefulSet" => self.queue(Work::StatefulSet(key)),
+            "DaemonSet" => self.queue(Work::DaemonSet(key)),
+            "Job" => self.queue(Work::Job(key)),
+            "Rollout" => self.queue(Work::Rollout(key)),
             _ => {}
         }
     }
 
-    fn queue_budgets(&mut self, namespace: &str, pod: &Value) {
-        let keys: Vec<Key> = self
-            .store
-            .list(BUDGETS.id, Some(namespace))
-            .filter(|(_, budget)| super::controllers::disruption::selects(budget, pod))
-            .map(|(key, _)| key.clone())
-            .collect();
-        for key in keys {
-            self.queue(Work::Budget(key));
+    fn queue_budgets(&mut self, pod: &Value) {
+        for budget in disruption::budgets_of(self, pod) {
+            self.queue(Work::Budget(key_of(&budget)));
         }
     }
 
     /// Requeues all unscheduled pods.
     pub(super) fn queue_unscheduled(&mut self) {
-        let waiting: Vec<Key> = self.kubelets.unscheduled.iter().cloned().collect();
-        for key in waiting {
+        for key in self.kubelets.unscheduled.clone() {
             self.queue(Work::Schedule(key));
         }
     }
@@ -346,18 +357,18 @@ impl SandboxState {
     fn node_changed(&mut self, name: &str, after: Option<&Value>) {
         self.kubelets.node_changed(name, after);
         self.queue_unscheduled();
-        let sets: Vec<Key> = self.store.list(DAEMON_SETS.id, None).map(|(key, _)| key.clone()).collect();
+        let sets: Vec<Key> = self.store.list(DAEMON_SETS.id, None).map(|set| key_of(set)).collect();
         for key in sets {
             self.queue(Work::DaemonSet(key));
         }
     }
 
-    fn pod_gone(&mut self, before: Option<&Value>) {
+    fn pod_deleted(&mut self, before: Option<&Value>) {
         let Some(pod) = before else { return };
         self.kubelets.unscheduled.remove(&key_of(pod));
         let now = self.clock.wall();
-        self.meters.end(pod["metadata"]["uid"].as_str().unwrap_or_default(), now);
-        if let Some(node) = self.kubelets.forget(pod["metadata"]["uid"].as_str().unwrap_or_default()) {
+        self.meters.end(uid_of(pod), now);
+        if let Some(node) = self.kubelets.remove_pod(uid_of(pod)) {
             super::kubelet::resize::capacity_freed(self, &node);
             self.queue_unscheduled();
         }
@@ -365,41 +376,6 @@ impl SandboxState {
 }
 
 /// The pod state that workload and disruption controllers depend on.
-fn controller_inputs(pod: &Value) -> (Health, &Value) {
-    (health(pod), &pod["metadata"]["labels"])
-}
-
-/// Whether a pod is alive (neither terminating nor terminated), and whether it is ready.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Health {
-    pub alive: bool,
-    pub ready: bool,
-}
-
-pub(super) fn health(pod: &Value) -> Health {
-    let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
-    Health { alive: !ended && !is_deleting(pod), ready: condition(pod, "Ready").is_some_and(|c| c["status"] == "True") }
-}
-
-pub(super) fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
-    object["status"]["conditions"].as_array()?.iter().find(|c| c["type"] == kind)
-}
-
-pub(super) fn is_deleting(object: &Value) -> bool {
-    object["metadata"].get("deletionTimestamp").is_some()
-}
-
-/// The owner reference of the controller.
-pub(super) fn controller(object: &Value) -> Option<&Value> {
-    object["metadata"]["ownerReferences"].as_array()?.iter().find(|o| o["controller"] == true)
-}
-
-pub(super) fn key_of(object: &Value) -> Key {
-    let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-    (text("namespace"), text("name"))
-}
-
-/// The resource with this storage ID.
-pub(super) fn kind_of(id: &str) -> Option<&'static Kind> {
-    super::apiserver::registry::KINDS.iter().copied().find(|k| k.id == id)
+fn controller_inputs(pod: &Value) -> (bool, bool, &Value) {
+    (is_alive(pod), is_ready(pod), &pod["metadata"]["labels"])
 }

@@ -152,11 +152,36 @@ async fn injected_errors_and_drops_reach_the_client_and_are_logged() {
         _ => Fault::None,
     })));
     let pods: Api<Pod> = Api::default_namespaced(sandbox.client());
-    let refused = pods.patch_resize("x", &PatchParams::default(), &cpu("200m")).await;
-    assert!(matches!(refused, Err(kube::Error::Api(s)) if s.code == 503));
+    let rejected = pods.patch_resize("x", &PatchParams::default(), &cpu("200m")).await;
+    assert!(matches!(rejected, Err(kube::Error::Api(s)) if s.code == 503));
     assert!(matches!(pods.get("x").await, Err(kube::Error::Service(_))));
     let methods: Vec<String> = sandbox.requests().into_iter().map(|r| r.method).collect();
     assert_eq!(methods, ["PATCH", "GET"]);
+}
+
+#[rstest::rstest]
+#[case::array("POST", "pods", "json", "[]", 400)]
+#[case::string("POST", "configmaps", "json", r#""text""#, 400)]
+#[case::yaml_scalar("POST", "configmaps", "yaml", "text", 400)]
+#[case::spec("POST", "pods", "json", r#"{"metadata": {"name": "a"}, "spec": 1}"#, 400)]
+#[case::container("POST", "pods", "json", r#"{"metadata": {"name": "a"}, "spec": {"containers": ["app"]}}"#, 400)]
+#[case::update("PUT", "serviceaccounts/default", "json", "1", 400)]
+#[case::apply("PATCH", "serviceaccounts/default?fieldManager=a", "apply-patch+yaml", "[]", 400)]
+#[case::apply_of_a_new_object("PATCH", "configmaps/a?fieldManager=a", "apply-patch+yaml", "[]", 400)]
+#[case::strategic_patch("PATCH", "serviceaccounts/default", "strategic-merge-patch+json", "[]", 400)]
+#[case::patched_object("PATCH", "serviceaccounts/default", "merge-patch+json", r#"{"metadata": 1}"#, 422)]
+#[tokio::test(start_paused = true)]
+async fn a_value_that_must_be_an_object_is_rejected(
+    #[case] method: &str,
+    #[case] path: &str,
+    #[case] format: &str,
+    #[case] body: &'static str,
+    #[case] code: u16,
+) {
+    let sandbox = Sandbox::start(SandboxConfig::default()).await;
+    let (path, content_type) = (format!("/api/v1/namespaces/default/{path}"), format!("application/{format}"));
+    let response = sandbox.request(method, &path, &content_type, body.into()).await;
+    assert_eq!(response.map_err(|error| error.code), Err(code));
 }
 
 #[tokio::test(start_paused = true)]
@@ -173,7 +198,7 @@ async fn the_same_seed_gives_the_same_uids() {
 #[tokio::test(start_paused = true)]
 async fn thousands_of_pods_in_one_workload() {
     let nodes = vec![NodeConfig::new("big", "2k", "2Ti")];
-    let sandbox = with_web(0, SandboxConfig { nodes, watch_window: 50_000, ..SandboxConfig::default() }).await;
+    let sandbox = with_web(0, SandboxConfig { nodes, ..SandboxConfig::default() }).await;
     let wall_start = std::time::Instant::now();
     sandbox.apply_yaml(&deployment(2_000)).await.expect("the Deployment is created");
     let scale_up = async {

@@ -18,14 +18,13 @@ use kapr::core::journal::Record;
 use kapr::core::model::policy::Policy;
 use kapr::core::model::workload::WorkloadKind;
 use kapr::metrics::{Metrics, connect};
-use kapr::sandbox::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode, Sandbox};
+use kapr::sandbox::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode, Sandbox, SeededRng};
 use kapr::store::{KubeStore, RecordOwner, Store as _};
 use tokio::time::{sleep, timeout};
 
 use crate::actor::{Actor, Invocation, WallClock};
 use crate::environment::{NAMESPACE, reference, start_cluster};
 use crate::scenario::Scenario;
-use kapr::sandbox::SeededRng;
 
 const DEFAULT_SEEDS: u64 = 60;
 const LOOKBACK: Duration = Duration::from_mins(1);

@@ -40,7 +40,6 @@ pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
         behaviour: behaviour(scenario),
         seed: scenario.seed,
         start_time: Some(START.parse().unwrap()),
-        ..SandboxConfig::default()
     };
     Sandbox::start(config).await
 }

@@ -3,13 +3,12 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kapr::sandbox::{Fault, LoggedRequest, Phase, StatusError};
+use kapr::sandbox::{Fault, LoggedRequest, Phase, SeededRng, StatusError};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::checker::Checker;
 use crate::scenario::ApiFault;
-use kapr::sandbox::SeededRng;
 
 struct KillPoint {
     name: String,

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::actor::{Actor, Invocation, WallClock};
 use crate::environment::{NAMESPACE, initial_resources, start_cluster};
-use crate::record::unpack;
+use crate::record::unread_appends;
 use crate::scenario::Scenario;
 
 const DEFAULT_SEEDS: u64 = 40;
@@ -107,8 +107,8 @@ struct RecordedRuns {
     by_workload: BTreeMap<String, RunState>,
     /// The workloads whose pods were resized without an active run.
     resized_without_run: BTreeSet<String>,
-    /// The keys of the records that have been processed, with their workloads.
-    processed: BTreeSet<(String, String)>,
+    /// The record keys that have been processed, by workload.
+    processed: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl RecordedRuns {
@@ -128,11 +128,8 @@ impl RecordedRuns {
     }
 
     fn read_record(&mut self, workload: &str, record: &Value) {
-        for (key, packed) in record["binaryData"].as_object().into_iter().flatten() {
-            if !key.starts_with('e') || !self.processed.insert((workload.to_owned(), key.clone())) {
-                continue;
-            }
-            for entry in unpack(packed)["entries"].as_array().into_iter().flatten() {
+        for append in unread_appends(record, self.processed.entry(workload.to_owned()).or_default()) {
+            for entry in append["entries"].as_array().into_iter().flatten() {
                 let state = match (entry["entry"].as_str(), entry["ending"]["outcome"].as_str()) {
                     (Some("runStarted"), _) => RunState::Active,
                     (Some("ended"), Some("ValidatedWithoutPersistence")) => RunState::Validated,

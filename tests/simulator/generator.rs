@@ -6,11 +6,11 @@ use kapr::core::model::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::core::model::workload::WorkloadKind;
 use kapr::core::persist::Persist;
 use kapr::core::startup::StartupMode;
+use kapr::sandbox::SeededRng;
 
 use crate::scenario::{
     Action, AdoptFlags, ApiFault, Behavior, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
 };
-use kapr::sandbox::SeededRng;
 
 /// `--set` values: increases, decreases, and changes that can fail.
 const CHANGES: [&str; 7] = [

@@ -5,7 +5,6 @@ use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
 use kapr::core::persist::Persist;
-
 use kapr::sandbox::{ClusterSnapshot, Sandbox};
 use serde_json::{Value, json};
 

@@ -65,7 +65,6 @@ impl Run {
             target: entry["target"]["app"].clone(),
             template_before: checker.workload.template.clone(),
             policy_before,
-
             startup_mode: entry["verifyStartup"].as_str().map(str::to_owned),
             ..Self::default()
         };
@@ -133,11 +132,7 @@ impl Checker {
         else {
             return;
         };
-        let writes = object["binaryData"].as_object().into_iter().flatten();
-        let writes = writes.filter(|(key, _)| key.starts_with('e') && !self.read.contains(*key));
-        let writes = writes.map(|(key, packed)| (key.clone(), unpack(packed))).collect::<Vec<_>>();
-        for (key, append) in writes {
-            self.read.insert(key);
+        for append in unread_appends(object, &mut self.read) {
             let process = append["by"].as_str().and_then(|by| by.split('@').next()).unwrap_or_default();
             let first_sent = self.pending_writes.remove(process).unwrap_or_else(Instant::now);
             if append["entries"][0]["entry"] != "wish" {
@@ -192,7 +187,14 @@ impl Checker {
     }
 }
 
-pub fn unpack(packed: &Value) -> Value {
+/// Decodes the appends of a record whose keys are not in `read`, and adds their keys to it.
+pub fn unread_appends(record: &Value, read: &mut BTreeSet<String>) -> Vec<Value> {
+    let appends = record["binaryData"].as_object().into_iter().flatten();
+    let unread = appends.filter(|(key, _)| key.starts_with('e') && read.insert((*key).clone()));
+    unread.map(|(_, packed)| unpack(packed)).collect()
+}
+
+fn unpack(packed: &Value) -> Value {
     let bytes = STANDARD.decode(packed.as_str().unwrap_or_default()).unwrap_or_default();
     let mut text = String::new();
     GzDecoder::new(&bytes[..]).read_to_string(&mut text).expect("the record is gzipped JSON");

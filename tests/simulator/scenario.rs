@@ -1,5 +1,4 @@
-//! A scenario: the cluster, the rollout, and the events during it. Serde aliases read files with
-//! earlier names.
+//! A scenario: the cluster, the rollout, and the events during it.
 
 use std::fmt;
 use std::time::Duration;
@@ -31,21 +30,17 @@ pub struct Scenario {
     /// CPU of each node, in millicores.
     pub node_cpu: usize,
     /// The workload's pods can preempt others on 1.38.
-    #[serde(alias = "important")]
     pub high_priority: bool,
     /// The template already has the new values and the pods do not, as eviction policies require.
-    #[serde(alias = "evicts")]
     pub template_has_values: bool,
     pub change: &'static str,
     pub policy: Policy,
     /// Preflight errors refuse the run. Otherwise they are ignored, to test the run's own guards.
-    #[serde(alias = "heeds")]
     pub enforces_preflight: bool,
     /// The run uses shared watches, as in a fleet.
     #[serde(default)]
     pub in_fleet: bool,
     /// Any subset is a valid scenario, which shrinking relies on.
-    #[serde(alias = "parts")]
     pub actions: Vec<TimedAction>,
 }
 
@@ -56,7 +51,6 @@ pub struct TimedAction {
     pub at: Option<Duration>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub after: Option<Trigger>,
-    #[serde(alias = "what")]
     pub action: Action,
 }
 
@@ -78,9 +72,7 @@ pub struct AdoptFlags {
 /// Selects a pod by index, among the resized pods or among all.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct PodSelector {
-    #[serde(alias = "touched")]
     pub resized: bool,
-    #[serde(alias = "place")]
     pub index: usize,
 }
 
@@ -91,7 +83,6 @@ pub enum Action {
         max_unavailable: usize,
     },
     /// Another workload on the same nodes.
-    #[serde(alias = "Others")]
     OtherWorkload {
         replicas: usize,
         cpu: usize,
@@ -99,12 +90,9 @@ pub enum Action {
     /// An admission policy raises CPU requests.
     CpuFloor,
     /// `resizePolicy: RestartContainer` for this resource.
-    #[serde(alias = "Restarts")]
     RestartOnResize(&'static str),
     /// Memory usage of each pod, in MiB.
-    #[serde(alias = "Uses")]
     MemoryUsage(i64),
-    #[serde(alias = "Behaves")]
     PodBehavior(Behavior),
     /// The template has no memory request, so the API server defaults it to the limit.
     ImpliedMemoryRequest,
@@ -115,54 +103,39 @@ pub enum Action {
     /// Runs `adopt` once a run has been validated.
     AdoptAfterRollout(AdoptFlags),
 
-    #[serde(alias = "Dies")]
     DeletePod(PodSelector),
-    #[serde(alias = "Evicted")]
     EvictPod(PodSelector),
-    #[serde(alias = "KilledForMemory")]
     OomKill(PodSelector),
     /// An external resize of the CPU request.
-    #[serde(alias = "Edited")]
     ResizePod(PodSelector, &'static str),
     /// A change to another field of the pod's spec, as `kubectl debug` makes.
-    #[serde(alias = "Debugged")]
     DebugPod(PodSelector),
-    #[serde(alias = "Scales")]
     Scale(usize),
-    #[serde(alias = "TemplateChanges")]
     ChangeTemplate,
     /// Applies the manifest that `adopt --hold` is waiting for.
     DeliverManifest,
-    #[serde(alias = "NodeSilent")]
     StopKubelet {
         node: usize,
         seconds: u64,
     },
-    #[serde(alias = "Weather")]
     ApiFault(ApiFault, u64),
 
-    #[serde(alias = "ClockJumps")]
     ClockJump(i64),
     /// Kills the process at its nth next write, before or after the server applies it.
-    #[serde(alias = "KilledAtWrite")]
     KillAtWrite {
         write: usize,
         after: bool,
     },
-    #[serde(alias = "StandsStill")]
     Suspend(u64),
     Signal,
     /// Starts another kapr process, even if one is running.
-    #[serde(alias = "Comes")]
     RunCommand(UserCommand),
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Behavior {
     SlowKubelet(u64),
-    #[serde(alias = "Deaf")]
     IgnoresResize,
-    #[serde(alias = "Stubborn")]
     NeverActuates,
     CrashesAfterResize,
     UnreadyAfterResize,
@@ -174,12 +147,9 @@ pub enum Behavior {
 /// A temporary fault of the API server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ApiFault {
-    #[serde(alias = "Late")]
     Latency,
     Errors,
-    #[serde(alias = "LosesAnswers")]
     DroppedResponses,
-    #[serde(alias = "Silent")]
     Hang,
 }
 

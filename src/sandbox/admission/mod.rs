@@ -2,34 +2,31 @@
 
 pub(crate) mod policies;
 
-use std::sync::Arc;
-
 use serde_json::Value;
 
 use super::apiserver::error::StatusError;
 use super::apiserver::registry::{LIMIT_RANGES, NODES, PODS, PRIORITY_CLASSES, QUOTAS};
-use super::quantity;
-use super::resources;
+use super::apiserver::storage::Key;
+use super::object::{entries_of, is_terminated, items_of, name_of, namespace_of, str_of};
 use super::state::SandboxState;
 use super::validation::pod_resources;
+use super::{quantity, resources};
 
 /// Mutating admission for a new pod: `LimitRange` defaults, canonical quantities, priority, then policies.
 pub(super) fn mutate_pod(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
-    let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-    for range in items(state, LIMIT_RANGES.id, &namespace) {
-        for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
-            for field in ["containers", "initContainers"] {
-                for container in pod["spec"][field].as_array_mut().into_iter().flatten() {
-                    fill_defaults(container, "limits", &limit["default"]);
-                    fill_defaults(container, "requests", &limit["defaultRequest"]);
-                }
+    let namespace = namespace_of(pod).to_owned();
+    for limit in container_limits(state, &namespace) {
+        for field in ["containers", "initContainers"] {
+            for container in pod["spec"][field].as_array_mut().into_iter().flatten() {
+                fill_defaults(container, "limits", &limit["default"]);
+                fill_defaults(container, "requests", &limit["defaultRequest"]);
             }
         }
     }
-    resources::normalise(&mut pod["spec"])
+    resources::normalize(&mut pod["spec"])
         .map_err(|text| StatusError::bad_request(format!("{text:?} is not a quantity")))?;
     set_priority(state, pod)?;
-    self::policies::on_new_pod(&state.policies, &PODS, pod);
+    policies::on_new_pod(&state.policies, pod);
     Ok(())
 }
 
@@ -40,7 +37,7 @@ const SYSTEM_PRIORITIES: [(&str, i64); 2] =
 /// Sets a new pod's priority from its class.
 fn set_priority(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
     let Some(name) = pod["spec"]["priorityClassName"].as_str().filter(|name| !name.is_empty()) else { return Ok(()) };
-    let class = state.get(&PRIORITY_CLASSES, &(String::new(), name.to_owned()));
+    let class = state.get(&PRIORITY_CLASSES, &Key::new("", name));
     let system = SYSTEM_PRIORITIES.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
     let Some(value) = class.as_ref().and_then(|class| class["value"].as_i64()).or(system) else {
         let reason = format!("no PriorityClass with name {name} was found");
@@ -52,16 +49,18 @@ fn set_priority(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError
     Ok(())
 }
 
+/// The limits of type `Container` in a namespace's `LimitRange`s.
+fn container_limits<'a>(state: &'a SandboxState, namespace: &str) -> impl Iterator<Item = &'a Value> {
+    let limits = state.list(&LIMIT_RANGES, namespace).flat_map(|range| items_of(&range["spec"]["limits"]));
+    limits.filter(|limit| limit["type"] == "Container")
+}
+
 fn fill_defaults(container: &mut Value, section: &str, defaults: &Value) {
-    for (key, value) in defaults.as_object().into_iter().flatten() {
+    for (key, value) in entries_of(defaults) {
         if container["resources"][section].get(key).is_none() {
             container["resources"][section][key] = value.clone();
         }
     }
-}
-
-fn items<'a>(state: &'a SandboxState, id: &str, namespace: &'a str) -> impl Iterator<Item = &'a Arc<Value>> {
-    state.store.list(id, Some(namespace)).map(|(_, object)| object)
 }
 
 /// Simulates a mutating webhook that raises a resize's CPU requests to `floor`.
@@ -93,28 +92,22 @@ pub(super) fn check_resize(state: &SandboxState, old: &Value, new: &Value) -> Re
     check_quotas(state, Some(old), new)
 }
 
-fn name_of(pod: &Value) -> &str {
-    pod["metadata"]["name"].as_str().unwrap_or_default()
-}
-
 fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusError> {
     let Some(name) = pod["spec"]["nodeName"].as_str() else { return Ok(()) };
-    let key = (String::new(), name.to_owned());
-    let refuse = |reason: &str| StatusError::forbidden(&PODS, name_of(pod), reason);
-    let Some(node) = state.get(&NODES, &key) else {
-        return Err(refuse(&format!("node {name:?} not found")));
+    let reject = |reason: &str| StatusError::forbidden(&PODS, name_of(pod), reason);
+    let Some(node) = state.get(&NODES, &Key::new("", name)) else {
+        return Err(reject(&format!("node {name:?} not found")));
     };
     let os = node["metadata"]["labels"]["kubernetes.io/os"].as_str().unwrap_or("linux");
     if os != "linux" {
         let reason = format!("pod resize is only supported on linux nodes, node {name:?} is {os:?}");
-        return Err(refuse(&reason).with_cause("UnsupportedPlatform", None));
+        return Err(reject(&reason).with_cause("UnsupportedPlatform", None));
     }
     let allocatable = state.kubelets.nodes.get(name).map(|n| n.allocatable).unwrap_or_default();
     let requests = resources::pod_requests(&pod["spec"]);
     let mut shortages = Vec::new();
-    for (resource, requested, available) in
-        [("cpu", requests.cpu, allocatable.cpu), ("memory", requests.memory, allocatable.memory)]
-    {
+    for resource in ["cpu", "memory"] {
+        let (requested, available) = (requests.get(resource), allocatable.get(resource));
         if requested > available {
             shortages.push(format!("{resource}, requested: {requested}, allocatable: {available}"));
         }
@@ -123,26 +116,16 @@ fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusEr
         return Ok(());
     }
     let reason = format!("node didn't have enough allocatable resources: {}", shortages.join("; "));
-    Err(refuse(&reason).with_cause("NodeCapacity", None))
+    Err(reject(&reason).with_cause("NodeCapacity", None))
 }
 
 /// Checks a pod against its namespace's `LimitRange`s, except for values that are unchanged from `old`.
 fn check_limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) -> Result<(), StatusError> {
-    let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
     let mut violations = Vec::new();
-    for range in items(state, LIMIT_RANGES.id, namespace) {
-        for limit in range["spec"]["limits"].as_array().into_iter().flatten().filter(|l| l["type"] == "Container") {
-            for (container, _) in resources::long_running(&pod["spec"]) {
-                let before = old.and_then(|old| {
-                    resources::long_running(&old["spec"]).map(|(c, _)| c).find(|c| c["name"] == container["name"])
-                });
-                check_container_limits(
-                    before.map(|c| &c["resources"]),
-                    &container["resources"],
-                    limit,
-                    &mut violations,
-                );
-            }
+    for limit in container_limits(state, namespace_of(pod)) {
+        for (container, _) in resources::long_running(&pod["spec"]) {
+            let before = old.map(|old| &resources::container(&old["spec"], str_of(&container["name"]))["resources"]);
+            check_container_limits(before, &container["resources"], limit, &mut violations);
         }
     }
     match violations.as_slice() {
@@ -157,7 +140,7 @@ fn check_container_limits(before: Option<&Value>, resources: &Value, rule: &Valu
     let is_changed = |section: &str, key: &str| {
         before.is_none_or(|old| resources::amount(old, section, key) != resources::amount(resources, section, key))
     };
-    for (key, min) in rule["min"].as_object().into_iter().flatten().filter(|(key, _)| is_changed("requests", key)) {
+    for (key, min) in entries_of(&rule["min"]).filter(|(key, _)| is_changed("requests", key)) {
         let Some(min) = quantity::text_of(min) else { continue };
         match text("requests", key) {
             None => violations.push(format!("minimum {key} usage per Container is {min}.  No request is specified")),
@@ -167,7 +150,7 @@ fn check_container_limits(before: Option<&Value>, resources: &Value, rule: &Valu
             Some(_) => {}
         }
     }
-    for (key, max) in rule["max"].as_object().into_iter().flatten().filter(|(key, _)| is_changed("limits", key)) {
+    for (key, max) in entries_of(&rule["max"]).filter(|(key, _)| is_changed("limits", key)) {
         let Some(max) = quantity::text_of(max) else { continue };
         match text("limits", key) {
             None => violations.push(format!("maximum {key} usage per Container is {max}.  No limit is specified")),
@@ -196,34 +179,21 @@ fn quota_usage(name: &str, pod: &Value) -> Option<i64> {
     Some(containers.filter_map(|(c, _)| resources::amount(&c["resources"], section, resource)).sum())
 }
 
-fn format_amount(name: &str, amount: i64) -> String {
-    let text = if name.ends_with("cpu") {
-        format!("{amount}m")
-    } else if amount != 0 && amount % 1024 == 0 {
-        format!("{}Ki", amount / 1024)
-    } else {
-        amount.to_string()
-    };
-    quantity::canonical(&text).unwrap_or(text)
-}
-
 fn check_quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Result<(), StatusError> {
-    let namespace = new["metadata"]["namespace"].as_str().unwrap_or_default();
-    for quota in items(state, QUOTAS.id, namespace) {
+    let namespace = namespace_of(new);
+    for quota in state.list(&QUOTAS, namespace) {
         let (mut requested, mut used, mut limited) = (Vec::new(), Vec::new(), Vec::new());
-        for (name, hard) in quota["spec"]["hard"].as_object().into_iter().flatten() {
+        for (name, hard) in entries_of(&quota["spec"]["hard"]) {
             let Some(pod_usage) = quota_usage(name, new) else { continue };
             let delta = pod_usage - old.and_then(|pod| quota_usage(name, pod)).unwrap_or(0);
             let resource = if name.ends_with("cpu") { "cpu" } else { "memory" };
             let text = quantity::text_of(hard).unwrap_or_default();
             let Some(hard) = quantity::amount(resource, &text) else { continue };
-            let current_usage: i64 = items(state, PODS.id, namespace)
-                .filter(|p| !matches!(p["status"]["phase"].as_str(), Some("Failed" | "Succeeded")))
-                .filter_map(|p| quota_usage(name, p))
-                .sum();
+            let current_usage: i64 =
+                state.list(&PODS, namespace).filter(|p| !is_terminated(p)).filter_map(|p| quota_usage(name, p)).sum();
             if delta > 0 && current_usage + delta > hard {
-                requested.push(format!("{name}={}", format_amount(name, delta)));
-                used.push(format!("{name}={}", format_amount(name, current_usage)));
+                requested.push(format!("{name}={}", resources::format_amount(resource, delta)));
+                used.push(format!("{name}={}", resources::format_amount(resource, current_usage)));
                 limited.push(format!("{name}={}", quantity::canonical(&text).unwrap_or(text)));
             }
         }

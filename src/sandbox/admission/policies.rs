@@ -3,14 +3,15 @@
 //! CEL is not evaluated. A policy is recognized by its variables (`want`, `from`, `kept`, `revision`) and condition
 //! names, and its logic is reimplemented in Rust. The contract suite compares the results with real API servers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
 
-use crate::sandbox::apiserver::registry::Kind;
-use crate::sandbox::clock::Clock;
+use crate::sandbox::apiserver::registry::{Kind, PODS};
+use crate::sandbox::object::{controller_of, items_of, name_of, namespace_of, remove_field, str_of};
 
 /// Delay until a policy or binding change takes effect: the median on a real server.
 const DELAY: Duration = Duration::from_millis(700);
@@ -38,20 +39,18 @@ impl Policies {
     /// Records a write or deletion of a policy or binding.
     pub(crate) fn record_change(&mut self, kind: &'static Kind, name: &str, object: Option<&Value>) {
         let object = object.cloned().map(Arc::new);
-        self.changes.push(PolicyChange { at: Clock::instant(), kind: kind.kind, name: name.to_owned(), object });
+        self.changes.push(PolicyChange { at: Instant::now(), kind: kind.kind, name: name.to_owned(), object });
     }
 
     /// The policies in effect for this request.
     fn in_effect(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
         let current_object = |kind: &str, name: &str| {
-            let propagated = self.changes.iter().rev().filter(|change| change.at + DELAY <= Clock::instant());
-            propagated.clone().find(|change| change.kind == kind && change.name == name)?.object.clone()
+            let mut propagated = self.changes.iter().filter(|change| change.at + DELAY <= Instant::now());
+            propagated.rfind(|change| change.kind == kind && change.name == name)?.object.clone()
         };
-        let mut bindings =
-            self.changes.iter().filter(|change| change.kind != POLICY).map(|change| &change.name).collect::<Vec<_>>();
-        bindings.sort();
-        bindings.dedup();
-        let bindings = bindings.into_iter().filter_map(|name| current_object("MutatingAdmissionPolicyBinding", name));
+        let names: BTreeSet<&String> =
+            self.changes.iter().filter(|change| change.kind != POLICY).map(|change| &change.name).collect();
+        let bindings = names.into_iter().filter_map(|name| current_object("MutatingAdmissionPolicyBinding", name));
         let bound = bindings.filter(|binding| {
             let labels = &binding["spec"]["matchResources"]["namespaceSelector"]["matchLabels"];
             labels["kubernetes.io/metadata.name"].as_str().is_none_or(|name| name == request.namespace)
@@ -71,10 +70,8 @@ struct Request<'a> {
 
 impl Request<'_> {
     fn matches(&self, policy: &Value) -> bool {
-        let contains =
-            |list: &Value, value: &str| list.as_array().is_some_and(|list| list.iter().any(|item| item == value));
-        let rules = policy["spec"]["matchConstraints"]["resourceRules"].as_array();
-        rules.into_iter().flatten().any(|rule| {
+        let contains = |list: &Value, value: &str| items_of(list).iter().any(|item| item == value);
+        items_of(&policy["spec"]["matchConstraints"]["resourceRules"]).iter().any(|rule| {
             let matches_name = rule["resourceNames"].is_null() || contains(&rule["resourceNames"], self.name);
             contains(&rule["apiGroups"], self.kind.group)
                 && contains(&rule["operations"], self.operation)
@@ -111,18 +108,14 @@ impl Rule {
     fn replaceable(&self, containers: &[Value]) -> Vec<usize> {
         let is_replaceable = |container: &Value| {
             let name = name(container);
-            self.want.contains_key(name) && list_contains(&self.from[name], &resources_of(container))
+            self.want.contains_key(name) && items_of(&self.from[name]).contains(&resources_of(container))
         };
         containers.iter().enumerate().filter(|(_, container)| is_replaceable(container)).map(|(at, _)| at).collect()
     }
 }
 
-fn list_contains(list: &Value, value: &Value) -> bool {
-    list.as_array().is_some_and(|list| list.contains(value))
-}
-
 fn name(container: &Value) -> &str {
-    container["name"].as_str().unwrap_or_default()
+    str_of(&container["name"])
 }
 
 /// A container's `resources`, or an empty object.
@@ -132,12 +125,10 @@ fn resources_of(container: &Value) -> Value {
 
 /// Mutates a workload update before validation.
 pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, new: &mut Value) {
-    let (namespace, name) = (text(&old["metadata"]["namespace"]), text(&old["metadata"]["name"]));
+    let (namespace, name) = (namespace_of(old), name_of(old));
     let request = Request { operation: "UPDATE", kind, namespace, name };
     for policy in policies.in_effect(&request) {
-        let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
-        let mut conditions = conditions.map(|condition| (text(&condition["name"]), text(&condition["expression"])));
-        let is_match = conditions.all(|(name, expression)| match name {
+        let is_match = match_conditions(&policy).all(|(name, expression)| match name {
             "same-object" => quoted_strings(expression).next() == old["metadata"]["uid"].as_str(),
             "template-changing" => new["spec"]["template"] != old["spec"]["template"],
             "not-opted-out" => [&*new, old].into_iter().all(|object| !opted_out(object)),
@@ -150,14 +141,12 @@ pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, n
 }
 
 /// Mutates a new pod after defaulting.
-pub(crate) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Value) {
-    let namespace = text(&pod["metadata"]["namespace"]).to_owned();
-    let request = Request { operation: "CREATE", kind, namespace: &namespace, name: "" };
+pub(crate) fn on_new_pod(policies: &Policies, pod: &mut Value) {
+    let namespace = namespace_of(pod).to_owned();
+    let request = Request { operation: "CREATE", kind: &PODS, namespace: &namespace, name: "" };
     for policy in policies.in_effect(&request) {
-        let conditions = policy["spec"]["matchConditions"].as_array().into_iter().flatten();
-        let mut conditions = conditions.map(|condition| (text(&condition["name"]), text(&condition["expression"])));
-        let owner = crate::sandbox::state::controller(pod).and_then(|owner| owner["uid"].as_str());
-        let is_match = conditions.all(|(name, expression)| match name {
+        let owner = controller_of(pod).and_then(|owner| owner["uid"].as_str());
+        let is_match = match_conditions(&policy).all(|(name, expression)| match name {
             "owned-by" => owner.is_some_and(|owner| quoted_strings(expression).any(|uid| uid == owner)),
             "not-opted-out" => !opted_out(pod),
             _ => false,
@@ -177,12 +166,14 @@ pub(crate) fn on_new_pod(policies: &Policies, kind: &'static Kind, pod: &mut Val
     }
 }
 
-fn opted_out(object: &Value) -> bool {
-    object["metadata"]["annotations"]["kapr.dev/persist"] == "off"
+/// The name and expression of each match condition.
+fn match_conditions(policy: &Value) -> impl Iterator<Item = (&str, &str)> {
+    let conditions = items_of(&policy["spec"]["matchConditions"]).iter();
+    conditions.map(|condition| (str_of(&condition["name"]), str_of(&condition["expression"])))
 }
 
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+fn opted_out(object: &Value) -> bool {
+    object["metadata"]["annotations"]["kapr.dev/persist"] == "off"
 }
 
 /// The single-quoted strings in an expression.
@@ -193,9 +184,9 @@ fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
 fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
     let template = |object: &Value| object["spec"]["template"].clone();
     let (before, mut after) = (template(old), template(new));
-    let lists = CONTAINER_FIELDS.map(|list| (list, after["spec"][list].as_array().cloned().unwrap_or_default()));
+    let lists = CONTAINER_FIELDS.map(|list| (list, items_of(&after["spec"][list]).to_vec()));
     let stale = lists.iter().all(|(list, containers)| {
-        let live = before["spec"][*list].as_array().map(Vec::as_slice).unwrap_or_default();
+        let live = items_of(&before["spec"][*list]);
         is_stale(rule, live, containers)
     });
     let is_stale_resync = stale && without_containers(&before) == without_containers(&after);
@@ -231,13 +222,13 @@ fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
     let replaceable = rule.replaceable(containers);
     let without_resources = |container: &Value| {
         let mut container = container.clone();
-        container.as_object_mut().map(|fields| fields.remove("resources"));
+        remove_field(&mut container, "resources");
         container
     };
     live.len() == containers.len()
         && containers.iter().zip(live).enumerate().all(|(at, (container, live))| {
             let persisted =
-                || replaceable.contains(&at) && list_contains(&rule.kept[name(container)], &resources_of(live));
+                || replaceable.contains(&at) && items_of(&rule.kept[name(container)]).contains(&resources_of(live));
             without_resources(container) == without_resources(live)
                 && (resources_of(container) == resources_of(live) || persisted())
         })
@@ -247,7 +238,7 @@ fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
 fn without_containers(template: &Value) -> Value {
     let mut template = template.clone();
     for list in CONTAINER_FIELDS {
-        template["spec"].as_object_mut().map(|spec| spec.remove(list));
+        remove_field(&mut template["spec"], list);
     }
     annotate(&mut template["metadata"], REVISION, None);
     template
@@ -259,12 +250,9 @@ fn annotate(metadata: &mut Value, name: &str, value: Option<&str>) {
         metadata["annotations"][name] = value.into();
         return;
     }
-    let remaining = metadata["annotations"].as_object_mut().map(|annotations| {
-        annotations.remove(name);
-        annotations.len()
-    });
-    if remaining.is_none_or(|remaining| remaining == 0) {
-        metadata.as_object_mut().map(|metadata| metadata.remove("annotations"));
+    remove_field(&mut metadata["annotations"], name);
+    if metadata["annotations"].as_object().is_none_or(Map::is_empty) {
+        remove_field(metadata, "annotations");
     }
 }
 

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use super::error::StatusError;
 use super::request::ApiRequest;
+use crate::sandbox::object::str_of;
 
 /// A denied permission. `*` matches any value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,9 +54,8 @@ pub(crate) fn check(denied: &[DenyRule], req: &ApiRequest) -> Result<(), StatusE
 /// Evaluates a `SelfSubjectAccessReview`.
 pub(crate) fn review(denied: &[DenyRule], mut review: Value) -> Value {
     let attributes = &review["spec"]["resourceAttributes"];
-    let text = |field: &str| attributes[field].as_str().unwrap_or_default().to_owned();
-    let attributes = [text("verb"), text("group"), text("resource"), text("subresource")];
-    let is_denied = denied.iter().any(|d| d.covers([&attributes[0], &attributes[1], &attributes[2], &attributes[3]]));
+    let attributes = ["verb", "group", "resource", "subresource"].map(|field| str_of(&attributes[field]));
+    let is_denied = denied.iter().any(|rule| rule.covers(attributes));
     review["status"] = json!({"allowed": !is_denied});
     review["kind"] = "SelfSubjectAccessReview".into();
     review["apiVersion"] = "authorization.k8s.io/v1".into();

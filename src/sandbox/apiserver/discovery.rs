@@ -44,9 +44,7 @@ pub(crate) fn resources(config: &SandboxConfig, group: &str, version: &str) -> O
     let mut list = Vec::new();
     for kind in &kinds {
         list.push(resource(kind));
-        for sub in kind.sub {
-            list.push(subresource(kind, sub));
-        }
+        list.extend(kind.subresources.iter().map(|sub| subresource(kind, sub)));
     }
     Some(json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": first.api_version(), "resources": list}))
 }
@@ -57,8 +55,8 @@ fn resource(kind: &Kind) -> Value {
     } else {
         &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"]
     };
-    let mut entry = json!({"name": kind.plural, "singularName": kind.singular, "namespaced": kind.namespaced,
-        "kind": kind.kind, "verbs": verbs, "shortNames": kind.short});
+    let mut entry = json!({"name": kind.plural, "singularName": kind.kind.to_lowercase(), "namespaced": kind.namespaced,
+        "kind": kind.kind, "verbs": verbs, "shortNames": kind.short_names});
     if matches!(kind.plural, "pods" | "deployments" | "replicasets" | "statefulsets" | "daemonsets" | "services") {
         entry["categories"] = json!(["all"]);
     }
@@ -66,19 +64,17 @@ fn resource(kind: &Kind) -> Value {
 }
 
 fn subresource(kind: &Kind, sub: &str) -> Value {
-    let (kind_name, verbs) = match sub {
-        "eviction" => ("Eviction", json!(["create"])),
-        "binding" => ("Binding", json!(["create"])),
-        "scale" => ("Scale", json!(["get", "patch", "update"])),
-        _ => (kind.kind, json!(["get", "patch", "update"])),
+    let mut entry = match sub {
+        "eviction" => json!({"group": "policy", "version": "v1", "kind": "Eviction", "verbs": ["create"]}),
+        "binding" => json!({"kind": "Binding", "verbs": ["create"]}),
+        "scale" => {
+            json!({"group": "autoscaling", "version": "v1", "kind": "Scale", "verbs": ["get", "patch", "update"]})
+        }
+        _ => json!({"kind": kind.kind, "verbs": ["get", "patch", "update"]}),
     };
-    let mut entry = json!({"name": format!("{}/{sub}", kind.plural), "singularName": "", "namespaced": kind.namespaced,
-        "kind": kind_name, "verbs": verbs});
-    match sub {
-        "eviction" => (entry["group"], entry["version"]) = ("policy".into(), "v1".into()),
-        "scale" => (entry["group"], entry["version"]) = ("autoscaling".into(), "v1".into()),
-        _ => {}
-    }
+    entry["name"] = format!("{}/{sub}", kind.plural).into();
+    entry["singularName"] = "".into();
+    entry["namespaced"] = kind.namespaced.into();
     entry
 }
 

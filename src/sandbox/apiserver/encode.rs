@@ -30,15 +30,13 @@ impl ResponseFormat {
 
     /// Encodes one object for a response or a watch event.
     pub(crate) fn write_one(self, kind: &Kind, object: &Value, now: i64, out: &mut Vec<u8>) {
-        let is_status = object["kind"] == "Status";
-        let format = if is_status { Self::Full } else { self };
-        let result = match format {
-            Self::Full => serde_json::to_writer(&mut *out, object),
-            Self::Metadata => serde_json::to_writer(&mut *out, &metadata_of(object)),
+        let result = match self {
+            _ if object["kind"] == "Status" => serde_json::to_writer(out, object),
+            Self::Full => serde_json::to_writer(out, object),
+            Self::Metadata => serde_json::to_writer(out, &metadata_of(object)),
             Self::Table { with_object } => {
-                let version = object["metadata"]["resourceVersion"].clone();
-                let meta = json!({"resourceVersion": version});
-                serde_json::to_writer(&mut *out, &table::of(kind, std::iter::once(object), &meta, with_object, now))
+                let metadata = json!({"resourceVersion": object["metadata"]["resourceVersion"]});
+                serde_json::to_writer(out, &table::of(kind, std::iter::once(object), &metadata, with_object, now))
             }
         };
         result.expect("serializing JSON to a Vec cannot fail");
@@ -46,19 +44,16 @@ impl ResponseFormat {
 
     /// Encodes a list.
     pub(crate) fn write_list(self, kind: &Kind, items: &[Arc<Value>], metadata: &Value, now: i64, out: &mut Vec<u8>) {
-        if let Self::Table { with_object } = self {
-            let table = table::of(kind, items.iter().map(AsRef::as_ref), metadata, with_object, now);
-            serde_json::to_writer(out, &table).expect("serializing JSON to a Vec cannot fail");
-            return;
-        }
         let (list_kind, version) = match self {
+            Self::Full => (format!("{}List", kind.kind), kind.api_version()),
             Self::Metadata => ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned()),
-            Self::Full | Self::Table { .. } => (format!("{}List", kind.kind), kind.api_version()),
+            Self::Table { with_object } => {
+                let table = table::of(kind, items.iter().map(AsRef::as_ref), metadata, with_object, now);
+                return out.extend(table.to_string().into_bytes());
+            }
         };
-        out.extend_from_slice(
-            format!("{{\"kind\":\"{list_kind}\",\"apiVersion\":\"{version}\",\"metadata\":{metadata},\"items\":[")
-                .as_bytes(),
-        );
+        let head = format!(r#"{{"kind":"{list_kind}","apiVersion":"{version}","metadata":{metadata},"items":["#);
+        out.extend_from_slice(head.as_bytes());
         for (index, item) in items.iter().enumerate() {
             if index > 0 {
                 out.push(b',');
@@ -69,6 +64,6 @@ impl ResponseFormat {
     }
 }
 
-fn metadata_of(object: &Value) -> Value {
+pub(super) fn metadata_of(object: &Value) -> Value {
     json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"]})
 }

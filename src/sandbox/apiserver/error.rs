@@ -1,5 +1,7 @@
 //! API errors: `Status` objects with the codes, reasons and messages of a real API server.
 
+use std::fmt::Display;
+
 use serde_json::{Value, json};
 
 use super::registry::Kind;
@@ -19,6 +21,7 @@ pub struct StatusError {
 }
 
 /// One entry of `details.causes` of a 422.
+#[derive(serde::Serialize)]
 pub(crate) struct Cause {
     pub reason: &'static str,
     pub message: String,
@@ -31,11 +34,12 @@ impl Cause {
     }
 
     pub(crate) fn invalid(field: impl Into<String>, value: &str, detail: &str) -> Self {
-        Self {
-            reason: "FieldValueInvalid",
-            message: format!("Invalid value: {value:?}: {detail}"),
-            field: field.into(),
-        }
+        Self::invalid_unquoted(field, format_args!("{value:?}"), detail)
+    }
+
+    /// For a value that is not a string.
+    pub(crate) fn invalid_unquoted(field: impl Into<String>, value: impl Display, detail: &str) -> Self {
+        Self { reason: "FieldValueInvalid", message: format!("Invalid value: {value}: {detail}"), field: field.into() }
     }
 
     pub(crate) fn required(field: impl Into<String>, detail: &str) -> Self {
@@ -78,11 +82,8 @@ impl StatusError {
     }
 
     pub(crate) fn modified(kind: &Kind, name: &str) -> Self {
-        Self::conflict(
-            kind,
-            name,
-            "the object has been modified; please apply your changes to the latest version and try again",
-        )
+        let reason = "the object has been modified; please apply your changes to the latest version and try again";
+        Self::conflict(kind, name, reason)
     }
 
     pub(crate) fn forbidden(kind: &Kind, name: &str, reason: &str) -> Self {
@@ -98,8 +99,6 @@ impl StatusError {
         let mut lines: Vec<String> = causes.iter().map(|c| format!("{}: {}", c.field, c.message)).collect();
         let detail = if lines.len() == 1 { lines.remove(0) } else { format!("[{}]", lines.join(", ")) };
         let qualified_kind = if group.is_empty() { kind.to_owned() } else { format!("{kind}.{group}") };
-        let causes: Vec<Value> =
-            causes.iter().map(|c| json!({"reason": c.reason, "message": c.message, "field": c.field})).collect();
         let mut details = json!({"name": name, "kind": kind, "causes": causes});
         if !group.is_empty() {
             details["group"] = group.into();
@@ -126,14 +125,10 @@ impl StatusError {
 
     /// Adds a cause without a field, as admission plugins and the eviction API do.
     pub(crate) fn with_cause(mut self, reason: &str, message: Option<&str>) -> Self {
-        let mut cause = json!({"reason": reason});
-        if let Some(text) = message {
-            cause["message"] = text.into();
+        self.details["causes"] = json!([{"reason": reason}]);
+        if let Some(message) = message {
+            self.details["causes"][0]["message"] = message.into();
         }
-        if !self.details.is_object() {
-            self.details = json!({});
-        }
-        self.details["causes"] = json!([cause]);
         self
     }
 

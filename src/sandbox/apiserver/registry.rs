@@ -12,16 +12,12 @@ pub(crate) struct Kind {
     pub plural: &'static str,
     /// `plural.group`, used in error messages and as the storage key.
     pub id: &'static str,
-    /// Singular name.
-    pub singular: &'static str,
     /// Kind, as in manifests.
     pub kind: &'static str,
     /// Whether objects live in namespaces.
     pub namespaced: bool,
-    /// kubectl's short names.
-    pub short: &'static [&'static str],
-    /// Subresources.
-    pub sub: &'static [&'static str],
+    pub short_names: &'static [&'static str],
+    pub subresources: &'static [&'static str],
     /// Whether spec changes increment `metadata.generation`.
     pub has_generation: bool,
 }
@@ -32,61 +28,56 @@ impl Kind {
         if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
     }
 
-    /// Whether this minor version serves the resource.
-    pub(crate) fn is_served(&self, minor: u32) -> bool {
-        minor >= 36 || !self.plural.starts_with("mutatingadmissionpolic")
-    }
-
     /// Whether the resource has a status subresource, so that ordinary writes ignore `status`.
     pub(crate) fn has_status(&self) -> bool {
-        self.sub.contains(&"status")
+        self.subresources.contains(&"status")
     }
 }
 
 macro_rules! kinds {
-    ($($name:ident = $group:literal / $version:literal $plural:literal $id:literal $singular:literal $kind:literal
+    ($($name:ident = $group:literal / $version:literal $plural:literal $id:literal $kind:literal
        $namespaced:literal $short:expr, $sub:expr, $has_generation:literal;)*) => {
         $(pub(crate) static $name: Kind = Kind {
-            group: $group, version: $version, plural: $plural, id: $id, singular: $singular, kind: $kind,
-            namespaced: $namespaced, short: &$short, sub: &$sub, has_generation: $has_generation,
+            group: $group, version: $version, plural: $plural, id: $id, kind: $kind,
+            namespaced: $namespaced, short_names: &$short, subresources: &$sub, has_generation: $has_generation,
         };)*
         /// Every served resource, in the order of discovery.
         pub(crate) static KINDS: &[&Kind] = &[$(&$name),*];
     };
 }
 
+// NAME = group / version, plural, ID, kind, namespaced, short names, subresources, has a generation.
 kinds! {
-    NAMESPACES = "" / "v1" "namespaces" "namespaces" "namespace" "Namespace" false ["ns"], ["status", "finalize"], false;
-    NODES = "" / "v1" "nodes" "nodes" "node" "Node" false ["no"], ["status"], false;
-    PODS = "" / "v1" "pods" "pods" "pod" "Pod" true ["po"], ["status", "resize", "eviction", "binding"], true;
-    CONFIG_MAPS = "" / "v1" "configmaps" "configmaps" "configmap" "ConfigMap" true ["cm"], [], false;
-    SECRETS = "" / "v1" "secrets" "secrets" "secret" "Secret" true [], [], false;
-    SERVICES = "" / "v1" "services" "services" "service" "Service" true ["svc"], ["status"], false;
-    SERVICE_ACCOUNTS = "" / "v1" "serviceaccounts" "serviceaccounts" "serviceaccount" "ServiceAccount" true ["sa"], [], false;
-    CLAIMS = "" / "v1" "persistentvolumeclaims" "persistentvolumeclaims" "persistentvolumeclaim" "PersistentVolumeClaim"
-        true ["pvc"], ["status"], false;
-    EVENTS = "" / "v1" "events" "events" "event" "Event" true ["ev"], [], false;
-    LIMIT_RANGES = "" / "v1" "limitranges" "limitranges" "limitrange" "LimitRange" true ["limits"], [], false;
-    QUOTAS = "" / "v1" "resourcequotas" "resourcequotas" "resourcequota" "ResourceQuota" true ["quota"], ["status"], false;
-    DEPLOYMENTS = "apps" / "v1" "deployments" "deployments.apps" "deployment" "Deployment" true ["deploy"], ["status", "scale"], true;
-    REPLICA_SETS = "apps" / "v1" "replicasets" "replicasets.apps" "replicaset" "ReplicaSet" true ["rs"], ["status", "scale"], true;
-    STATEFUL_SETS = "apps" / "v1" "statefulsets" "statefulsets.apps" "statefulset" "StatefulSet" true ["sts"], ["status", "scale"], true;
-    DAEMON_SETS = "apps" / "v1" "daemonsets" "daemonsets.apps" "daemonset" "DaemonSet" true ["ds"], ["status"], true;
-    REVISIONS = "apps" / "v1" "controllerrevisions" "controllerrevisions.apps" "controllerrevision" "ControllerRevision" true [], [], false;
-    JOBS = "batch" / "v1" "jobs" "jobs.batch" "job" "Job" true [], ["status"], true;
-    ROLLOUTS = "argoproj.io" / "v1alpha1" "rollouts" "rollouts.argoproj.io" "rollout" "Rollout" true ["ro"], ["status", "scale"], true;
-    BUDGETS = "policy" / "v1" "poddisruptionbudgets" "poddisruptionbudgets.policy" "poddisruptionbudget" "PodDisruptionBudget" true ["pdb"], ["status"], true;
-    LEASES = "coordination.k8s.io" / "v1" "leases" "leases.coordination.k8s.io" "lease" "Lease" true [], [], false;
-    AUTOSCALERS = "autoscaling" / "v2" "horizontalpodautoscalers" "horizontalpodautoscalers.autoscaling" "horizontalpodautoscaler" "HorizontalPodAutoscaler" true ["hpa"], ["status"], false;
-    PRIORITY_CLASSES = "scheduling.k8s.io" / "v1" "priorityclasses" "priorityclasses.scheduling.k8s.io" "priorityclass" "PriorityClass" false ["pc"], [], false;
-    EVICTION_REQUESTS = "lifecycle.k8s.io" / "v1alpha1" "evictionrequests" "evictionrequests.lifecycle.k8s.io" "evictionrequest" "EvictionRequest" true [], ["status"], true;
-    EVICTIONS = "lifecycle.k8s.io" / "v1alpha1" "evictions" "evictions.lifecycle.k8s.io" "eviction" "Eviction" true [], ["status"], true;
-    VERTICAL_AUTOSCALERS = "autoscaling.k8s.io" / "v1" "verticalpodautoscalers" "verticalpodautoscalers.autoscaling.k8s.io" "verticalpodautoscaler" "VerticalPodAutoscaler" true ["vpa"], ["status"], true;
-    MUTATING_POLICIES = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicies" "mutatingadmissionpolicies.admissionregistration.k8s.io" "mutatingadmissionpolicy" "MutatingAdmissionPolicy" false [], [], true;
-    MUTATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "mutatingadmissionpolicybinding" "MutatingAdmissionPolicyBinding" false [], [], true;
-    VALIDATING_POLICIES = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicies" "validatingadmissionpolicies.admissionregistration.k8s.io" "validatingadmissionpolicy" "ValidatingAdmissionPolicy" false [], ["status"], true;
-    VALIDATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicybindings" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "validatingadmissionpolicybinding" "ValidatingAdmissionPolicyBinding" false [], [], true;
-    ACCESS_REVIEWS = "authorization.k8s.io" / "v1" "selfsubjectaccessreviews" "selfsubjectaccessreviews.authorization.k8s.io" "selfsubjectaccessreview" "SelfSubjectAccessReview" false [], [], false;
+    NAMESPACES = "" / "v1" "namespaces" "namespaces" "Namespace" false ["ns"], ["status", "finalize"], false;
+    NODES = "" / "v1" "nodes" "nodes" "Node" false ["no"], ["status"], false;
+    PODS = "" / "v1" "pods" "pods" "Pod" true ["po"], ["status", "resize", "eviction", "binding"], true;
+    CONFIG_MAPS = "" / "v1" "configmaps" "configmaps" "ConfigMap" true ["cm"], [], false;
+    SECRETS = "" / "v1" "secrets" "secrets" "Secret" true [], [], false;
+    SERVICES = "" / "v1" "services" "services" "Service" true ["svc"], ["status"], false;
+    SERVICE_ACCOUNTS = "" / "v1" "serviceaccounts" "serviceaccounts" "ServiceAccount" true ["sa"], [], false;
+    CLAIMS = "" / "v1" "persistentvolumeclaims" "persistentvolumeclaims" "PersistentVolumeClaim" true ["pvc"], ["status"], false;
+    EVENTS = "" / "v1" "events" "events" "Event" true ["ev"], [], false;
+    LIMIT_RANGES = "" / "v1" "limitranges" "limitranges" "LimitRange" true ["limits"], [], false;
+    QUOTAS = "" / "v1" "resourcequotas" "resourcequotas" "ResourceQuota" true ["quota"], ["status"], false;
+    DEPLOYMENTS = "apps" / "v1" "deployments" "deployments.apps" "Deployment" true ["deploy"], ["status", "scale"], true;
+    REPLICA_SETS = "apps" / "v1" "replicasets" "replicasets.apps" "ReplicaSet" true ["rs"], ["status", "scale"], true;
+    STATEFUL_SETS = "apps" / "v1" "statefulsets" "statefulsets.apps" "StatefulSet" true ["sts"], ["status", "scale"], true;
+    DAEMON_SETS = "apps" / "v1" "daemonsets" "daemonsets.apps" "DaemonSet" true ["ds"], ["status"], true;
+    REVISIONS = "apps" / "v1" "controllerrevisions" "controllerrevisions.apps" "ControllerRevision" true [], [], false;
+    JOBS = "batch" / "v1" "jobs" "jobs.batch" "Job" true [], ["status"], true;
+    ROLLOUTS = "argoproj.io" / "v1alpha1" "rollouts" "rollouts.argoproj.io" "Rollout" true ["ro"], ["status", "scale"], true;
+    BUDGETS = "policy" / "v1" "poddisruptionbudgets" "poddisruptionbudgets.policy" "PodDisruptionBudget" true ["pdb"], ["status"], true;
+    LEASES = "coordination.k8s.io" / "v1" "leases" "leases.coordination.k8s.io" "Lease" true [], [], false;
+    AUTOSCALERS = "autoscaling" / "v2" "horizontalpodautoscalers" "horizontalpodautoscalers.autoscaling" "HorizontalPodAutoscaler" true ["hpa"], ["status"], false;
+    PRIORITY_CLASSES = "scheduling.k8s.io" / "v1" "priorityclasses" "priorityclasses.scheduling.k8s.io" "PriorityClass" false ["pc"], [], false;
+    EVICTION_REQUESTS = "lifecycle.k8s.io" / "v1alpha1" "evictionrequests" "evictionrequests.lifecycle.k8s.io" "EvictionRequest" true [], ["status"], true;
+    EVICTIONS = "lifecycle.k8s.io" / "v1alpha1" "evictions" "evictions.lifecycle.k8s.io" "Eviction" true [], ["status"], true;
+    VERTICAL_AUTOSCALERS = "autoscaling.k8s.io" / "v1" "verticalpodautoscalers" "verticalpodautoscalers.autoscaling.k8s.io" "VerticalPodAutoscaler" true ["vpa"], ["status"], true;
+    MUTATING_POLICIES = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicies" "mutatingadmissionpolicies.admissionregistration.k8s.io" "MutatingAdmissionPolicy" false [], [], true;
+    MUTATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "mutatingadmissionpolicybindings" "mutatingadmissionpolicybindings.admissionregistration.k8s.io" "MutatingAdmissionPolicyBinding" false [], [], true;
+    VALIDATING_POLICIES = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicies" "validatingadmissionpolicies.admissionregistration.k8s.io" "ValidatingAdmissionPolicy" false [], ["status"], true;
+    VALIDATING_BINDINGS = "admissionregistration.k8s.io" / "v1" "validatingadmissionpolicybindings" "validatingadmissionpolicybindings.admissionregistration.k8s.io" "ValidatingAdmissionPolicyBinding" false [], [], true;
+    ACCESS_REVIEWS = "authorization.k8s.io" / "v1" "selfsubjectaccessreviews" "selfsubjectaccessreviews.authorization.k8s.io" "SelfSubjectAccessReview" false [], [], false;
 }
 
 /// Looks up a resource by the parts of its URL.

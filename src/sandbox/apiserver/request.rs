@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use serde_json::Value;
 
-use super::error::StatusError;
+use super::error::{Cause, StatusError};
 use super::route::Target;
+use crate::sandbox::validation::types;
 
 /// A request to a resource.
 #[derive(Clone, Debug)]
@@ -21,6 +22,18 @@ pub(crate) struct ApiRequest {
 }
 
 impl ApiRequest {
+    pub(crate) fn new(request: &http::Request<Bytes>, target: Target) -> Self {
+        Self {
+            method: request.method().clone(),
+            target,
+            query: query(request.uri().query().unwrap_or_default()),
+            content_type: header(request, &http::header::CONTENT_TYPE),
+            accept: header(request, &http::header::ACCEPT),
+            agent: header(request, &http::header::USER_AGENT),
+            body: request.body().clone(),
+        }
+    }
+
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str).filter(|v| !v.is_empty())
     }
@@ -67,8 +80,7 @@ impl ApiRequest {
             Some("All") => Ok(true),
             Some(other) => {
                 let message = format!("Unsupported value: [{other:?}]: supported values: \"All\"");
-                let cause =
-                    super::error::Cause { reason: "FieldValueNotSupported", message, field: "dryRun".to_owned() };
+                let cause = Cause { reason: "FieldValueNotSupported", message, field: "dryRun".to_owned() };
                 Err(StatusError::invalid("meta.k8s.io", options, "", &[cause]))
             }
         }
@@ -80,26 +92,30 @@ impl ApiRequest {
         self.param("fieldManager").map_or_else(agent, str::to_owned)
     }
 
-    /// Parses the body as JSON or YAML.
+    /// Parses the body as a JSON or YAML object.
     pub(crate) fn object(&self) -> Result<Value, StatusError> {
-        parse(&self.content_type, &self.body)
+        if self.content_type.contains("protobuf") {
+            return Err(StatusError::new(415, "UnsupportedMediaType", "the sandbox supports only JSON and YAML"));
+        }
+        self.parse_body().map_err(|reason| {
+            StatusError::bad_request(format!("the object provided is unrecognized (must be of type Object): {reason}"))
+        })
+    }
+
+    fn parse_body(&self) -> Result<Value, Box<dyn std::error::Error>> {
+        let body: Value = if self.content_type.contains("yaml") {
+            serde_saphyr::from_str(std::str::from_utf8(&self.body)?)?
+        } else {
+            serde_json::from_slice(&self.body)?
+        };
+        types::check(&body)?;
+        Ok(body)
     }
 }
 
-/// Parses a body as JSON or YAML.
-pub(crate) fn parse(content_type: &str, body: &[u8]) -> Result<Value, StatusError> {
-    let invalid = |reason: String| {
-        let message = format!("the object provided is unrecognized (must be of type Object): {reason}");
-        StatusError::bad_request(message)
-    };
-    if content_type.contains("protobuf") {
-        return Err(StatusError::new(415, "UnsupportedMediaType", "the sandbox supports only JSON and YAML"));
-    }
-    if content_type.contains("yaml") {
-        let text = std::str::from_utf8(body).map_err(|e| invalid(e.to_string()))?;
-        return serde_saphyr::from_str(text).map_err(|e| invalid(e.to_string()));
-    }
-    serde_json::from_slice(body).map_err(|e| invalid(e.to_string()))
+/// A header's value, or an empty string.
+pub(crate) fn header(request: &http::Request<Bytes>, name: &http::HeaderName) -> String {
+    request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned()
 }
 
 /// The pairs of a query string, percent-decoded.
@@ -114,7 +130,7 @@ pub(crate) fn query(text: &str) -> BTreeMap<String, String> {
 }
 
 /// Percent-decoding, with `+` as a space.
-pub(crate) fn decode(text: &str) -> String {
+fn decode(text: &str) -> String {
     percent_encoding::percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned()
 }
 

@@ -1,6 +1,7 @@
 //! URL routing.
 
 use super::registry::{self, Kind};
+use super::storage::Key;
 
 #[derive(Debug)]
 pub(crate) enum Route {
@@ -17,9 +18,9 @@ pub(crate) enum Route {
     /// Objects of a resource.
     Objects(Target),
     /// A served group and version without such a resource: 404 as a `Status`.
-    NoResource,
+    UnknownResource,
     /// An unknown path: 404 as plain text.
-    Nothing,
+    UnknownPath,
 }
 
 /// A resource, with the namespace, name and subresource from the path.
@@ -32,9 +33,8 @@ pub(crate) struct Target {
 }
 
 impl Target {
-    /// The namespace, or an empty string for cluster-scoped objects.
-    pub(crate) fn namespace_key(&self) -> &str {
-        self.namespace.as_deref().unwrap_or_default()
+    pub(crate) fn key(&self) -> Key {
+        Key::new(self.namespace.as_deref().unwrap_or_default(), self.name())
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -54,16 +54,15 @@ pub(crate) fn route(path: &str) -> Route {
         ["apis", group, version] => Route::Resources((*group).to_owned(), (*version).to_owned()),
         ["api", version, rest @ ..] => objects("", version, rest),
         ["apis", group, version, rest @ ..] => objects(group, version, rest),
-        _ => Route::Nothing,
+        _ => Route::UnknownPath,
     }
 }
 
 fn objects(group: &str, version: &str, rest: &[&str]) -> Route {
     let served = registry::KINDS.iter().any(|k| k.group == group && k.version == version);
     if !served {
-        return Route::Nothing;
+        return Route::UnknownPath;
     }
-    let owned = |text: &&str| (**text).to_owned();
     let (namespace, plural, name, sub) = match rest {
         ["namespaces", name, sub @ ("status" | "finalize")] => (None, "namespaces", Some(*name), Some(*sub)),
         ["namespaces"] => (None, "namespaces", None, None),
@@ -74,18 +73,18 @@ fn objects(group: &str, version: &str, rest: &[&str]) -> Route {
         [plural] => (None, *plural, None, None),
         [plural, name] => (None, *plural, Some(*name), None),
         [plural, name, sub] => (None, *plural, Some(*name), Some(*sub)),
-        _ => return Route::NoResource,
+        _ => return Route::UnknownResource,
     };
-    let Some(kind) = registry::find(group, version, plural) else { return Route::NoResource };
+    let Some(kind) = registry::find(group, version, plural) else { return Route::UnknownResource };
     let is_valid_scope = if kind.namespaced { namespace.is_some() || name.is_none() } else { namespace.is_none() };
-    if !is_valid_scope || sub.is_some_and(|s| !kind.sub.contains(&s)) {
-        return Route::NoResource;
+    if !is_valid_scope || sub.is_some_and(|s| !kind.subresources.contains(&s)) {
+        return Route::UnknownResource;
     }
     Route::Objects(Target {
         kind,
-        namespace: namespace.as_ref().map(owned),
-        name: name.as_ref().map(owned),
-        sub: sub.as_ref().map(owned),
+        namespace: namespace.map(str::to_owned),
+        name: name.map(str::to_owned),
+        sub: sub.map(str::to_owned),
     })
 }
 
@@ -109,11 +108,11 @@ mod tests {
             ("/api/v1/namespaces/a", r#"namespaces None Some("a") None"#),
             ("/api/v1/namespaces/a/status", r#"namespaces None Some("a") Some("status")"#),
             ("/apis/apps/v1/namespaces/a/deployments/b", r#"deployments.apps Some("a") Some("b") None"#),
-            ("/api/v1/namespaces/a/nope", "NoResource"),
-            ("/api/v1/namespaces/a/pods/b/nope", "NoResource"),
+            ("/api/v1/namespaces/a/nope", "UnknownResource"),
+            ("/api/v1/namespaces/a/pods/b/nope", "UnknownResource"),
             ("/apis/nope/v1", r#"Resources("nope", "v1")"#),
-            ("/apis/nope/v1/x", "Nothing"),
-            ("/openapi/v2", "Nothing"),
+            ("/apis/nope/v1/x", "UnknownPath"),
+            ("/openapi/v2", "UnknownPath"),
             ("/version", "Version"),
         ] {
             assert_eq!(text(path), expected, "{path}");

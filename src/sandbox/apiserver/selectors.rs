@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::error::StatusError;
 use super::registry::Kind;
+use crate::sandbox::object::{entries_of, items_of, str_of};
 
 #[derive(Clone, Debug, PartialEq)]
 enum Rule {
@@ -22,22 +23,19 @@ pub(crate) struct LabelSelector(Vec<Rule>);
 impl LabelSelector {
     /// Parses the query form: `a=b,c!=d,e in (f,g),h,!i`.
     pub(crate) fn parse(text: &str) -> Result<Self, StatusError> {
-        split_outside_parentheses(text)
-            .into_iter()
-            .map(|part| parse_rule(part.trim()))
-            .collect::<Result<_, _>>()
-            .map(Self)
+        let rules = split_outside_parentheses(text).into_iter().map(|part| parse_rule(part.trim()));
+        Ok(Self(rules.collect::<Result<_, _>>()?))
     }
 
     /// Reads the object form: `matchLabels` and `matchExpressions`.
     pub(crate) fn of_object(selector: &Value) -> Self {
         let mut rules = Vec::new();
-        for (key, value) in selector["matchLabels"].as_object().into_iter().flatten() {
-            rules.push(Rule::In(key.clone(), singleton(value.as_str().unwrap_or_default())));
+        for (key, value) in entries_of(&selector["matchLabels"]) {
+            rules.push(Rule::In(key.clone(), singleton(str_of(value))));
         }
-        for e in selector["matchExpressions"].as_array().into_iter().flatten() {
-            let key = e["key"].as_str().unwrap_or_default().to_owned();
-            let values = e["values"].as_array().into_iter().flatten().filter_map(|v| v.as_str().map(str::to_owned));
+        for e in items_of(&selector["matchExpressions"]) {
+            let key = str_of(&e["key"]).to_owned();
+            let values = items_of(&e["values"]).iter().filter_map(|v| v.as_str().map(str::to_owned));
             let values = values.collect();
             rules.push(match e["operator"].as_str() {
                 Some("In") => Rule::In(key, values),
@@ -69,38 +67,27 @@ fn singleton(value: &str) -> BTreeSet<String> {
 }
 
 fn split_outside_parentheses(text: &str) -> Vec<&str> {
-    let (mut parts, mut depth, mut from) = (Vec::new(), 0, 0);
-    for (i, c) in text.char_indices() {
-        match c {
-            '(' => depth += 1,
-            ')' => depth -= 1,
-            ',' if depth == 0 => {
-                parts.push(&text[from..i]);
-                from = i + 1;
-            }
-            _ => {}
-        }
-    }
-    parts.push(&text[from..]);
-    parts.retain(|p| !p.trim().is_empty());
-    parts
+    let mut depth = 0;
+    let is_separator = move |c: char| {
+        depth += i32::from(c == '(') - i32::from(c == ')');
+        c == ',' && depth == 0
+    };
+    text.split(is_separator).filter(|part| !part.trim().is_empty()).collect()
 }
 
 fn parse_rule(part: &str) -> Result<Rule, StatusError> {
-    let set = |key: &str, values: &str| {
+    let set = |values: &str| {
         let inner = values.trim().trim_start_matches('(').trim_end_matches(')');
-        (key.trim().to_owned(), inner.split(',').map(|v| v.trim().to_owned()).collect::<BTreeSet<_>>())
+        inner.split(',').map(|value| value.trim().to_owned()).collect()
     };
     let rule = if let Some((key, value)) = part.split_once("!=") {
         Rule::NotIn(key.trim().to_owned(), singleton(value.trim()))
     } else if let Some((key, value)) = part.split_once("==").or_else(|| part.split_once('=')) {
         Rule::In(key.trim().to_owned(), singleton(value.trim()))
     } else if let Some((key, values)) = part.split_once(" notin ") {
-        let (key, values) = set(key, values);
-        Rule::NotIn(key, values)
+        Rule::NotIn(key.trim().to_owned(), set(values))
     } else if let Some((key, values)) = part.split_once(" in ") {
-        let (key, values) = set(key, values);
-        Rule::In(key, values)
+        Rule::In(key.trim().to_owned(), set(values))
     } else if let Some(key) = part.strip_prefix('!') {
         Rule::Absent(key.trim().to_owned())
     } else {
@@ -113,7 +100,7 @@ fn parse_rule(part: &str) -> Result<Rule, StatusError> {
     Ok(rule)
 }
 
-/// A field selector: every `path=value` must hold.
+/// A field selector. Each rule is a path, a value, and whether they must be equal.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FieldSelector(Vec<(String, String, bool)>);
 
@@ -121,13 +108,9 @@ impl FieldSelector {
     pub(crate) fn parse(text: &str, kind: &Kind) -> Result<Self, StatusError> {
         let mut rules = Vec::new();
         for part in text.split(',').filter(|p| !p.is_empty()) {
-            let (path, value, equal) = if let Some((path, value)) = part.split_once("!=") {
-                (path, value, false)
-            } else {
-                let parts = part.split_once("==").or_else(|| part.split_once('='));
-                let (path, value) =
-                    parts.ok_or_else(|| StatusError::bad_request(format!("invalid selector: {part:?}")))?;
-                (path, value, true)
+            let split = |operator: &str| Some((part.split_once(operator)?, operator != "!="));
+            let Some(((path, value), equal)) = ["!=", "==", "="].into_iter().find_map(split) else {
+                return Err(StatusError::bad_request(format!("invalid selector: {part:?}")));
             };
             if !is_supported(kind, path) {
                 return Err(StatusError::bad_request(format!("field label not supported: {path}")));
@@ -147,34 +130,29 @@ impl FieldSelector {
 }
 
 fn is_supported(kind: &Kind, path: &str) -> bool {
-    match (kind.plural, path) {
-        (_, "metadata.name" | "metadata.namespace")
-        | (
-            "pods",
-            "spec.nodeName"
-            | "spec.restartPolicy"
-            | "spec.schedulerName"
-            | "spec.serviceAccountName"
-            | "status.phase"
-            | "status.podIP"
-            | "status.nominatedNodeName",
-        )
-        | ("nodes", "spec.unschedulable")
-        | ("events", "reason" | "type" | "source" | "reportingComponent")
-        | ("namespaces", "status.phase")
-        | ("replicasets", "status.replicas") => true,
-        ("events", path) => path.starts_with("involvedObject."),
-        _ => false,
-    }
+    let supported: &[&str] = match kind.plural {
+        "pods" => &[
+            "spec.nodeName",
+            "spec.restartPolicy",
+            "spec.schedulerName",
+            "spec.serviceAccountName",
+            "status.phase",
+            "status.podIP",
+            "status.nominatedNodeName",
+        ],
+        "nodes" => &["spec.unschedulable"],
+        "events" if path.starts_with("involvedObject.") => return true,
+        "events" => &["reason", "type", "source", "reportingComponent"],
+        "namespaces" => &["status.phase"],
+        "replicasets" => &["status.replicas"],
+        _ => &[],
+    };
+    matches!(path, "metadata.name" | "metadata.namespace") || supported.contains(&path)
 }
 
 fn field_text(object: &Value, path: &str) -> String {
     let path = if path == "reportingComponent" || path == "source" { "source.component" } else { path };
-    let mut value = object;
-    for step in path.split('.') {
-        value = &value[step];
-    }
-    match value {
+    match path.split('.').fold(object, |value, field| &value[field]) {
         Value::String(s) => s.clone(),
         Value::Null => String::new(),
         other => other.to_string(),

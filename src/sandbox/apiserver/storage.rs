@@ -1,20 +1,32 @@
 //! Object storage: resource versions and the watch log. It performs no validation.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use serde_json::Value;
 
 use super::error::StatusError;
+use crate::sandbox::object::key_of;
 
-/// Namespace (empty for cluster-wide objects) and name.
-pub(crate) type Key = (String, String);
+/// Identifies an object of a resource.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    /// Empty for cluster-scoped objects.
+    pub namespace: String,
+    pub name: String,
+}
+
+impl Key {
+    pub(crate) fn new(namespace: &str, name: &str) -> Self {
+        Self { namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+}
 
 /// One entry of the watch log.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub version: u64,
-    pub namespace: String,
     /// The object after the change. For a deletion, its last state with the deletion's resourceVersion.
     pub object: Arc<Value>,
     /// The object before the change; `None` for a creation.
@@ -49,76 +61,49 @@ impl Storage {
         self.version
     }
 
-    pub(crate) fn get(&self, id: &str, namespace: &str, name: &str) -> Option<&Arc<Value>> {
-        self.tables.get(id)?.objects.get(&(namespace.to_owned(), name.to_owned()))
+    pub(crate) fn get(&self, id: &str, key: &Key) -> Option<&Arc<Value>> {
+        self.tables.get(id)?.objects.get(key)
     }
 
     /// Objects in order of namespace and name; `None` means every namespace.
-    pub(crate) fn list<'a>(
-        &'a self,
-        id: &str,
-        namespace: Option<&'a str>,
-    ) -> Box<dyn Iterator<Item = (&'a Key, &'a Arc<Value>)> + 'a> {
-        let Some(table) = self.tables.get(id) else { return Box::new(std::iter::empty()) };
-        match namespace {
-            None => Box::new(table.objects.iter()),
-            Some(ns) => {
-                let from = (ns.to_owned(), String::new());
-                Box::new(table.objects.range(from..).take_while(move |((other, _), _)| other == ns))
-            }
-        }
+    pub(crate) fn list(&self, id: &str, namespace: Option<&str>) -> impl Iterator<Item = &Arc<Value>> {
+        let first = Key::new(namespace.unwrap_or_default(), "");
+        let objects = self.tables.get(id).map(|table| table.objects.range(first..)).into_iter().flatten();
+        objects.take_while(move |(key, _)| namespace.is_none_or(|ns| key.namespace == ns)).map(|(_, object)| object)
     }
 
     /// Objects after a key, for the pages of a list.
-    pub(crate) fn after<'a>(&'a self, id: &str, key: &Key) -> Box<dyn Iterator<Item = (&'a Key, &'a Arc<Value>)> + 'a> {
-        use std::ops::Bound::{Excluded, Unbounded};
-        match self.tables.get(id) {
-            None => Box::new(std::iter::empty()),
-            Some(table) => Box::new(table.objects.range((Excluded(key.clone()), Unbounded))),
-        }
+    pub(crate) fn after(&self, id: &str, key: Key) -> impl Iterator<Item = &Arc<Value>> {
+        let objects = self.tables.get(id).map(|table| table.objects.range((Excluded(key), Unbounded)));
+        objects.into_iter().flatten().map(|(_, object)| object)
     }
 
     /// Stores an object with a new resourceVersion. Returns the new and the previous object.
-    pub(crate) fn put(
-        &mut self,
-        id: &'static str,
-        namespace: &str,
-        name: &str,
-        mut object: Value,
-    ) -> (Arc<Value>, Option<Arc<Value>>) {
-        self.version += 1;
-        object["metadata"]["resourceVersion"] = self.version.to_string().into();
-        let object = Arc::new(object);
-        let key = (namespace.to_owned(), name.to_owned());
-        let before = self.tables.entry(id).or_default().objects.insert(key, object.clone());
-        self.log(id, namespace, object.clone(), before.clone(), false);
+    pub(crate) fn put(&mut self, id: &'static str, object: Value) -> (Arc<Value>, Option<Arc<Value>>) {
+        let object = self.with_next_version(object);
+        let before = self.tables.entry(id).or_default().objects.insert(key_of(&object), object.clone());
+        self.log(id, object.clone(), before.clone(), false);
         (object, before)
     }
 
     /// Removes an object and returns its final state.
-    pub(crate) fn remove(&mut self, id: &'static str, namespace: &str, name: &str) -> Option<Arc<Value>> {
-        let table = self.tables.get_mut(id)?;
-        let before = table.objects.remove(&(namespace.to_owned(), name.to_owned()))?;
-        self.version += 1;
-        let mut last = (*before).clone();
-        last["metadata"]["resourceVersion"] = self.version.to_string().into();
-        let last = Arc::new(last);
-        self.log(id, namespace, last.clone(), Some(before), true);
+    pub(crate) fn remove(&mut self, id: &'static str, key: &Key) -> Option<Arc<Value>> {
+        let before = self.tables.get_mut(id)?.objects.remove(key)?;
+        let last = self.with_next_version((*before).clone());
+        self.log(id, last.clone(), Some(before), true);
         Some(last)
     }
 
-    fn log(
-        &mut self,
-        id: &'static str,
-        namespace: &str,
-        object: Arc<Value>,
-        before: Option<Arc<Value>>,
-        deleted: bool,
-    ) {
-        let (version, window) = (self.version, self.window);
+    fn with_next_version(&mut self, mut object: Value) -> Arc<Value> {
+        self.version += 1;
+        object["metadata"]["resourceVersion"] = self.version.to_string().into();
+        Arc::new(object)
+    }
+
+    fn log(&mut self, id: &'static str, object: Arc<Value>, before: Option<Arc<Value>>, deleted: bool) {
         let table = self.tables.entry(id).or_default();
-        table.log.push_back(Change { version, namespace: namespace.to_owned(), object, before, deleted });
-        if table.log.len() > window
+        table.log.push_back(Change { version: self.version, object, before, deleted });
+        if table.log.len() > self.window
             && let Some(old) = table.log.pop_front()
         {
             table.dropped = old.version;
@@ -127,10 +112,9 @@ impl Storage {
 
     /// Compacts the watch log. Older watches and continue tokens get 410.
     pub(crate) fn compact(&mut self) {
-        let version = self.version;
         for table in self.tables.values_mut() {
             table.log.clear();
-            table.dropped = version;
+            table.dropped = self.version;
         }
     }
 
@@ -160,7 +144,7 @@ mod tests {
     fn store(window: usize, names: &[&str]) -> Storage {
         let mut storage = Storage::new(window);
         for name in names {
-            storage.put("pods", "a", name, json!({"metadata": {"name": name}}));
+            storage.put("pods", json!({"metadata": {"namespace": "a", "name": name}}));
         }
         storage
     }
@@ -168,10 +152,10 @@ mod tests {
     #[test]
     fn versions_grow_over_all_resources() {
         let mut storage = store(10, &["x"]);
-        let (object, before) = storage.put("nodes", "", "n", json!({"metadata": {}}));
+        let (object, before) = storage.put("nodes", json!({"metadata": {"name": "n"}}));
         assert_eq!((object["metadata"]["resourceVersion"].as_str(), before), (Some("3"), None));
         assert_eq!(
-            storage.remove("pods", "a", "x").map(|o| o["metadata"]["resourceVersion"].clone()),
+            storage.remove("pods", &Key::new("a", "x")).map(|o| o["metadata"]["resourceVersion"].clone()),
             Some("4".into())
         );
     }
@@ -187,9 +171,9 @@ mod tests {
     #[test]
     fn objects_are_listed_by_namespace_and_after_a_key() {
         let mut storage = store(10, &["x", "y"]);
-        storage.put("pods", "b", "x", json!({"metadata": {}}));
+        storage.put("pods", json!({"metadata": {"namespace": "b", "name": "x"}}));
         assert_eq!(storage.list("pods", Some("a")).count(), 2);
         assert_eq!(storage.list("pods", None).count(), 3);
-        assert_eq!(storage.after("pods", &("a".into(), "x".into())).count(), 2);
+        assert_eq!(storage.after("pods", Key::new("a", "x")).count(), 2);
     }
 }

@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 
+use super::encode::metadata_of;
 use super::registry::Kind;
-use crate::sandbox::state::condition;
+use crate::sandbox::object::{entries_of, find_condition, is_deleting, is_ready, items_of, str_of, time_of};
 
 /// A `Table` of objects.
 pub(crate) fn of<'a>(
@@ -14,37 +15,23 @@ pub(crate) fn of<'a>(
     now: i64,
 ) -> Value {
     let columns = columns(kind);
-    let definitions: Vec<Value> = columns
-        .iter()
-        .map(|(name, _)| {
-            let (format, integer) = (if *name == "Name" { "name" } else { "" }, is_number(name));
-            let column_type = if integer { "integer" } else { "string" };
-            json!({"name": name, "type": column_type, "format": format, "description": "", "priority": 0})
-        })
-        .collect();
-    let rows: Vec<Value> = items
-        .map(|object| {
-            let cells: Vec<Value> = columns
-                .iter()
-                .map(|(name, cell)| match *name {
-                    "Age" | "Last Seen" => age(&cell(object), now),
-                    _ => cell(object),
-                })
-                .collect();
-            let row_object = if with_object {
-                object.clone()
-            } else {
-                json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": object["metadata"]})
-            };
-            json!({"cells": cells, "object": row_object})
-        })
-        .collect();
+    let definition = |(name, _): &(&str, Cell)| {
+        let format = if *name == "Name" { "name" } else { "" };
+        let is_integer = matches!(*name, "Desired" | "Current" | "Allowed Disruptions");
+        let column_type = if is_integer { "integer" } else { "string" };
+        json!({"name": name, "type": column_type, "format": format, "description": "", "priority": 0})
+    };
+    let row = |object: &Value| {
+        let cells = columns.iter().map(|(name, cell)| match *name {
+            "Age" | "Last Seen" => age(&cell(object), now),
+            _ => cell(object),
+        });
+        let row_object = if with_object { object.clone() } else { metadata_of(object) };
+        json!({"cells": cells.collect::<Value>(), "object": row_object})
+    };
+    let (definitions, rows): (Value, Value) = (columns.iter().map(definition).collect(), items.map(row).collect());
     json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata, "columnDefinitions": definitions,
         "rows": rows})
-}
-
-fn is_number(column: &str) -> bool {
-    matches!(column, "Desired" | "Current" | "Allowed Disruptions")
 }
 
 type Cell = fn(&Value) -> Value;
@@ -92,7 +79,7 @@ fn columns(kind: &Kind) -> Vec<(&'static str, Cell)> {
             ("Version", |o| o["status"]["nodeInfo"]["kubeletVersion"].clone()),
         ],
         "namespaces" => vec![("Status", |o| o["status"]["phase"].clone())],
-        "configmaps" => vec![("Data", |o| or_zero(&o["data"].as_object().map_or(0, serde_json::Map::len).into()))],
+        "configmaps" => vec![("Data", |o| entries_of(&o["data"]).count().into())],
         "leases" => vec![("Holder", |o| o["spec"]["holderIdentity"].clone())],
         "events" => {
             return vec![
@@ -113,17 +100,17 @@ fn columns(kind: &Kind) -> Vec<(&'static str, Cell)> {
 
 fn eviction_status(object: &Value) -> Value {
     let ended = ["Failed", "TargetEvicted"].into_iter().find_map(|kind| {
-        let condition = condition(object, kind).filter(|c| c["status"] == "True")?;
-        Some(format!("{kind} ({})", condition["reason"].as_str().unwrap_or_default()))
+        let condition = find_condition(object, kind).filter(|c| c["status"] == "True")?;
+        Some(format!("{kind} ({})", str_of(&condition["reason"])))
     });
     // A `Failed` condition that is present but not true means that the eviction is in progress.
-    let phase = if condition(object, "Failed").is_some() { "Progressing" } else { "Pending" };
+    let phase = if find_condition(object, "Failed").is_some() { "Progressing" } else { "Pending" };
     ended.unwrap_or_else(|| phase.to_owned()).into()
 }
 
 /// `NAME (2/3)` of the most recently activated responder.
 fn active_responder(eviction: &Value) -> Value {
-    let responders = eviction["status"]["targetResponders"].as_array().map_or(&[][..], Vec::as_slice);
+    let responders = items_of(&eviction["status"]["targetResponders"]);
     let last = responders.iter().rposition(|responder| responder["state"] != "Inactive");
     let name = last.and_then(|at| responders[at]["name"].as_str()).unwrap_or("<unset>");
     format!("{name} ({}/{})", last.map_or(0, |at| at + 1), responders.len()).into()
@@ -143,8 +130,7 @@ fn or_not_applicable(value: &Value) -> Value {
 
 fn involved_object(event: &Value) -> Value {
     let object = &event["involvedObject"];
-    let text = |field: &str| object[field].as_str().unwrap_or_default().to_owned();
-    format!("{}/{}", text("kind").to_lowercase(), text("name")).into()
+    format!("{}/{}", str_of(&object["kind"]).to_lowercase(), str_of(&object["name"])).into()
 }
 
 fn replicas_ready(object: &Value) -> Value {
@@ -152,22 +138,21 @@ fn replicas_ready(object: &Value) -> Value {
 }
 
 fn node_status(node: &Value) -> Value {
-    let ready = condition(node, "Ready").is_some_and(|c| c["status"] == "True");
-    let text = if ready { "Ready" } else { "NotReady" };
+    let text = if is_ready(node) { "Ready" } else { "NotReady" };
     if node["spec"]["unschedulable"] == true { format!("{text},SchedulingDisabled").into() } else { text.into() }
 }
 
 fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
-    pod["status"]["containerStatuses"].as_array().into_iter().flatten()
+    items_of(&pod["status"]["containerStatuses"]).iter()
 }
 
 fn pod_ready(pod: &Value) -> Value {
-    let total = pod["spec"]["containers"].as_array().map_or(0, Vec::len);
+    let total = items_of(&pod["spec"]["containers"]).len();
     format!("{}/{total}", containers(pod).filter(|c| c["ready"] == true).count()).into()
 }
 
 fn pod_status(pod: &Value) -> Value {
-    if pod["metadata"].get("deletionTimestamp").is_some() {
+    if is_deleting(pod) {
         return "Terminating".into();
     }
     let reason = |c: &Value| {
@@ -183,8 +168,7 @@ fn pod_restarts(pod: &Value) -> Value {
 
 /// The age of a time as kubectl prints it. `now` is the cluster's time in seconds.
 fn age(since: &Value, now: i64) -> Value {
-    let parsed = since.as_str().and_then(|t| t.parse::<jiff::Timestamp>().ok());
-    let Some(at) = parsed else { return "<unknown>".into() };
+    let Some(at) = time_of(since) else { return "<unknown>".into() };
     let seconds = (now - at.as_second()).max(0);
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86400);
     match (days, hours, minutes) {

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::pods::owner_reference;
+use super::replicaset::{self, scale};
 use super::templates::{self, TEMPLATE_HASH};
-use super::{int_or_percent, name_of, number, workload_condition, write_status};
+use super::{count_or, int_or_percent, set_nonzero, write_status};
 use crate::sandbox::apiserver::registry::{DEPLOYMENTS, REPLICA_SETS};
 use crate::sandbox::apiserver::storage::Key;
-use crate::sandbox::state::{SandboxState, is_deleting, key_of};
+use crate::sandbox::object::{is_deleting, key_of, name_of, namespace_of, transition_time};
+use crate::sandbox::state::SandboxState;
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
@@ -21,8 +22,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let new = new.map(|at| old.remove(at));
     let is_paused = deployment["spec"]["paused"] == true;
     if let Some(new) = &new {
-        let revision = old.iter().map(|s| revision_of(s) + 1).max().unwrap_or(1);
-        stamp_revision(state, &key_of(new), key, revision_of(new).max(revision));
+        annotate_revision(state, &key_of(new), key, revision_of(new).max(next_revision(&old)));
     }
     match &new {
         _ if is_paused => scale_paused(state, &deployment, new.as_ref(), &old),
@@ -35,9 +35,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
 
 /// The Deployment's ReplicaSets, oldest first.
 fn replica_sets(state: &SandboxState, deployment: &Value) -> Vec<Arc<Value>> {
-    let uid = deployment["metadata"]["uid"].as_str().unwrap_or_default();
-    let keys = state.dependents(uid, REPLICA_SETS.id);
-    let mut sets: Vec<Arc<Value>> = keys.iter().filter_map(|key| state.get(&REPLICA_SETS, key)).collect();
+    let mut sets = state.dependents(deployment, &REPLICA_SETS);
     sets.sort_by_key(|set| (set["metadata"]["creationTimestamp"].as_str().map(str::to_owned), key_of(set)));
     sets
 }
@@ -46,7 +44,11 @@ fn revision_of(object: &Value) -> u64 {
     object["metadata"]["annotations"][REVISION].as_str().and_then(|r| r.parse().ok()).unwrap_or(0)
 }
 
-fn stamp_revision(state: &mut SandboxState, set: &Key, deployment: &Key, revision: u64) {
+fn next_revision(sets: &[Arc<Value>]) -> u64 {
+    sets.iter().map(|set| revision_of(set)).max().unwrap_or(0) + 1
+}
+
+fn annotate_revision(state: &mut SandboxState, set: &Key, deployment: &Key, revision: u64) {
     let text = revision.to_string();
     state.update(&REPLICA_SETS, set, |o| o["metadata"]["annotations"][REVISION] = text.clone().into());
     state.update(&DEPLOYMENTS, deployment, |o| o["metadata"]["annotations"][REVISION] = text.into());
@@ -56,48 +58,20 @@ fn create_set(state: &mut SandboxState, deployment: &Value, old: &[Arc<Value>]) 
     let spec = &deployment["spec"];
     let collisions = deployment["status"]["collisionCount"].as_u64().unwrap_or(0);
     let hash = templates::hash(&spec["template"], collisions);
-    let name = format!("{}-{hash}", name_of(deployment));
-    let namespace = deployment["metadata"]["namespace"].as_str().unwrap_or_default();
+    let key = Key::new(namespace_of(deployment), &format!("{}-{hash}", name_of(deployment)));
     // Hash collision with an edited or orphaned ReplicaSet. The status update triggers a retry.
-    if state.get(&REPLICA_SETS, &(namespace.to_owned(), name.clone())).is_some() {
+    if state.get(&REPLICA_SETS, &key).is_some() {
         state.update(&DEPLOYMENTS, &key_of(deployment), |d| d["status"]["collisionCount"] = (collisions + 1).into());
         return;
     }
-    let mut metadata = state.metadata(namespace, &name);
-    let mut template = spec["template"].clone();
-    let mut selector = spec["selector"].clone();
-    template["metadata"]["labels"][TEMPLATE_HASH] = hash.as_str().into();
-    selector["matchLabels"][TEMPLATE_HASH] = hash.into();
-    let revision = old.iter().map(|s| revision_of(s)).max().unwrap_or(0) + 1;
-    metadata["labels"] = template["metadata"]["labels"].clone();
-    metadata["annotations"] = json!({REVISION: revision.to_string()});
-    metadata["generation"] = 1.into();
-    metadata["ownerReferences"] = json!([owner_reference(&DEPLOYMENTS, deployment)]);
-    let replicas = if old.is_empty() { number(&spec["replicas"], 1) } else { 0 };
-    state.put(
-        &REPLICA_SETS,
-        json!({"kind": "ReplicaSet", "apiVersion": "apps/v1", "metadata": metadata,
-            "spec": {"replicas": replicas, "selector": selector, "template": template},
-            "status": {"replicas": 0}}),
-    );
-}
-
-fn scale(state: &mut SandboxState, set: &Value, replicas: usize) {
-    state.update(&REPLICA_SETS, &key_of(set), |set| {
-        if set["spec"]["replicas"] != replicas {
-            set["spec"]["replicas"] = replicas.into();
-            let generation = set["metadata"]["generation"].as_i64().unwrap_or(1) + 1;
-            set["metadata"]["generation"] = generation.into();
-        }
-    });
+    let replicas = if old.is_empty() { count_or(&spec["replicas"], 1) } else { 0 };
+    let mut set = replicaset::build(state, &DEPLOYMENTS, deployment, TEMPLATE_HASH, &hash, replicas);
+    set["metadata"]["annotations"][REVISION] = next_revision(old).to_string().into();
+    state.put(&REPLICA_SETS, set);
 }
 
 fn desired_replicas(set: &Value) -> usize {
-    number(&set["spec"]["replicas"], 0)
-}
-
-fn pod_counts(state: &SandboxState, set: &Value) -> crate::sandbox::state::OwnedPodCounts {
-    state.pod_counts(set["metadata"]["uid"].as_str().unwrap_or_default())
+    count_or(&set["spec"]["replicas"], 0)
 }
 
 /// Scales a paused Deployment's only active ReplicaSet. If several are active, they are left unchanged,
@@ -110,7 +84,7 @@ fn scale_paused(state: &mut SandboxState, deployment: &Value, new: Option<&Arc<V
         _ => None,
     };
     if let Some(set) = single {
-        scale(state, set, number(&deployment["spec"]["replicas"], 1));
+        scale(state, set, count_or(&deployment["spec"]["replicas"], 1));
     }
 }
 
@@ -118,13 +92,13 @@ fn recreate(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Ar
     for set in old {
         scale(state, set, 0);
     }
-    if old.iter().all(|set| pod_counts(state, set).alive == 0) {
-        scale(state, new, number(&deployment["spec"]["replicas"], 1));
+    if old.iter().all(|set| state.pod_counts(set).alive == 0) {
+        scale(state, new, count_or(&deployment["spec"]["replicas"], 1));
     }
 }
 
 fn rolling_update(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Arc<Value>]) {
-    let desired = number(&deployment["spec"]["replicas"], 1);
+    let desired = count_or(&deployment["spec"]["replicas"], 1);
     let active: Vec<&Arc<Value>> = old.iter().filter(|s| desired_replicas(s) > 0).collect();
     if active.is_empty() {
         scale(state, new, desired);
@@ -144,14 +118,14 @@ fn rolling_update(state: &mut SandboxState, deployment: &Value, new: &Value, old
     };
     scale(state, new, new_size);
     let min_available = desired.saturating_sub(max_unavailable);
-    let new_ready = pod_counts(state, new).ready;
+    let new_ready = state.pod_counts(new).ready;
     let new_unready = new_size.saturating_sub(new_ready);
     let total = new_size + active.iter().map(|s| desired_replicas(s)).sum::<usize>();
     let mut removable = total.saturating_sub(min_available + new_unready);
-    let ready = new_ready + active.iter().map(|s| pod_counts(state, s).ready.min(desired_replicas(s))).sum::<usize>();
+    let ready = new_ready + active.iter().map(|s| state.pod_counts(s).ready.min(desired_replicas(s))).sum::<usize>();
     let mut removable_healthy = ready.saturating_sub(min_available);
     for set in active {
-        let healthy = pod_counts(state, set).ready.min(desired_replicas(set));
+        let healthy = state.pod_counts(set).ready.min(desired_replicas(set));
         let removed_unhealthy = (desired_replicas(set) - healthy).min(removable);
         removable -= removed_unhealthy;
         let removed_healthy = healthy.min(removable_healthy).min(removable);
@@ -165,43 +139,40 @@ fn rolling_update(state: &mut SandboxState, deployment: &Value, new: &Value, old
 
 fn update_status(state: &mut SandboxState, key: &Key, new: Option<&Value>) {
     let Some(deployment) = state.get(&DEPLOYMENTS, key) else { return };
-    let desired = number(&deployment["spec"]["replicas"], 1);
+    let desired = count_or(&deployment["spec"]["replicas"], 1);
     let (mut replicas, mut ready) = (0, 0);
     for set in replica_sets(state, &deployment) {
-        let counts = pod_counts(state, &set);
+        let counts = state.pod_counts(&set);
         replicas += counts.alive;
         ready += counts.ready;
     }
-    let updated = new.map_or(0, |new| pod_counts(state, new).alive);
-    let now = state.clock.stamp();
-    let available = if ready >= desired - (desired / 4).min(desired) {
-        ("True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
+    let updated = new.map_or(0, |new| state.pod_counts(new).alive);
+    let now = state.clock.timestamp();
+    let condition = |kind: &str, status: &str, reason: &str, message: &str| {
+        let since = transition_time(&deployment, kind, status, &now);
+        json!({"type": kind, "status": status, "reason": reason, "message": message, "lastUpdateTime": since,
+            "lastTransitionTime": since})
+    };
+    let available = if ready >= desired - desired / 4 {
+        condition("Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
     } else {
-        ("False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
+        condition("Available", "False", "MinimumReplicasUnavailable", "Deployment does not have minimum availability.")
     };
     let set = format!("ReplicaSet \"{}\"", new.map_or("", name_of));
-    let progress = if deployment["spec"]["paused"] == true {
-        ("Unknown", "DeploymentPaused", "Deployment is paused".to_owned())
+    let progressing = if deployment["spec"]["paused"] == true {
+        condition("Progressing", "Unknown", "DeploymentPaused", "Deployment is paused")
     } else if [updated, ready, replicas] == [desired; 3] {
-        ("True", "NewReplicaSetAvailable", format!("{set} has successfully progressed."))
+        condition("Progressing", "True", "NewReplicaSetAvailable", &format!("{set} has successfully progressed."))
     } else {
-        ("True", "ReplicaSetUpdated", format!("{set} is progressing."))
+        condition("Progressing", "True", "ReplicaSetUpdated", &format!("{set} is progressing."))
     };
-    let available = workload_condition(&deployment, &now, "Available", available.0, available.1, available.2);
-    let progressing = workload_condition(&deployment, &now, "Progressing", progress.0, progress.1, &progress.2);
     let mut status = json!({"observedGeneration": deployment["metadata"]["generation"],
         "conditions": [available, progressing]});
-    for (field, n) in [
-        ("replicas", replicas),
-        ("updatedReplicas", updated),
-        ("readyReplicas", ready),
-        ("availableReplicas", ready),
-        ("unavailableReplicas", desired.max(replicas) - ready),
-        ("collisionCount", number(&deployment["status"]["collisionCount"], 0)),
-    ] {
-        if n > 0 {
-            status[field] = n.into();
-        }
-    }
+    set_nonzero(&mut status, "replicas", replicas);
+    set_nonzero(&mut status, "updatedReplicas", updated);
+    set_nonzero(&mut status, "readyReplicas", ready);
+    set_nonzero(&mut status, "availableReplicas", ready);
+    set_nonzero(&mut status, "unavailableReplicas", desired.max(replicas) - ready);
+    set_nonzero(&mut status, "collisionCount", count_or(&deployment["status"]["collisionCount"], 0));
     write_status(state, &DEPLOYMENTS, key, status);
 }

@@ -5,77 +5,85 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use jiff::Timestamp;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::evictor;
 use crate::sandbox::apiserver::handlers::writes;
 use crate::sandbox::apiserver::registry::{EVICTION_REQUESTS, EVICTIONS, Kind, PODS};
-use crate::sandbox::apiserver::request::ApiRequest;
+use crate::sandbox::apiserver::request::{self, ApiRequest};
 use crate::sandbox::apiserver::route::Target;
 use crate::sandbox::apiserver::storage::Key;
-use crate::sandbox::clock::Clock;
 use crate::sandbox::kubelet::Timer;
-use crate::sandbox::state::{SandboxState, Work, condition, is_deleting};
-use crate::sandbox::validation::lifecycle::{EVICTOR, in_activation_order};
+use crate::sandbox::object::{
+    find_condition, has_condition, is_deleting, is_terminated, items_of, key_of, name_of, namespace_of, str_of,
+    time_of, transition_time, uid_of,
+};
+use crate::sandbox::state::{SandboxState, Work};
+use crate::sandbox::validation::lifecycle::{EVICTOR, HEARTBEAT_DEADLINE, in_activation_order};
 
 const MANAGER: &str = "evictionrequest-controller";
-/// A responder that sends no heartbeat for this long is interrupted.
-const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 /// Timeout for the active responder's final report after the pod has terminated.
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a request waits for its pod to exist.
 const POD_LOOKUP_GRACE: Duration = Duration::from_secs(3);
 
+/// A condition's status, reason and message.
+type ConditionState<'a> = (&'a str, &'a str, &'a str);
+
+const AWAITING: ConditionState<'static> = ("False", "AwaitingEviction", "");
+
 /// The requests and Evictions of one target pod.
-pub(crate) struct EvictionTargetState {
-    /// Namespace and UID of the pod.
+pub(crate) struct EvictionTarget {
     pub key: Key,
-    pub name: String,
+    pub uid: String,
     pub requests: Vec<Arc<Value>>,
     pub evictions: Vec<Arc<Value>>,
     /// `None` if the pod is gone or was replaced by another with its name.
     pub pod: Option<Arc<Value>>,
 }
 
-impl EvictionTargetState {
-    fn of(state: &SandboxState, key: &Key) -> Option<Self> {
+impl EvictionTarget {
+    fn of(state: &SandboxState, namespace: &str, uid: &str) -> Option<Self> {
         let objects_for_pod = |kind: &Kind| -> Vec<Arc<Value>> {
-            let objects = state.store.list(kind.id, Some(&key.0)).map(|(_, object)| object);
-            objects.filter(|o| o["spec"]["target"]["pod"]["uid"] == *key.1).cloned().collect()
+            state.list(kind, namespace).filter(|o| o["spec"]["target"]["pod"]["uid"] == uid).cloned().collect()
         };
         let (requests, evictions) = (objects_for_pod(&EVICTION_REQUESTS), objects_for_pod(&EVICTIONS));
         let first = evictions.first().or(requests.first())?;
-        let name = first["spec"]["target"]["pod"]["name"].as_str()?.to_owned();
-        let pod = state.get(&PODS, &(key.0.clone(), name.clone())).filter(|pod| pod["metadata"]["uid"] == *key.1);
-        Some(Self { key: key.clone(), name, requests, evictions, pod })
+        let key = Key::new(namespace, first["spec"]["target"]["pod"]["name"].as_str()?);
+        let pod = state.get(&PODS, &key).filter(|pod| uid_of(pod) == uid);
+        Some(Self { key, uid: uid.to_owned(), requests, evictions, pod })
+    }
+
+    pub(super) fn requeue_after(&self, state: &mut SandboxState, wait: Duration) {
+        let work = Work::Eviction { namespace: self.key.namespace.clone(), pod_uid: self.uid.clone() };
+        state.after(wait, Timer::Queue(work));
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.pod.as_ref().is_none_or(|pod| matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded")))
+        self.pod.as_ref().is_none_or(|pod| is_terminated(pod))
     }
 
     fn has_eviction_intent(&self) -> bool {
-        self.requests.iter().any(|request| request["spec"]["intent"] == "Eviction" && !is_deleting(request))
+        self.requests.iter().any(|request| wants_eviction(request))
     }
 }
 
-fn is_true(object: &Value, kind: &str) -> bool {
-    condition(object, kind).is_some_and(|c| c["status"] == "True")
+fn wants_eviction(request: &Value) -> bool {
+    request["spec"]["intent"] == "Eviction" && !is_deleting(request)
 }
 
 fn is_final(eviction: &Value) -> bool {
-    is_true(eviction, "Failed") || is_true(eviction, "TargetEvicted")
+    has_condition(eviction, "Failed") || has_condition(eviction, "TargetEvicted")
 }
 
 /// Runs one reconcile for a target pod. Each write queues the next reconcile.
-pub(super) fn sync(state: &mut SandboxState, key: &Key) {
-    let Some(target_state) = EvictionTargetState::of(state, key) else { return };
+pub(super) fn sync(state: &mut SandboxState, namespace: &str, pod_uid: &str) {
+    let Some(target_state) = EvictionTarget::of(state, namespace, pod_uid) else { return };
     for eviction in &target_state.evictions {
-        apply_metadata(state, &target_state, eviction["metadata"]["name"].as_str().unwrap_or_default(), Some(eviction));
+        apply_metadata(state, &target_state, name_of(eviction), Some(eviction));
     }
-    let succeeded = target_state.evictions.iter().any(|eviction| is_true(eviction, "TargetEvicted"));
+    let succeeded = target_state.evictions.iter().any(|eviction| has_condition(eviction, "TargetEvicted"));
     let active = target_state.evictions.iter().find(|eviction| !is_final(eviction)).cloned();
     match &active {
         Some(eviction) => {
@@ -83,28 +91,28 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
             evictor::sync(state, &target_state, eviction);
         }
         None if !succeeded && target_state.has_eviction_intent() && target_state.pod.is_some() => {
-            apply_metadata(state, &target_state, &free_name(state, &target_state), None);
+            apply_metadata(state, &target_state, &next_eviction_name(state, &target_state), None);
         }
         None => {}
     }
-    if let Some(target_state) = EvictionTargetState::of(state, key) {
+    if let Some(target_state) = EvictionTarget::of(state, namespace, pod_uid) {
         sync_request_status(state, &target_state);
     }
 }
 
 /// `pod-N-NAME` with the next unused number.
-fn free_name(state: &SandboxState, target_state: &EvictionTargetState) -> String {
+fn next_eviction_name(state: &SandboxState, target_state: &EvictionTarget) -> String {
     let number = |name: &str| {
-        let rest = name.strip_prefix("pod-")?.strip_suffix(&format!("-{}", target_state.name))?;
+        let rest = name.strip_prefix("pod-")?.strip_suffix(&format!("-{}", target_state.key.name))?;
         rest.parse::<u32>().ok()
     };
     let highest_used =
-        state.store.list(EVICTIONS.id, Some(&target_state.key.0)).filter_map(|((_, name), _)| number(name)).max();
-    format!("pod-{}-{}", highest_used.unwrap_or(0) + 1, target_state.name)
+        state.list(&EVICTIONS, &target_state.key.namespace).filter_map(|eviction| number(name_of(eviction))).max();
+    format!("pod-{}-{}", highest_used.unwrap_or(0) + 1, target_state.key.name)
 }
 
 /// Applies an Eviction's labels and owners, creating it if needed.
-fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTargetState, name: &str, old: Option<&Value>) {
+fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTarget, name: &str, old: Option<&Value>) {
     let mut labels: BTreeMap<String, &str> = BTreeMap::new();
     let mut responders = vec![EVICTOR.0.to_owned()];
     let declared = target_state.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
@@ -116,46 +124,40 @@ fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTargetState, 
     labels.extend(responders.into_iter().map(|name| (name, "responder")));
     let mut owners = Vec::new();
     for request in target_state.requests.iter().filter(|request| !is_deleting(request)) {
-        let requester = request["spec"]["requester"].as_str().unwrap_or_default().to_owned();
+        let requester = str_of(&request["spec"]["requester"]).to_owned();
         let is_responder = labels.get(&requester).is_some_and(|role| *role != "requester");
         labels.insert(requester, if is_responder { "requester-responder" } else { "requester" });
         owners.push(json!({"apiVersion": EVICTION_REQUESTS.api_version(), "kind": EVICTION_REQUESTS.kind,
             "name": request["metadata"]["name"], "uid": request["metadata"]["uid"]}));
     }
-    let mut metadata = json!({"labels": labels, "ownerReferences": owners});
+    let namespace = &target_state.key.namespace;
+    let mut metadata = json!({"namespace": namespace, "name": name, "labels": labels, "ownerReferences": owners});
     if let Some(old) = old {
         metadata["uid"] = old["metadata"]["uid"].clone();
     }
-    let target = json!({"target": {"pod": {"name": target_state.name, "uid": target_state.key.1}}});
-    apply(state, MANAGER, &EVICTIONS, None, (&target_state.key.0, name), json!({"metadata": metadata, "spec": target}));
-}
-
-fn time(value: &Value) -> Option<Timestamp> {
-    value.as_str()?.parse().ok()
+    let target = json!({"target": {"pod": {"name": target_state.key.name, "uid": target_state.uid}}});
+    apply(state, MANAGER, &EVICTIONS, None, &json!({"metadata": metadata, "spec": target}));
 }
 
 /// The `Failed` and `TargetEvicted` conditions, keeping `lastTransitionTime` where the status is unchanged.
-fn conditions(state: &SandboxState, old: &Value, states: [(&str, &str, &str); 2]) -> Value {
-    let condition = |kind: &str, (status, reason, message): (&str, &str, &str)| {
-        let since = condition(old, kind).filter(|c| c["status"] == status).map(|c| c["lastTransitionTime"].clone());
+fn conditions(state: &SandboxState, old: &Value, states: [ConditionState<'_>; 2]) -> Value {
+    let condition = |kind: &str, (status, reason, message): ConditionState<'_>| {
         json!({"type": kind, "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": since.unwrap_or_else(|| state.clock.stamp().into())})
+            "lastTransitionTime": transition_time(old, kind, status, &state.clock.timestamp())})
     };
     json!([condition("Failed", states[0]), condition("TargetEvicted", states[1])])
 }
 
-const AWAITING: (&str, &str, &str) = ("False", "AwaitingEviction", "");
-
 /// Computes and writes an Eviction's next status.
-fn advance(state: &mut SandboxState, target_state: &EvictionTargetState, eviction: &Value) {
+fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &Value) {
     let mut targets = target_responders(target_state, eviction);
-    let reports = eviction["status"]["responders"].as_array().cloned().unwrap_or_default();
+    let reports = items_of(&eviction["status"]["responders"]);
     let report = |name: &Value| reports.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
     let mut started: Vec<Value> = targets.iter().map(|target| report(&target["name"])["startTime"].clone()).collect();
     let active = targets.iter().position(|target| target["state"] == "Active");
     let active_report = active.map(|at| report(&targets[at]["name"])).unwrap_or_default();
     let is_done = !active_report["completionTime"].is_null();
-    let heartbeat = time(&active_report["heartbeatTime"]).or_else(|| time(&active_report["startTime"]));
+    let heartbeat = time_of(&active_report["heartbeatTime"]).or_else(|| time_of(&active_report["startTime"]));
     let now = state.clock.wall();
     let mut next = None;
     let condition_states = if target_state.has_ended() {
@@ -184,7 +186,7 @@ fn advance(state: &mut SandboxState, target_state: &EvictionTargetState, evictio
             let remaining = heartbeat.map_or(HEARTBEAT_DEADLINE, |heartbeat| {
                 Duration::try_from((heartbeat + HEARTBEAT_DEADLINE).duration_since(now)).unwrap_or_default()
             });
-            state.after(remaining, Timer::Queue(Work::Eviction(target_state.key.clone())));
+            target_state.requeue_after(state, remaining);
         }
         [AWAITING, AWAITING]
     } else if targets.iter().all(|target| target["state"] == "Inactive") {
@@ -194,20 +196,20 @@ fn advance(state: &mut SandboxState, target_state: &EvictionTargetState, evictio
         let reason = "All responders have completed without evicting the target.";
         [("True", "NoFurtherResponder", reason), ("False", "EvictionFailed", "")]
     };
-    if let Some(target) = next.and_then(|at| targets.get_mut(at)) {
-        target["state"] = "Active".into();
-        started[next.unwrap_or_default()] = state.clock.stamp().into();
+    if let Some(at) = next.filter(|at| *at < targets.len()) {
+        targets[at]["state"] = "Active".into();
+        started[at] = state.clock.timestamp().into();
     }
     write_status(state, target_state, eviction, &targets, &started, condition_states);
 }
 
 /// The Eviction's `targetResponders`. Before the first status, these are the pod's responders and the evictor.
-fn target_responders(target_state: &EvictionTargetState, eviction: &Value) -> Vec<Value> {
-    let mut targets = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
+fn target_responders(target_state: &EvictionTarget, eviction: &Value) -> Vec<Value> {
+    let mut targets = items_of(&eviction["status"]["targetResponders"]).to_vec();
     if targets.is_empty()
         && let Some(pod) = &target_state.pod
     {
-        let declared = pod["spec"]["evictionResponders"].as_array().cloned().unwrap_or_default();
+        let declared = items_of(&pod["spec"]["evictionResponders"]).to_vec();
         let responders: Vec<Value> =
             declared.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
         targets = in_activation_order(&responders)
@@ -219,37 +221,38 @@ fn target_responders(target_state: &EvictionTargetState, eviction: &Value) -> Ve
 }
 
 /// Whether the active responder still has time for its final report.
-fn awaits_final_report(state: &mut SandboxState, target_state: &EvictionTargetState) -> bool {
-    let terminated_at = *state.terminated_at.entry(target_state.key.1.clone()).or_insert_with(Clock::instant);
+fn awaits_final_report(state: &mut SandboxState, target_state: &EvictionTarget) -> bool {
+    let terminated_at = *state.terminated_at.entry(target_state.uid.clone()).or_insert_with(Instant::now);
     let remaining = FINAL_REPORT_TIMEOUT.saturating_sub(terminated_at.elapsed());
     if !remaining.is_zero() {
-        state.after(remaining, Timer::Queue(Work::Eviction(target_state.key.clone())));
+        target_state.requeue_after(state, remaining);
     }
     !remaining.is_zero()
 }
 
+/// The Eviction's `requesters`: those that want it first, then the other current and all previous ones.
+fn requesters(target_state: &EvictionTarget, eviction: &Value) -> Vec<Value> {
+    let mut intents: Vec<(bool, &Value)> =
+        target_state.requests.iter().map(|request| (wants_eviction(request), &request["spec"]["requester"])).collect();
+    intents.sort_by_key(|(is_wanted, _)| !is_wanted);
+    intents.extend(items_of(&eviction["status"]["requesters"]).iter().map(|requester| (false, &requester["name"])));
+    let mut requesters: Vec<Value> = Vec::new();
+    for (is_wanted, name) in intents {
+        if requesters.iter().all(|requester| requester["name"] != *name) {
+            requesters.push(json!({"name": name, "intent": if is_wanted { "Eviction" } else { "Withdrawn" }}));
+        }
+    }
+    requesters
+}
+
 fn write_status(
     state: &mut SandboxState,
-    target_state: &EvictionTargetState,
+    target_state: &EvictionTarget,
     eviction: &Value,
     targets: &[Value],
     started: &[Value],
-    condition_states: [(&str, &str, &str); 2],
+    condition_states: [ConditionState<'_>; 2],
 ) {
-    let mut requesters: Vec<Value> = Vec::new();
-    let mut intents: Vec<(bool, Value)> = Vec::new();
-    for request in &target_state.requests {
-        let wants_eviction = request["spec"]["intent"] == "Eviction" && !is_deleting(request);
-        intents.push((wants_eviction, request["spec"]["requester"].clone()));
-    }
-    intents.sort_by_key(|(wants_eviction, _)| !wants_eviction);
-    let previous = eviction["status"]["requesters"].as_array().into_iter().flatten();
-    intents.extend(previous.map(|requester| (false, requester["name"].clone())));
-    for (wants_eviction, name) in intents {
-        if requesters.iter().all(|requester| requester["name"] != name) {
-            requesters.push(json!({"name": name, "intent": if wants_eviction { "Eviction" } else { "Withdrawn" }}));
-        }
-    }
     let reports: Vec<Value> = targets
         .iter()
         .zip(started)
@@ -259,30 +262,26 @@ fn write_status(
         })
         .collect();
     let mut status = json!({"observedGeneration": 1, "conditions": conditions(state, eviction, condition_states),
-        "requesters": requesters});
+        "requesters": requesters(target_state, eviction)});
     if !targets.is_empty() {
         (status["targetResponders"], status["responders"]) = (targets.into(), reports.into());
     }
-    let name = eviction["metadata"]["name"].as_str().unwrap_or_default();
-    let body = json!({"metadata": {"uid": eviction["metadata"]["uid"]}, "status": status});
-    apply(state, MANAGER, &EVICTIONS, Some("status"), (&target_state.key.0, name), body);
+    apply_status(state, MANAGER, &EVICTIONS, eviction, &status);
 }
 
 /// Copies the Eviction's conditions to each request.
-fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetState) {
-    let succeeded = target_state.evictions.iter().find(|eviction| is_true(eviction, "TargetEvicted"));
+fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTarget) {
+    let succeeded = target_state.evictions.iter().find(|eviction| has_condition(eviction, "TargetEvicted"));
     let eviction =
         succeeded.or_else(|| target_state.evictions.iter().find(|e| !is_final(e))).or(target_state.evictions.last());
     for request in &target_state.requests {
-        let condition_of = |kind: &str| -> Option<(String, String, String)> {
-            let c = condition(eviction?, kind)?;
-            let text = |field: &str| c[field].as_str().unwrap_or_default().to_owned();
-            Some((text("status"), text("reason"), text("message")))
+        let condition_of = |kind: &str| {
+            let condition = find_condition(eviction?, kind)?;
+            Some((str_of(&condition["status"]), str_of(&condition["reason"]), str_of(&condition["message"])))
         };
-        let (failed, evicted) = (condition_of("Failed"), condition_of("TargetEvicted"));
         let missing_pod = missing_pod_reason(state, target_state, request);
-        let condition_states = match (&failed, &evicted, &missing_pod) {
-            (Some(f), Some(e), _) => [(&*f.0, &*f.1, &*f.2), (&*e.0, &*e.1, &*e.2)],
+        let condition_states = match (condition_of("Failed"), condition_of("TargetEvicted"), &missing_pod) {
+            (Some(failed), Some(evicted), _) => [failed, evicted],
             (_, _, Some(reason)) if eviction.is_none() => {
                 [("True", "EvictionInvalid", reason.as_str()), ("False", "EvictionFailed", "")]
             }
@@ -290,59 +289,45 @@ fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTargetSt
         };
         let status = json!({"observedGeneration": request["metadata"]["generation"],
             "conditions": conditions(state, request, condition_states)});
-        let name = request["metadata"]["name"].as_str().unwrap_or_default();
-        let body = json!({"metadata": {"uid": request["metadata"]["uid"]}, "status": status});
-        apply(state, MANAGER, &EVICTION_REQUESTS, Some("status"), (&target_state.key.0, name), body);
+        apply_status(state, MANAGER, &EVICTION_REQUESTS, request, &status);
     }
 }
 
 /// The reason a request has no target pod, once the wait for the pod has expired.
-fn missing_pod_reason(state: &mut SandboxState, target_state: &EvictionTargetState, request: &Value) -> Option<String> {
+fn missing_pod_reason(state: &mut SandboxState, target_state: &EvictionTarget, request: &Value) -> Option<String> {
     if target_state.pod.is_some() {
         return None;
     }
-    if let Some(other) = state.get(&PODS, &(target_state.key.0.clone(), target_state.name.clone())) {
-        let uid = other["metadata"]["uid"].as_str().unwrap_or_default();
-        return Some(format!("Target pod UID mismatch: expected {}, got {uid}.", target_state.key.1));
+    if let Some(other) = state.get(&PODS, &target_state.key) {
+        let uid = uid_of(&other);
+        return Some(format!("Target pod UID mismatch: expected {}, got {uid}.", target_state.uid));
     }
-    let age = time(&request["metadata"]["creationTimestamp"]).map(|at| state.clock.wall().duration_since(at));
+    let age = time_of(&request["metadata"]["creationTimestamp"]).map(|at| state.clock.wall().duration_since(at));
     let remaining =
         POD_LOOKUP_GRACE.saturating_sub(age.and_then(|age| Duration::try_from(age).ok()).unwrap_or_default());
     if remaining.is_zero() {
         return Some("Target pod not found.".to_owned());
     }
-    state.after(remaining, Timer::Queue(Work::Eviction(target_state.key.clone())));
+    target_state.requeue_after(state, remaining);
     None
 }
 
+pub(super) fn apply_status(state: &mut SandboxState, manager: &str, kind: &'static Kind, old: &Value, status: &Value) {
+    let metadata = json!({"namespace": namespace_of(old), "name": name_of(old), "uid": uid_of(old)});
+    apply(state, manager, kind, Some("status"), &json!({"metadata": metadata, "status": status}));
+}
+
 /// A forced server-side apply. Errors are ignored; the next sync retries.
-pub(super) fn apply(
-    state: &mut SandboxState,
-    manager: &str,
-    kind: &'static Kind,
-    sub: Option<&str>,
-    (namespace, name): (&str, &str),
-    mut body: Value,
-) {
-    body["kind"] = kind.kind.into();
-    body["apiVersion"] = kind.api_version().into();
-    body["metadata"]["name"] = name.into();
-    let target = Target {
-        kind,
-        namespace: Some(namespace.to_owned()),
-        name: Some(name.to_owned()),
-        sub: sub.map(str::to_owned),
-    };
+fn apply(state: &mut SandboxState, manager: &str, kind: &'static Kind, sub: Option<&str>, body: &Value) {
+    let Key { namespace, name } = key_of(body);
     let req = ApiRequest {
         method: http::Method::PATCH,
-        target,
-        query: BTreeMap::from(
-            [("fieldManager", manager), ("force", "true")].map(|(k, v)| (k.to_owned(), v.to_owned())),
-        ),
+        target: Target { kind, namespace: Some(namespace), name: Some(name), sub: sub.map(str::to_owned) },
+        query: request::query(&format!("fieldManager={manager}&force=true")),
         content_type: "application/apply-patch+yaml".to_owned(),
         accept: String::new(),
         agent: manager.to_owned(),
-        body: Bytes::from(body.to_string()),
+        body: body.to_string().into(),
     };
     let _ = writes::patch(state, &req);
 }

@@ -8,11 +8,12 @@ use serde_json::{Value, json};
 
 use super::disruption;
 use crate::sandbox::apiserver::handlers::deletes;
-use crate::sandbox::apiserver::registry::{BUDGETS, NODES, PODS};
+use crate::sandbox::apiserver::registry::{NODES, PODS};
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::kubelet::{self, KubeletPod};
+use crate::sandbox::object::{generation_of, is_deleting, is_terminated, key_of};
 use crate::sandbox::resources::{self, Amounts};
-use crate::sandbox::state::{SandboxState, is_deleting};
+use crate::sandbox::state::SandboxState;
 
 /// The first minor version with resize preemption.
 const SINCE_MINOR: u32 = 38;
@@ -30,18 +31,15 @@ struct PreemptionCandidate {
 pub(crate) fn preempt_for_resize(state: &mut SandboxState, uid: &str) -> bool {
     let Some(kubelet_pod) = state.kubelets.pods.get(uid).filter(|_| state.minor() >= SINCE_MINOR) else { return false };
     let node = kubelet_pod.node.clone();
-    let (Some(pod), Some(node_object)) =
-        (state.get(&PODS, &kubelet_pod.key), state.get(&NODES, &(String::new(), node.clone())))
-    else {
-        return false;
-    };
+    let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return false };
+    let Some(node_object) = state.get(&NODES, &Key::new("", &node)) else { return false };
     let is_disabled = !node_object["spec"]["podPreemptionPolicy"]["disableResizePreemption"].is_null();
     if is_disabled || pod["spec"]["preemptionPolicy"] == "Never" {
         return false;
     }
     let allocatable = state.kubelets.nodes.get(&node).map(|node| node.allocatable).unwrap_or_default();
     let requests = kubelet_pod.used.max(resources::pod_requests(&pod["spec"]));
-    let victims = select_victims(state, requests, priority(&pod), allocatable, neighbours(state, kubelet_pod));
+    let victims = select_victims(state, requests, priority(&pod), allocatable, neighbors(state, kubelet_pod));
     for victim in &victims {
         preempt(state, victim, uid, &node);
     }
@@ -53,13 +51,12 @@ fn priority(pod: &Value) -> i64 {
 }
 
 /// The node's other non-terminated pods.
-fn neighbours(state: &SandboxState, resized: &KubeletPod) -> Vec<PreemptionCandidate> {
+fn neighbors(state: &SandboxState, resized: &KubeletPod) -> Vec<PreemptionCandidate> {
     let others = state.kubelets.pods.values().filter(|other| other.node == resized.node && other.uid != resized.uid);
     let others = others.filter_map(|other| {
         let pod = state.get(&PODS, &other.key)?;
-        let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
         let is_pending = other.pending.is_some();
-        (!ended).then(|| PreemptionCandidate {
+        (!is_terminated(&pod)).then(|| PreemptionCandidate {
             key: other.key.clone(),
             priority: priority(&pod),
             started: other.start_time.clone(),
@@ -78,11 +75,11 @@ fn select_victims(
     requests: Amounts,
     priority: i64,
     allocatable: Amounts,
-    neighbours: Vec<PreemptionCandidate>,
+    neighbors: Vec<PreemptionCandidate>,
 ) -> Vec<Key> {
     let sum = |pods: &[PreemptionCandidate]| pods.iter().map(|pod| pod.requests).fold(requests, Amounts::plus);
-    let fits_already = sum(&neighbours).fits(allocatable);
-    let (mut lower, others): (Vec<_>, Vec<_>) = neighbours.into_iter().partition(|pod| pod.priority < priority);
+    let fits_already = sum(&neighbors).fits(allocatable);
+    let (mut lower, others): (Vec<_>, Vec<_>) = neighbors.into_iter().partition(|pod| pod.priority < priority);
     let mut used = sum(&others);
     // Preempt nothing while a lower-priority pod is terminating.
     if fits_already || !used.fits(allocatable) || lower.iter().any(|pod| pod.is_terminating) {
@@ -107,11 +104,9 @@ fn select_victims(
 fn violates_budget(state: &SandboxState, key: &Key, remaining: &mut BTreeMap<Key, i64>) -> bool {
     let Some(pod) = state.get(&PODS, key) else { return false };
     let mut violates = false;
-    for (name, budget) in
-        state.store.list(BUDGETS.id, Some(&key.0)).filter(|(_, budget)| disruption::selects(budget, &pod))
-    {
+    for budget in disruption::budgets_of(state, &pod) {
         let allowed = || budget["status"]["disruptionsAllowed"].as_i64().unwrap_or(0);
-        let remaining = remaining.entry(name.clone()).or_insert_with(allowed);
+        let remaining = remaining.entry(key_of(&budget)).or_insert_with(allowed);
         *remaining -= 1;
         violates |= *remaining < 0;
     }
@@ -119,21 +114,18 @@ fn violates_budget(state: &SandboxState, key: &Key, remaining: &mut BTreeMap<Key
 }
 
 fn preempt(state: &mut SandboxState, victim: &Key, preemptor: &str, node: &str) {
-    let (now, minor) = (state.clock.stamp(), state.minor());
+    let now = state.clock.timestamp();
     let pod = state.update(&PODS, victim, |pod| {
-        let mut condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
+        let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
             "message": "default-scheduler: preempting to accommodate a higher priority pod",
-            "lastProbeTime": null, "lastTransitionTime": now});
-        if minor >= 34 {
-            condition["observedGeneration"] = pod["metadata"]["generation"].clone();
-        }
+            "lastProbeTime": null, "lastTransitionTime": now, "observedGeneration": generation_of(pod)});
         if let Some(conditions) = pod["status"]["conditions"].as_array_mut() {
             conditions.push(condition);
         }
     });
     if let Some(pod) = pod {
         let message = format!("Preempted by pod {preemptor} on node {node}");
-        kubelet::event_by(state, "default-scheduler", &pod, "Normal", "Preempted", &message);
+        kubelet::record_event(state, "default-scheduler", &pod, "Normal", "Preempted", &message);
     }
     deletes::delete_pod_gracefully(state, victim, None);
 }

@@ -1,28 +1,30 @@
 //! The ReplicaSet controller. It uses incremental pod counts, so a pod change costs the same at any replica count.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{create_pod, delete_pod, dependent_pods, free_pod_name, name_of, number, write_status};
-use crate::sandbox::apiserver::registry::REPLICA_SETS;
+use super::pods::{active_pods, create_pod, generate_pod_name, owner_reference};
+use super::{count_or, set_nonzero, write_status};
+use crate::sandbox::apiserver::handlers::deletes::delete_pod_gracefully;
+use crate::sandbox::apiserver::registry::{Kind, REPLICA_SETS};
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::kubelet::Timer;
-use crate::sandbox::state::{SandboxState, Work, health, is_deleting, key_of};
+use crate::sandbox::object::{generation_of, is_deleting, is_ready, key_of, name_of, namespace_of, str_of};
+use crate::sandbox::state::{SandboxState, Work};
 
 /// Maximum pods created per sync.
 const BURST: usize = 500;
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&REPLICA_SETS, key).filter(|s| !is_deleting(s)) else { return };
-    let uid = set["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-    let (desired, alive) = (number(&set["spec"]["replicas"], 1), state.pod_counts(&uid).alive);
+    let (desired, alive) = (count_or(&set["spec"]["replicas"], 1), state.pod_counts(&set).alive);
     let mut create_error = None;
     if alive < desired {
         for _ in 0..(desired - alive).min(BURST) {
-            let name = free_pod_name(state, &set);
-            if let Err(failure) = create_pod(state, &REPLICA_SETS, &set, &name, |pod| {
+            let name = generate_pod_name(state, &set);
+            if let Err(error) = create_pod(state, &REPLICA_SETS, &set, &name, |pod| {
                 pod["metadata"]["generateName"] = format!("{}-", name_of(&set)).into();
             }) {
-                create_error = Some(failure.message);
+                create_error = Some(error.message);
                 break;
             }
         }
@@ -34,33 +36,56 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     } else if alive > desired {
         scale_down(state, &set, alive - desired);
     }
-    let counts = state.pod_counts(&uid);
+    let counts = state.pod_counts(&set);
     let mut status = json!({"replicas": counts.alive, "observedGeneration": set["metadata"]["generation"]});
-    for (field, n) in
-        [("fullyLabeledReplicas", counts.alive), ("readyReplicas", counts.ready), ("availableReplicas", counts.ready)]
-    {
-        if n > 0 {
-            status[field] = n.into();
-        }
-    }
+    set_nonzero(&mut status, "fullyLabeledReplicas", counts.alive);
+    set_nonzero(&mut status, "readyReplicas", counts.ready);
+    set_nonzero(&mut status, "availableReplicas", counts.ready);
     if let Some(message) = create_error {
         status["conditions"] = json!([{"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
-            "message": message, "lastTransitionTime": state.clock.stamp()}]);
+            "message": message, "lastTransitionTime": state.clock.timestamp()}]);
     }
     write_status(state, &REPLICA_SETS, key, status);
-    if let Some(set) = state.get(&REPLICA_SETS, key) {
-        state.queue_owner(&set);
-    }
+    state.queue_owner(&set);
+}
+
+/// A ReplicaSet for the owner's current template, which it selects by `hash_label`.
+pub(super) fn build(
+    state: &mut SandboxState,
+    kind: &Kind,
+    owner: &Value,
+    hash_label: &str,
+    hash: &str,
+    replicas: usize,
+) -> Value {
+    let mut metadata = state.metadata(namespace_of(owner), &format!("{}-{hash}", name_of(owner)));
+    let (mut template, mut selector) = (owner["spec"]["template"].clone(), owner["spec"]["selector"].clone());
+    template["metadata"]["labels"][hash_label] = hash.into();
+    selector["matchLabels"][hash_label] = hash.into();
+    metadata["labels"] = template["metadata"]["labels"].clone();
+    metadata["generation"] = 1.into();
+    metadata["ownerReferences"] = json!([owner_reference(kind, owner)]);
+    json!({"kind": "ReplicaSet", "apiVersion": "apps/v1", "metadata": metadata,
+        "spec": {"replicas": replicas, "selector": selector, "template": template}, "status": {"replicas": 0}})
+}
+
+pub(super) fn scale(state: &mut SandboxState, set: &Value, replicas: usize) {
+    state.update(&REPLICA_SETS, &key_of(set), |set| {
+        if set["spec"]["replicas"] != replicas {
+            set["spec"]["replicas"] = replicas.into();
+            set["metadata"]["generation"] = (generation_of(set) + 1).into();
+        }
+    });
 }
 
 /// Deletes surplus pods: unscheduled first, then unready, then newest.
-fn scale_down(state: &mut SandboxState, set: &serde_json::Value, surplus: usize) {
-    let mut pods = dependent_pods(state, set);
+fn scale_down(state: &mut SandboxState, set: &Value, surplus: usize) {
+    let mut pods = active_pods(state, set);
     pods.sort_by_cached_key(|pod| {
-        let created = pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default().to_owned();
-        (!pod["spec"]["nodeName"].is_null(), health(pod).ready, std::cmp::Reverse(created), key_of(pod))
+        let created = str_of(&pod["metadata"]["creationTimestamp"]).to_owned();
+        (!pod["spec"]["nodeName"].is_null(), is_ready(pod), std::cmp::Reverse(created), key_of(pod))
     });
     for pod in pods.into_iter().take(surplus) {
-        delete_pod(state, &key_of(&pod));
+        delete_pod_gracefully(state, &key_of(&pod), None);
     }
 }

@@ -5,8 +5,9 @@ use serde_json::{Value, json};
 use crate::sandbox::apiserver::registry::PODS;
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::kubelet::{self, KubeletNode};
+use crate::sandbox::object::{entries_of, is_deleting, items_of, transition_time};
 use crate::sandbox::resources;
-use crate::sandbox::state::{SandboxState, condition, is_deleting};
+use crate::sandbox::state::SandboxState;
 
 /// Binds a pod to a node, or marks it unschedulable.
 pub(crate) fn schedule(state: &mut SandboxState, key: &Key) {
@@ -23,13 +24,10 @@ pub(crate) fn schedule(state: &mut SandboxState, key: &Key) {
     }
     let requests = resources::pod_requests(&pod["spec"]);
     let pinned = pinned_node(&pod);
-    let fitting = state.kubelets.nodes.iter().filter(|(name, _)| pinned.is_none_or(|pinned| pinned == *name)).find(
-        |(_, node)| {
-            let free = node.allocatable.minus(node.reserved);
-            admits(node, &pod) && node.pods < node.pods_allowed && requests.fits(free)
-        },
-    );
-    match fitting.map(|(name, _)| name.clone()) {
+    let mut candidates = state.kubelets.nodes.iter().filter(|(name, _)| pinned.is_none_or(|pinned| pinned == *name));
+    let fits =
+        |node: &KubeletNode| is_eligible(node, &pod) && node.pods < node.pods_allowed && requests.fits(node.free());
+    match candidates.find(|(_, node)| fits(node)).map(|(name, _)| name.clone()) {
         Some(node) => bind(state, key, &node),
         None => mark_unschedulable(state, key, &pod),
     }
@@ -42,11 +40,10 @@ pub(crate) fn pinned_node(pod: &Value) -> Option<&str> {
 }
 
 /// Whether a node is eligible for a pod, ignoring capacity.
-pub(crate) fn admits(node: &KubeletNode, pod: &Value) -> bool {
-    let selector = pod["spec"]["nodeSelector"].as_object();
-    let selected = selector.into_iter().flatten().all(|(key, value)| node.labels.get(key) == Some(value));
-    let tolerations = || pod["spec"]["tolerations"].as_array().into_iter().flatten();
-    let tainted = node.taints.as_array().into_iter().flatten().any(|taint| {
+pub(crate) fn is_eligible(node: &KubeletNode, pod: &Value) -> bool {
+    let selected = entries_of(&pod["spec"]["nodeSelector"]).all(|(key, value)| node.labels.get(key) == Some(value));
+    let tolerations = || items_of(&pod["spec"]["tolerations"]).iter();
+    let tainted = items_of(&node.taints).iter().any(|taint| {
         let hard = matches!(taint["effect"].as_str(), Some("NoSchedule" | "NoExecute"));
         hard && !tolerations().any(|t| t["key"].is_null() || t["key"] == taint["key"])
     });
@@ -55,7 +52,7 @@ pub(crate) fn admits(node: &KubeletNode, pod: &Value) -> bool {
 
 /// Binds a pod to a node.
 pub(crate) fn bind(state: &mut SandboxState, key: &Key, node: &str) {
-    let (now, minor) = (state.clock.stamp(), state.minor());
+    let (now, minor) = (state.clock.timestamp(), state.minor());
     state.kubelets.unscheduled.remove(key);
     state.update(&PODS, key, |pod| {
         pod["spec"]["nodeName"] = node.into();
@@ -66,9 +63,7 @@ pub(crate) fn bind(state: &mut SandboxState, key: &Key, node: &str) {
 }
 
 fn scheduled_condition(pod: &Value, status: &str, now: &str, minor: u32) -> Value {
-    let since = condition(pod, "PodScheduled")
-        .filter(|c| c["status"] == status)
-        .map_or_else(|| Value::from(now), |c| c["lastTransitionTime"].clone());
+    let since = transition_time(pod, "PodScheduled", status, now);
     let mut entry =
         json!({"type": "PodScheduled", "status": status, "lastProbeTime": null, "lastTransitionTime": since});
     if minor >= 34 {
@@ -78,25 +73,15 @@ fn scheduled_condition(pod: &Value, status: &str, now: &str, minor: u32) -> Valu
 }
 
 fn mark_unschedulable(state: &mut SandboxState, key: &Key, pod: &Value) {
-    let (now, minor, nodes) = (state.clock.stamp(), state.minor(), state.kubelets.nodes.len());
+    let (now, minor, nodes) = (state.clock.timestamp(), state.minor(), state.kubelets.nodes.len());
     state.kubelets.unscheduled.insert(key.clone());
     let requests = resources::pod_requests(&pod["spec"]);
-    let count_insufficient = |cpu: bool| {
-        let insufficient = state.kubelets.nodes.values().filter(|n| {
-            let free = n.allocatable.minus(n.reserved);
-            if cpu { requests.cpu > free.cpu } else { requests.memory > free.memory }
-        });
-        insufficient.count()
-    };
-    let mut reasons = Vec::new();
-    for (count, reason) in
-        [(count_insufficient(true), "Insufficient cpu"), (count_insufficient(false), "Insufficient memory")]
-    {
-        if count > 0 {
-            reasons.push(format!("{count} {reason}"));
-        }
-    }
-    let message = format!("0/{nodes} nodes are available: {}.", reasons.join(", "));
+    let reasons = ["cpu", "memory"].into_iter().filter_map(|resource| {
+        let is_insufficient = |node: &&KubeletNode| requests.get(resource) > node.free().get(resource);
+        let count = state.kubelets.nodes.values().filter(is_insufficient).count();
+        (count > 0).then(|| format!("{count} Insufficient {resource}"))
+    });
+    let message = format!("0/{nodes} nodes are available: {}.", reasons.collect::<Vec<_>>().join(", "));
     state.update(&PODS, key, |pod| {
         let mut entry = scheduled_condition(pod, "False", &now, minor);
         entry["reason"] = "Unschedulable".into();

@@ -4,15 +4,18 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
+use super::pods::create_pod;
 use super::templates::{self, REVISION_HASH};
-use super::{create_pod, delete_pod, name_of, number, write_status};
+use super::{count_or, write_status};
+use crate::sandbox::apiserver::handlers::deletes::delete_pod_gracefully;
 use crate::sandbox::apiserver::registry::{PODS, REVISIONS, STATEFUL_SETS};
 use crate::sandbox::apiserver::storage::Key;
-use crate::sandbox::state::{SandboxState, health, is_deleting};
+use crate::sandbox::object::{is_alive, is_deleting, is_healthy, key_of, name_of, namespace_of, str_of};
+use crate::sandbox::state::SandboxState;
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&STATEFUL_SETS, key).filter(|s| !is_deleting(s)) else { return };
-    let desired = number(&set["spec"]["replicas"], 1);
+    let desired = count_or(&set["spec"]["replicas"], 1);
     let revisions = Revisions::of(state, &set);
     let all_ready = create_missing_pods(state, &set, desired, &revisions);
     if all_ready && scale_down(state, &set, desired) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
@@ -30,23 +33,18 @@ struct Revisions {
 impl Revisions {
     fn of(state: &mut SandboxState, set: &Value) -> Self {
         let update = templates::newest_revision(state, &STATEFUL_SETS, set);
-        let current = set["status"]["currentRevision"].as_str();
-        let current = current.and_then(|name| {
-            let namespace = set["metadata"]["namespace"].as_str()?;
-            state.get(&REVISIONS, &(namespace.to_owned(), name.to_owned()))
-        });
+        let current = state.get(&REVISIONS, &Key::new(namespace_of(set), str_of(&set["status"]["currentRevision"])));
         Self { current: current.unwrap_or_else(|| update.clone()), update }
     }
 }
 
 /// Ordinals below this one stay at the current revision.
 fn partition(set: &Value) -> usize {
-    number(&set["spec"]["updateStrategy"]["rollingUpdate"]["partition"], 0)
+    count_or(&set["spec"]["updateStrategy"]["rollingUpdate"]["partition"], 0)
 }
 
 fn pod_key(set: &Value, ordinal: usize) -> Key {
-    let namespace = set["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-    (namespace, format!("{}-{ordinal}", name_of(set)))
+    Key::new(namespace_of(set), &format!("{}-{ordinal}", name_of(set)))
 }
 
 /// Creates missing pods. Returns whether every ordinal exists and is ready.
@@ -56,18 +54,18 @@ fn create_missing_pods(state: &mut SandboxState, set: &Value, desired: usize, re
     for ordinal in 0..desired {
         let key = pod_key(set, ordinal);
         match state.get(&PODS, &key) {
-            Some(pod) if health(&pod).alive && health(&pod).ready => continue,
+            Some(pod) if is_healthy(&pod) => continue,
             Some(_) => {}
             None => {
-                let name = key.1.clone();
+                let name = key.name.as_str();
                 let revision = if ordinal < partition(set) { &revisions.current } else { &revisions.update };
                 // A rejected pod is retried on the next sync.
-                let _ = create_pod(state, &STATEFUL_SETS, &templates::at_revision(set, revision), &name, |pod| {
+                let _ = create_pod(state, &STATEFUL_SETS, &templates::at_revision(set, revision), name, |pod| {
                     let labels = &mut pod["metadata"]["labels"];
                     labels[REVISION_HASH] = name_of(revision).into();
-                    labels["statefulset.kubernetes.io/pod-name"] = name.clone().into();
+                    labels["statefulset.kubernetes.io/pod-name"] = name.into();
                     labels["apps.kubernetes.io/pod-index"] = ordinal.to_string().into();
-                    pod["spec"]["hostname"] = name.clone().into();
+                    pod["spec"]["hostname"] = name.into();
                 });
             }
         }
@@ -81,14 +79,13 @@ fn create_missing_pods(state: &mut SandboxState, set: &Value, desired: usize, re
 
 /// Deletes the highest surplus ordinal. Returns `true` if there was no surplus pod.
 fn scale_down(state: &mut SandboxState, set: &Value, desired: usize) -> bool {
-    let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
-    let surplus = state.dependents(uid, PODS.id).into_iter().filter_map(|key| {
-        let ordinal: usize = key.1.rsplit_once('-')?.1.parse().ok()?;
-        (ordinal >= desired).then_some((ordinal, key))
+    let surplus = state.dependents(set, &PODS).into_iter().filter_map(|pod| {
+        let ordinal: usize = name_of(&pod).rsplit_once('-')?.1.parse().ok()?;
+        (ordinal >= desired).then_some((ordinal, pod))
     });
-    let Some((_, key)) = surplus.max() else { return true };
-    if state.get(&PODS, &key).is_some_and(|pod| health(&pod).alive) {
-        delete_pod(state, &key);
+    let Some((_, pod)) = surplus.max_by_key(|(ordinal, _)| *ordinal) else { return true };
+    if is_alive(&pod) {
+        delete_pod_gracefully(state, &key_of(&pod), None);
     }
     false
 }
@@ -98,7 +95,7 @@ fn replace_one(state: &mut SandboxState, set: &Value, desired: usize, revisions:
         let key = pod_key(set, ordinal);
         let Some(pod) = state.get(&PODS, &key) else { return };
         if !is_at_revision(&pod, &revisions.update) {
-            delete_pod(state, &key);
+            delete_pod_gracefully(state, &key, None);
             return;
         }
     }
@@ -109,15 +106,12 @@ fn is_at_revision(pod: &Value, revision: &Value) -> bool {
 }
 
 fn update_status(state: &mut SandboxState, key: &Key, set: &Value, desired: usize, revisions: &Revisions) {
-    let uid = set["metadata"]["uid"].as_str().unwrap_or_default();
     let (mut replicas, mut ready, mut current, mut updated) = (0, 0, 0, 0);
-    for key in state.dependents(uid, PODS.id) {
-        let Some(pod) = state.get(&PODS, &key) else { continue };
-        let health = health(&pod);
+    for pod in state.dependents(set, &PODS) {
         replicas += 1;
-        ready += usize::from(health.alive && health.ready);
-        current += usize::from(health.alive && is_at_revision(&pod, &revisions.current));
-        updated += usize::from(health.alive && is_at_revision(&pod, &revisions.update));
+        ready += usize::from(is_healthy(&pod));
+        current += usize::from(is_alive(&pod) && is_at_revision(&pod, &revisions.current));
+        updated += usize::from(is_alive(&pod) && is_at_revision(&pod, &revisions.update));
     }
     let is_rolling_update = set["spec"]["updateStrategy"]["type"] != "OnDelete";
     let is_done = is_rolling_update && [updated, ready, replicas] == [desired; 3];

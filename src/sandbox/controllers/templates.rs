@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 
-use super::name_of;
 use super::pods::owner_reference;
 use crate::sandbox::apiserver::registry::{Kind, REVISIONS};
-use crate::sandbox::clock::{encode_name, fnv};
+use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::ids::{encode_name, fnv};
+use crate::sandbox::object::{key_of, name_of, namespace_of, remove_field};
 use crate::sandbox::quantity;
 use crate::sandbox::state::SandboxState;
 
@@ -65,9 +66,7 @@ pub(super) fn hash(template: &Value, collisions: u64) -> String {
 
 /// The revision of the current template. It gets the highest number, even when an earlier template is restored.
 pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, owner: &Value) -> Arc<Value> {
-    let uid = owner["metadata"]["uid"].as_str().unwrap_or_default();
-    let keys = state.dependents(uid, REVISIONS.id);
-    let revisions: Vec<Arc<Value>> = keys.iter().filter_map(|key| state.get(&REVISIONS, key)).collect();
+    let revisions = state.dependents(owner, &REVISIONS);
     let number = |revision: &Value| revision["revision"].as_u64().unwrap_or(0);
     let highest = revisions.iter().map(|revision| number(revision)).max().unwrap_or(0);
     let mut template = owner["spec"]["template"].clone();
@@ -76,18 +75,18 @@ pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, own
     let data = json!({"spec": {"template": template}});
     let matching =
         revisions.into_iter().filter(|revision| revision["data"] == data).max_by_key(|revision| number(revision));
-    let key = (text(&owner["metadata"]["namespace"]), format!("{}-{hash}", name_of(owner)));
+    let key = Key::new(namespace_of(owner), &format!("{}-{hash}", name_of(owner)));
     // Reuse a revision left by a deleted workload of the same name.
     if let Some(existing) = matching.or_else(|| state.get(&REVISIONS, &key)) {
         if number(&existing) >= highest {
             return existing;
         }
-        let key = crate::sandbox::state::key_of(&existing);
+        let key = key_of(&existing);
         return state
             .update(&REVISIONS, &key, |revision| revision["revision"] = (highest + 1).into())
             .unwrap_or(existing);
     }
-    let mut metadata = state.metadata(&key.0, &key.1);
+    let mut metadata = state.metadata(&key.namespace, &key.name);
     metadata["labels"] = owner["spec"]["template"]["metadata"]["labels"].clone();
     let label = if kind.plural == "daemonsets" { REVISION_HASH } else { "controller.kubernetes.io/hash" };
     metadata["labels"][label] = hash.into();
@@ -100,14 +99,10 @@ pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, own
 /// The workload with the template of `revision`.
 pub(super) fn at_revision(owner: &Value, revision: &Value) -> Value {
     let mut template = revision["data"]["spec"]["template"].clone();
-    template.as_object_mut().map(|template| template.remove("$patch"));
+    remove_field(&mut template, "$patch");
     let mut owner = owner.clone();
     owner["spec"]["template"] = template;
     owner
-}
-
-fn text(value: &Value) -> String {
-    value.as_str().unwrap_or_default().to_owned()
 }
 
 #[cfg(test)]

@@ -3,11 +3,9 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::startup;
-use super::status;
-use super::{ContainerState, KubeletPod, Timer};
+use super::{ContainerState, KubeletContainer, KubeletPod, PodAction, find_pod, schedule, startup, status};
 use crate::sandbox::apiserver::registry::PODS;
 use crate::sandbox::behavior::Behaviour;
 use crate::sandbox::resources;
@@ -18,23 +16,19 @@ const BACKOFF_INITIAL: Duration = Duration::from_secs(10);
 const BACKOFF_MAX: Duration = Duration::from_mins(5);
 
 fn differs_from_initial(kubelet_pod: &KubeletPod) -> bool {
-    kubelet_pod.containers.iter().any(|c| !resources::same(&c.allocated, &c.initial))
+    kubelet_pod.containers.iter().any(|c| !resources::are_equal(&c.allocated, &c.initial))
 }
 
 /// Schedules the pod's configured faults after a resize, or lets it recover.
 pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behaviour: &Behaviour) {
-    let now = state.clock.stamp();
+    let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    let epoch = kubelet_pod.epoch;
-    let is_backing_off = kubelet_pod
-        .containers
-        .iter()
-        .any(|c| matches!(c.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }));
+    let is_backing_off = kubelet_pod.containers.iter().any(KubeletContainer::is_backing_off);
     // A resize resets the crash-loop backoff. With `startup_memory`, even a return to the initial resources needs a
     // restart, which can fail again.
     if is_backing_off && (differs_from_initial(kubelet_pod) || behaviour.startup_memory.is_some()) {
         kubelet_pod.crashes = 1;
-        state.after(behaviour.restart_delay, Timer::Recover(uid.to_owned(), epoch));
+        schedule(state, uid, behaviour.restart_delay, PodAction::RestartAfterBackoff);
         return;
     }
     if !differs_from_initial(kubelet_pod) {
@@ -46,12 +40,11 @@ pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behaviour: &Beha
             container.ready = false;
         }
     }
-    let uid = uid.to_owned();
     if let Some(wait) = behaviour.crash_after_resize {
-        state.after(wait, Timer::Crash { uid: uid.clone(), epoch, oom: false });
+        schedule(state, uid, wait, PodAction::Crash { oom: false });
     }
     if let Some(wait) = behaviour.oom_after_resize {
-        state.after(wait, Timer::Crash { uid, epoch, oom: true });
+        schedule(state, uid, wait, PodAction::Crash { oom: true });
     }
 }
 
@@ -62,24 +55,21 @@ fn clear_faults(kubelet_pod: &mut KubeletPod, now: &str, behaviour: &Behaviour) 
             container.state = ContainerState::Running { since: now.to_owned() };
             container.restarts += 1;
         }
-        let running = matches!(container.state, ContainerState::Running { .. });
-        container.ready = running && !behaviour.never_ready && (container.ready || behaviour.ready_delay.is_zero());
+        let may_be_ready = container.is_running() && !behaviour.never_ready;
+        container.ready = may_be_ready && (container.ready || behaviour.ready_delay.is_zero());
     }
 }
 
 /// Crashes a container. The first restart is immediate; later ones back off.
-pub(crate) fn crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) {
-    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    if kubelet_pod.epoch != epoch || kubelet_pod.stopping {
-        return;
-    }
+pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| !pod.stopping) else { return };
     kubelet_pod.crashes += 1;
     let (crashes, key) = (kubelet_pod.crashes, kubelet_pod.key.clone());
     let Some(index) = kubelet_pod.containers.iter().position(|c| !c.sidecar) else { return };
     let (reason, code) = if oom { ("OOMKilled", 137) } else { ("Error", 1) };
     let may_restart = state.get(&PODS, &key).is_some_and(|pod| pod["spec"]["restartPolicy"] != "Never");
     terminate(state, uid, index, reason, code);
-    let now = state.clock.stamp();
+    let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     if !may_restart {
         kubelet_pod.failed = Some("");
@@ -87,69 +77,58 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) 
     }
     let container = &mut kubelet_pod.containers[index];
     if let ContainerState::Terminated(last) = &container.state {
-        container.last = Some(last.clone());
+        container.last_termination = Some(last.clone());
     }
     if crashes == 1 {
-        container.restarts += 1;
-        container.id = state.ids.container();
-        container.state = ContainerState::Running { since: now };
+        container.restart(state.ids.container(), &now);
         container.ready = true;
-        schedule_next_crash(state, uid, epoch, oom);
+        schedule_next_crash(state, uid, oom);
     } else {
         let wait = BACKOFF_INITIAL.saturating_mul(1 << (crashes - 2).min(5)).min(BACKOFF_MAX);
         let message = format!(
             "back-off {} restarting failed container={} pod={}_{}({uid})",
             humantime::format_duration(wait),
             container.name,
-            key.1,
-            key.0
+            key.name,
+            key.namespace
         );
         container.state = ContainerState::Waiting { reason: "CrashLoopBackOff", message };
-        state.after(wait, Timer::Recover(uid.to_owned(), epoch));
+        schedule(state, uid, wait, PodAction::RestartAfterBackoff);
     }
     status::write(state, uid);
 }
 
-fn schedule_next_crash(state: &mut SandboxState, uid: &str, epoch: u64, oom: bool) {
+fn schedule_next_crash(state: &mut SandboxState, uid: &str, oom: bool) {
     startup::begin(state, uid);
-    let key = state.kubelets.pods.get(uid).map(|r| r.key.clone());
-    let Some(pod) = key.and_then(|k| state.get(&PODS, &k)) else { return };
-    let behaviour = state.rules.of(&pod);
+    let Some((_, behaviour)) = find_pod(state, uid) else { return };
     let wait = if oom { behaviour.oom_after_resize } else { behaviour.crash_after_resize };
     if let Some(wait) = wait {
-        state.after(wait, Timer::Crash { uid: uid.to_owned(), epoch, oom });
+        schedule(state, uid, wait, PodAction::Crash { oom });
     }
 }
 
 /// Restarts a container after its backoff and schedules the next crash.
-pub(crate) fn recover(state: &mut SandboxState, uid: &str, epoch: u64) {
-    let now = state.clock.stamp();
+pub(crate) fn restart_after_backoff(state: &mut SandboxState, uid: &str) {
+    let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    if kubelet_pod.epoch != epoch || kubelet_pod.stopping {
-        return;
-    }
     let mut oom = false;
-    for container in &mut kubelet_pod.containers {
-        if matches!(container.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. }) {
-            oom |= container.last.as_ref().is_some_and(|l| l["reason"] == "OOMKilled");
-            container.state = ContainerState::Running { since: now.clone() };
-            container.restarts += 1;
-            container.id = state.ids.container();
-            container.ready = true;
-        }
+    for container in kubelet_pod.containers.iter_mut().filter(|container| container.is_backing_off()) {
+        oom |= container.last_termination.as_ref().is_some_and(|last| last["reason"] == "OOMKilled");
+        container.restart(state.ids.container(), &now);
+        container.ready = true;
     }
-    schedule_next_crash(state, uid, epoch, oom);
+    schedule_next_crash(state, uid, oom);
     status::write(state, uid);
 }
 
 /// Terminates one container without writing the status.
 pub(crate) fn terminate(state: &mut SandboxState, uid: &str, index: usize, reason: &str, code: i32) {
-    let now = state.clock.stamp();
+    let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let Some(container) = kubelet_pod.containers.get_mut(index) else { return };
     let started = match &container.state {
-        ContainerState::Running { since } => Value::from(since.clone()),
-        ContainerState::Waiting { .. } | ContainerState::Terminated(_) => Value::from(now.clone()),
+        ContainerState::Running { since } => since,
+        ContainerState::Waiting { .. } | ContainerState::Terminated(_) => &now,
     };
     container.ready = false;
     container.state = ContainerState::Terminated(json!({"exitCode": code, "reason": reason, "startedAt": started,
@@ -158,7 +137,7 @@ pub(crate) fn terminate(state: &mut SandboxState, uid: &str, index: usize, reaso
 
 /// Terminates all containers of a pod whose object remains.
 pub(crate) fn terminate_all(state: &mut SandboxState, uid: &str) {
-    let count = state.kubelets.pods.get(uid).map_or(0, |r| r.containers.len());
+    let count = state.kubelets.pods.get(uid).map_or(0, |pod| pod.containers.len());
     for index in 0..count {
         terminate(state, uid, index, "Completed", 0);
     }

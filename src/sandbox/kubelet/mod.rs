@@ -6,35 +6,26 @@ pub(crate) mod startup;
 pub(crate) mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use super::apiserver::registry::{EVENTS, NODES, PODS};
 use super::apiserver::storage::Key;
-use super::quantity;
+use super::behavior::Behaviour;
+use super::object::{
+    generation_of, has_finalizers, is_deleting, is_ready, is_terminated, key_of, name_of, namespace_of, str_of, uid_of,
+};
 use super::resources::{self, Amounts};
-use super::state::{SandboxState, Work, is_deleting};
+use super::state::{SandboxState, Work};
+use super::{NodeConfig, Version, quantity};
 
-/// A delayed action. The first `String` is a pod UID unless noted. A `u64` is the pod's resize epoch; timers from
-/// older epochs are ignored.
+/// A delayed action.
 #[derive(Clone, Debug)]
 pub(crate) enum Timer {
-    Start(String),
-    Startup(String),
-    Deadline(String),
-    Ready(String),
-    Stopped(String),
-    AdmitResize(String),
-    Actuate(String, u64),
-    ActuationFailed(String, u64, String),
-    Restart(String),
-    Crash {
-        uid: String,
-        epoch: u64,
-        oom: bool,
-    },
-    Recover(String, u64),
+    /// `epoch` is the pod's resize epoch when the timer was set.
+    Pod { uid: String, epoch: u64, action: PodAction },
     /// Retries the deferred resizes of the named node.
     RetryDeferred(String),
     /// The node monitor grace period of the named node has expired.
@@ -43,27 +34,24 @@ pub(crate) enum Timer {
     Queue(Work),
 }
 
+/// A kubelet's delayed action on a pod.
+#[derive(Clone, Debug)]
+pub(crate) enum PodAction {
+    Start,
+    FinishStartup,
+    ExceedDeadline,
+    BecomeReady,
+    FinishTermination,
+    AdmitResize,
+    Actuate,
+    ReportResizeError(String),
+    RestartAfterResize,
+    Crash { oom: bool },
+    RestartAfterBackoff,
+}
+
 /// How long after its kubelet stops a node is marked not ready.
 const NODE_MONITOR_GRACE: Duration = Duration::from_secs(40);
-
-impl Timer {
-    fn uid(&self) -> Option<&str> {
-        match self {
-            Self::Start(uid)
-            | Self::Startup(uid)
-            | Self::Deadline(uid)
-            | Self::Ready(uid)
-            | Self::Stopped(uid)
-            | Self::AdmitResize(uid)
-            | Self::Actuate(uid, _)
-            | Self::ActuationFailed(uid, _, _)
-            | Self::Restart(uid)
-            | Self::Crash { uid, .. }
-            | Self::Recover(uid, _) => Some(uid),
-            Self::RetryDeferred(_) | Self::NodeLost(_) | Self::Queue(_) => None,
-        }
-    }
-}
 
 /// A container's `state` or `lastState`.
 #[derive(Clone, Debug)]
@@ -83,7 +71,7 @@ pub(crate) struct KubeletContainer {
     pub restarts: u32,
     pub state: ContainerState,
     /// The `terminated` object of `lastState`.
-    pub last: Option<Value>,
+    pub last_termination: Option<Value>,
     /// The container has not finished starting, so it cannot be ready.
     pub starting: bool,
     pub ready: bool,
@@ -95,8 +83,25 @@ pub(crate) struct KubeletContainer {
     pub initial: Value,
 }
 
+impl KubeletContainer {
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(self.state, ContainerState::Running { .. })
+    }
+
+    fn is_backing_off(&self) -> bool {
+        matches!(self.state, ContainerState::Waiting { reason: "CrashLoopBackOff", .. })
+    }
+
+    /// Runs a new instance of the container.
+    fn restart(&mut self, id: String, now: &str) {
+        self.id = id;
+        self.restarts += 1;
+        self.state = ContainerState::Running { since: now.to_owned() };
+    }
+}
+
 /// The `PodResizePending` condition.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug)]
 pub(crate) struct PendingResizeCondition {
     pub reason: &'static str,
     pub message: String,
@@ -105,7 +110,7 @@ pub(crate) struct PendingResizeCondition {
 }
 
 /// The `PodResizeInProgress` condition.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Debug)]
 pub(crate) struct InProgressResizeCondition {
     pub generation: i64,
     pub error: Option<String>,
@@ -113,7 +118,7 @@ pub(crate) struct InProgressResizeCondition {
 }
 
 /// The kubelet's state for a pod.
-#[derive(Clone, Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct KubeletPod {
     pub key: Key,
     pub uid: String,
@@ -126,8 +131,7 @@ pub(crate) struct KubeletPod {
     pub stopping: bool,
     /// Set if the pod is in phase `Failed`. The value is its `status.reason`, or empty if it has none.
     pub failed: Option<&'static str>,
-    /// The `observedGeneration` to report.
-    pub observed: i64,
+    pub observed_generation: i64,
     pub pending: Option<PendingResizeCondition>,
     pub progress: Option<InProgressResizeCondition>,
     /// Counts admitted resizes, so that the timers of an earlier resize can be ignored.
@@ -159,6 +163,13 @@ pub(crate) struct KubeletNode {
     pub parked: Vec<Timer>,
 }
 
+impl KubeletNode {
+    /// The capacity that the scheduler has not reserved.
+    pub(crate) fn free(&self) -> Amounts {
+        self.allocatable.minus(self.reserved)
+    }
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Kubelets {
     pub pods: BTreeMap<String, KubeletPod>,
@@ -180,14 +191,14 @@ impl Kubelets {
         };
         kubelet_node.allocatable = Amounts { cpu: allocatable("cpu"), memory: allocatable("memory") };
         kubelet_node.pods_allowed = usize::try_from(allocatable("pods")).unwrap_or(0);
-        kubelet_node.ready = super::state::condition(node, "Ready").is_some_and(|c| c["status"] == "True");
+        kubelet_node.ready = is_ready(node);
         kubelet_node.unschedulable = node["spec"]["unschedulable"] == true;
         kubelet_node.labels = node["metadata"]["labels"].clone();
         kubelet_node.taints = node["spec"]["taints"].clone();
     }
 
     /// Removes a pod and returns the node whose capacity was freed.
-    pub(super) fn forget(&mut self, uid: &str) -> Option<String> {
+    pub(super) fn remove_pod(&mut self, uid: &str) -> Option<String> {
         let kubelet_pod = self.pods.remove(uid)?;
         let node = self.nodes.get_mut(&kubelet_pod.node)?;
         node.used = node.used.minus(kubelet_pod.used);
@@ -198,45 +209,65 @@ impl Kubelets {
     }
 }
 
+/// Creates a ready Node.
+pub(super) fn register_node(state: &mut SandboxState, node: &NodeConfig) {
+    let (Version { minor, patch }, now) = (state.config.version, state.clock.timestamp());
+    let mut metadata = state.metadata("", &node.name);
+    metadata["labels"] =
+        json!({"kubernetes.io/hostname": node.name, "kubernetes.io/os": "linux", "kubernetes.io/arch": "amd64"});
+    let size = json!({"cpu": node.cpu, "memory": node.memory, "pods": "100000"});
+    let info = json!({"kubeletVersion": format!("v1.{minor}.{patch}"), "operatingSystem": "linux",
+        "architecture": "amd64", "bootID": "", "containerRuntimeVersion": "sandbox://1", "kernelVersion": "",
+        "kubeProxyVersion": "", "machineID": "", "osImage": "sandbox", "systemUUID": ""});
+    let status =
+        json!({"capacity": size, "allocatable": size, "conditions": node_conditions(true, &now), "nodeInfo": info});
+    state.put(&NODES, json!({"kind": "Node", "apiVersion": "v1", "metadata": metadata, "spec": {}, "status": status}));
+}
+
+fn node_conditions(ready: bool, now: &str) -> Value {
+    let (status, reason) = if ready { ("True", "KubeletReady") } else { ("Unknown", "NodeStatusUnknown") };
+    json!([{"type": "Ready", "status": status, "reason": reason, "lastHeartbeatTime": now, "lastTransitionTime": now}])
+}
+
 /// Syncs a bound pod that has changed.
 pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
     let Some(pod) = state.get(&PODS, key) else { return };
-    let uid = pod["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
+    let uid = uid_of(&pod);
     let behaviour = state.rules.of(&pod);
-    if !state.kubelets.pods.contains_key(&uid) {
-        admit(state, key, &uid, &pod);
-        state.after(behaviour.start_delay, Timer::Start(uid.clone()));
+    if !state.kubelets.pods.contains_key(uid) {
+        admit(state, &pod);
+        schedule(state, uid, behaviour.start_delay, PodAction::Start);
         if let Some(seconds) = pod["spec"]["activeDeadlineSeconds"].as_u64() {
-            state.after(Duration::from_secs(seconds), Timer::Deadline(uid.clone()));
+            schedule(state, uid, Duration::from_secs(seconds), PodAction::ExceedDeadline);
         }
     }
-    recount(state, &uid, &pod);
-    let Some(kubelet_pod) = state.kubelets.pods.get_mut(&uid) else { return };
+    update_node_usage(state, uid, &pod);
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     if is_deleting(&pod) {
         if !kubelet_pod.stopping {
             kubelet_pod.stopping = true;
             let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
-            state.after(behaviour.stop_delay.min(Duration::from_secs(grace)), Timer::Stopped(uid));
+            schedule(state, uid, behaviour.stop_delay.min(Duration::from_secs(grace)), PodAction::FinishTermination);
         }
     } else if kubelet_pod.started
-        && pod["metadata"]["generation"].as_i64() != Some(kubelet_pod.observed)
+        && generation_of(&pod) != kubelet_pod.observed_generation
         && !behaviour.ignores_updates
     {
-        state.after(behaviour.resize_delay, Timer::AdmitResize(uid));
+        schedule(state, uid, behaviour.resize_delay, PodAction::AdmitResize);
     }
 }
 
-fn admit(state: &mut SandboxState, key: &Key, uid: &str, pod: &Value) {
-    let node = pod["spec"]["nodeName"].as_str().unwrap_or_default().to_owned();
+fn admit(state: &mut SandboxState, pod: &Value) {
+    let node = str_of(&pod["spec"]["nodeName"]).to_owned();
     let containers = resources::long_running(&pod["spec"])
         .map(|(c, sidecar)| KubeletContainer {
-            name: c["name"].as_str().unwrap_or_default().to_owned(),
+            name: str_of(&c["name"]).to_owned(),
             sidecar,
-            image: c["image"].as_str().unwrap_or_default().to_owned(),
+            image: str_of(&c["image"]).to_owned(),
             id: String::new(),
             restarts: 0,
             state: ContainerState::Waiting { reason: "ContainerCreating", message: String::new() },
-            last: None,
+            last_termination: None,
             starting: false,
             ready: false,
             allocated: c["resources"].clone(),
@@ -245,34 +276,24 @@ fn admit(state: &mut SandboxState, key: &Key, uid: &str, pod: &Value) {
         })
         .collect();
     let kubelet_pod = KubeletPod {
-        key: key.clone(),
-        uid: uid.to_owned(),
+        key: key_of(pod),
+        uid: uid_of(pod).to_owned(),
         node: node.clone(),
         containers,
         pod_resources: pod["spec"]["resources"].clone(),
-        started: false,
-        start_time: state.clock.stamp(),
-        stopping: false,
-        failed: None,
-        observed: pod["metadata"]["generation"].as_i64().unwrap_or(1),
-        pending: None,
-        progress: None,
-        epoch: 0,
-        crashes: 0,
-        stale_memory_limit: None,
-        used: Amounts::default(),
-        reserved: Amounts::default(),
+        start_time: state.clock.timestamp(),
+        observed_generation: generation_of(pod),
+        ..KubeletPod::default()
     };
-    state.kubelets.pods.insert(uid.to_owned(), kubelet_pod);
+    state.kubelets.pods.insert(kubelet_pod.uid.clone(), kubelet_pod);
     if let Some(node) = state.kubelets.nodes.get_mut(&node) {
         node.pods += 1;
     }
 }
 
 /// Recomputes a pod's usage of its node. If capacity is freed, deferred resizes and pending pods are retried.
-pub(super) fn recount(state: &mut SandboxState, uid: &str, pod: &Value) {
+pub(super) fn update_node_usage(state: &mut SandboxState, uid: &str, pod: &Value) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    let ended = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
     let mut used = Amounts::default();
     for container in &kubelet_pod.containers {
         used = used.plus(resources::requests(&container.allocated).max(resources::requests(&container.actual)));
@@ -280,7 +301,7 @@ pub(super) fn recount(state: &mut SandboxState, uid: &str, pod: &Value) {
     used = resources::pod_level_requests(&kubelet_pod.pod_resources, used);
     let infeasible = kubelet_pod.pending.as_ref().is_some_and(|p| p.reason == "Infeasible");
     let mut reserved = if infeasible { used } else { used.max(resources::pod_requests(&pod["spec"])) };
-    if ended {
+    if is_terminated(pod) {
         (used, reserved) = (Amounts::default(), Amounts::default());
     }
     let (old_used, old_reserved) = (kubelet_pod.used, kubelet_pod.reserved);
@@ -297,29 +318,21 @@ pub(super) fn recount(state: &mut SandboxState, uid: &str, pod: &Value) {
     }
 }
 
-/// Runs a timer, or parks it until the pod's node is ready.
+/// The stored object and the behavior of a pod that a kubelet has admitted.
+pub(super) fn find_pod(state: &SandboxState, uid: &str) -> Option<(Arc<Value>, Behaviour)> {
+    let pod = state.get(&PODS, &state.kubelets.pods.get(uid)?.key)?;
+    let behaviour = state.rules.of(&pod);
+    Some((pod, behaviour))
+}
+
+fn schedule(state: &mut SandboxState, uid: &str, wait: Duration, action: PodAction) {
+    let epoch = state.kubelets.pods.get(uid).map_or(0, |kubelet_pod| kubelet_pod.epoch);
+    state.after(wait, Timer::Pod { uid: uid.to_owned(), epoch, action });
+}
+
 pub(super) fn fire(state: &mut SandboxState, timer: Timer) {
-    if let Some(uid) = timer.uid() {
-        let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
-        if let Some(node) = state.kubelets.nodes.get_mut(&kubelet_pod.node)
-            && !node.ready
-        {
-            node.parked.push(timer);
-            return;
-        }
-    }
     match timer {
-        Timer::Start(uid) => start(state, &uid),
-        Timer::Startup(uid) => startup::finish(state, &uid),
-        Timer::Deadline(uid) => startup::deadline_exceeded(state, &uid),
-        Timer::Ready(uid) => ready(state, &uid),
-        Timer::Stopped(uid) => stopped(state, &uid),
-        Timer::AdmitResize(uid) => resize::admit_resize(state, &uid),
-        Timer::Actuate(uid, epoch) => resize::actuate(state, &uid, epoch),
-        Timer::ActuationFailed(uid, epoch, message) => resize::report_error(state, &uid, epoch, &message),
-        Timer::Restart(uid) => resize::restarted(state, &uid),
-        Timer::Crash { uid, epoch, oom } => faults::crash(state, &uid, epoch, oom),
-        Timer::Recover(uid, epoch) => faults::recover(state, &uid, epoch),
+        Timer::Pod { uid, epoch, action } => run_action(state, &uid, epoch, action),
         Timer::RetryDeferred(node) => resize::retry_deferred(state, &node),
         Timer::NodeLost(node) => {
             if state.kubelets.nodes.get(&node).is_some_and(|node| !node.ready) {
@@ -330,26 +343,45 @@ pub(super) fn fire(state: &mut SandboxState, timer: Timer) {
     }
 }
 
-fn start(state: &mut SandboxState, uid: &str) {
-    let now = state.clock.stamp();
-    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    if kubelet_pod.stopping || kubelet_pod.failed.is_some() {
-        return;
+/// Runs an action, or parks it until the pod's node is ready.
+fn run_action(state: &mut SandboxState, uid: &str, epoch: u64, action: PodAction) {
+    let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
+    if let Some(node) = state.kubelets.nodes.get_mut(&kubelet_pod.node).filter(|node| !node.ready) {
+        return node.parked.push(Timer::Pod { uid: uid.to_owned(), epoch, action });
     }
-    let key = kubelet_pod.key.clone();
-    let Some(pod) = state.get(&PODS, &key) else { return };
-    let behaviour = state.rules.of(&pod);
+    match action {
+        PodAction::FinishStartup => startup::finish(state, uid),
+        PodAction::ExceedDeadline => startup::deadline_exceeded(state, uid),
+        PodAction::BecomeReady => become_ready(state, uid),
+        PodAction::FinishTermination => finish_termination(state, uid),
+        // A terminating pod is no longer started or resized.
+        _ if kubelet_pod.stopping => {}
+        PodAction::Start => start(state, uid),
+        PodAction::AdmitResize => resize::admit_resize(state, uid),
+        PodAction::RestartAfterResize => resize::restart_containers(state, uid),
+        // A newer resize cancels the remaining actions.
+        _ if kubelet_pod.epoch != epoch => {}
+        PodAction::Actuate => resize::actuate(state, uid),
+        PodAction::ReportResizeError(message) => resize::report_error(state, uid, &message),
+        PodAction::Crash { oom } => faults::crash(state, uid, oom),
+        PodAction::RestartAfterBackoff => faults::restart_after_backoff(state, uid),
+    }
+}
+
+fn start(state: &mut SandboxState, uid: &str) {
+    let now = state.clock.timestamp();
+    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
     let ready = behaviour.ready_delay.is_zero() && !behaviour.never_ready;
-    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| pod.failed.is_none()) else { return };
     if behaviour.image_pull_fails {
         for container in &mut kubelet_pod.containers {
             container.state = ContainerState::Waiting { reason: "ImagePullBackOff", message: String::new() };
         }
-        state.after(behaviour.retry_period, Timer::Start(uid.to_owned()));
+        schedule(state, uid, behaviour.retry_period, PodAction::Start);
         return status::write(state, uid);
     }
     kubelet_pod.started = true;
-    kubelet_pod.observed = pod["metadata"]["generation"].as_i64().unwrap_or(1);
+    kubelet_pod.observed_generation = generation_of(&pod);
     kubelet_pod.pod_resources = pod["spec"]["resources"].clone();
     let specs: Vec<Value> = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone()).collect();
     for (container, spec) in kubelet_pod.containers.iter_mut().zip(specs) {
@@ -363,28 +395,25 @@ fn start(state: &mut SandboxState, uid: &str) {
     startup::begin(state, uid);
     status::write(state, uid);
     if !ready && !behaviour.never_ready {
-        state.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
+        schedule(state, uid, behaviour.ready_delay, PodAction::BecomeReady);
     }
 }
 
-fn ready(state: &mut SandboxState, uid: &str) {
+fn become_ready(state: &mut SandboxState, uid: &str) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     for container in &mut kubelet_pod.containers {
-        container.ready = !container.starting && matches!(container.state, ContainerState::Running { .. });
+        container.ready = !container.starting && container.is_running();
     }
     status::write(state, uid);
 }
 
 /// Removes a deleted pod whose containers have stopped, unless it has finalizers.
-fn stopped(state: &mut SandboxState, uid: &str) {
-    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    let key = kubelet_pod.key.clone();
-    let has_finalizers =
-        state.get(&PODS, &key).is_some_and(|p| p["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty()));
-    if has_finalizers {
+fn finish_termination(state: &mut SandboxState, uid: &str) {
+    let Some((pod, _)) = find_pod(state, uid) else { return };
+    if has_finalizers(&pod) {
         faults::terminate_all(state, uid);
     } else {
-        state.remove(&PODS, &key);
+        state.remove(&PODS, &key_of(&pod));
     }
 }
 
@@ -398,15 +427,10 @@ pub(super) fn stop(state: &mut SandboxState, name: &str) {
 
 /// Sets a node's readiness. On a node that is not ready, the kubelet is idle and the pods are unready.
 pub(super) fn set_node_ready(state: &mut SandboxState, name: &str, ready: bool) {
-    let now = state.clock.stamp();
-    let key = (String::new(), name.to_owned());
-    state.update(&NODES, &key, |node| {
-        let (status, reason) = if ready { ("True", "KubeletReady") } else { ("Unknown", "NodeStatusUnknown") };
-        node["status"]["conditions"] = json!([{"type": "Ready", "status": status, "reason": reason,
-            "lastHeartbeatTime": now, "lastTransitionTime": now}]);
-    });
+    let conditions = node_conditions(ready, &state.clock.timestamp());
+    state.update(&NODES, &Key::new("", name), |node| node["status"]["conditions"] = conditions);
     let uids: Vec<String> =
-        state.kubelets.pods.values().filter(|r| r.node == name && r.started).map(|r| r.uid.clone()).collect();
+        state.kubelets.pods.values().filter(|pod| pod.node == name && pod.started).map(|pod| pod.uid.clone()).collect();
     for uid in uids {
         status::write_with_node(state, &uid, ready);
     }
@@ -419,13 +443,8 @@ pub(super) fn set_node_ready(state: &mut SandboxState, name: &str, ready: bool) 
     }
 }
 
-/// Records a kubelet event for a pod.
-pub(super) fn event(state: &mut SandboxState, pod: &Value, kind: &str, reason: &str, message: &str) {
-    event_by(state, "kubelet", pod, kind, reason, message);
-}
-
 /// Records an event that `component` reports for a pod.
-pub(super) fn event_by(
+pub(super) fn record_event(
     state: &mut SandboxState,
     component: &str,
     pod: &Value,
@@ -433,9 +452,9 @@ pub(super) fn event_by(
     reason: &str,
     message: &str,
 ) {
-    let (meta, now) = (&pod["metadata"], state.clock.stamp());
-    let (namespace, pod_name) = (meta["namespace"].as_str().unwrap_or_default(), meta["name"].as_str());
-    let name = format!("{}.{:016x}", pod_name.unwrap_or_default(), state.ids.number());
+    let (meta, now) = (&pod["metadata"], state.clock.timestamp());
+    let namespace = namespace_of(pod);
+    let name = format!("{}.{:016x}", name_of(pod), state.ids.number());
     let metadata = state.metadata(namespace, &name);
     let host = pod["spec"]["nodeName"].clone();
     let object = json!({

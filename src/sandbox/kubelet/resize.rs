@@ -6,11 +6,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{ContainerState, InProgressResizeCondition, KubeletContainer, KubeletPod, PendingResizeCondition, Timer};
-use super::{faults, status};
+use super::{PodAction, faults, find_pod, schedule, status};
 use crate::sandbox::apiserver::registry::PODS;
 use crate::sandbox::behavior::Behaviour;
 use crate::sandbox::controllers::preemption;
-use crate::sandbox::resources::{self, Amounts};
+use crate::sandbox::object::generation_of;
+use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
 /// Delay before deferred resizes are retried after capacity is freed. A real kubelet took 0.15 s.
@@ -27,25 +28,17 @@ enum ResizeAdmission {
 
 /// Compares desired with allocated resources, and admits, defers or rejects the resize.
 pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
-    let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
-    if kubelet_pod.stopping || !kubelet_pod.started {
-        return;
-    }
-    let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return };
-    let generation = pod["metadata"]["generation"].as_i64().unwrap_or(1);
-    let behaviour = state.rules.of(&pod);
+    let Some(kubelet_pod) = state.kubelets.pods.get(uid).filter(|pod| pod.started && !pod.stopping) else { return };
+    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
     let admission = check_fit(state, kubelet_pod, &pod, &behaviour);
-    let (now, minor, node) = (state.clock.stamp(), state.minor(), kubelet_pod.node.clone());
-    if matches!(&admission, ResizeAdmission::Pending("Deferred", _)) && preemption::preempt_for_resize(state, uid) {
-        if let Some(node) = state.kubelets.nodes.get_mut(&node) {
-            node.deferred.insert(uid.to_owned());
-        }
-        state.after(PREEMPTION_WAIT, Timer::AdmitResize(uid.to_owned()));
-        return;
+    let (now, generation, node) = (state.clock.timestamp(), generation_of(&pod), kubelet_pod.node.clone());
+    let deferred = matches!(&admission, ResizeAdmission::Pending("Deferred", _));
+    if deferred && preemption::preempt_for_resize(state, uid) {
+        set_deferred(state, &node, uid, true);
+        return schedule(state, uid, PREEMPTION_WAIT, PodAction::AdmitResize);
     }
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    kubelet_pod.observed = generation;
-    let deferred = matches!(&admission, ResizeAdmission::Pending("Deferred", _));
+    kubelet_pod.observed_generation = generation;
     match admission {
         ResizeAdmission::Unchanged => {
             kubelet_pod.pending = None;
@@ -56,15 +49,17 @@ pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
             let since = kubelet_pod.pending.take().filter(|p| p.reason == reason).map_or(now, |p| p.since);
             kubelet_pod.pending = Some(PendingResizeCondition { reason, message: message.clone(), generation, since });
             status::write(state, uid);
-            if changed && minor != 34 {
-                let details = event_json(&pod, event_generation(state, generation), Some(&message));
-                let name = format!("Resize{reason}");
-                super::event(state, &pod, "Warning", &name, &format!("Pod resize {reason}: {details}"));
+            if changed && state.minor() != 34 {
+                record_resize_event(state, &pod, reason, generation, Some(&message));
             }
         }
         ResizeAdmission::Fits => allocate(state, uid, &pod, generation, &behaviour),
     }
-    if let Some(node) = state.kubelets.nodes.get_mut(&node) {
+    set_deferred(state, &node, uid, deferred);
+}
+
+fn set_deferred(state: &mut SandboxState, node: &str, uid: &str, deferred: bool) {
+    if let Some(node) = state.kubelets.nodes.get_mut(node) {
         if deferred {
             node.deferred.insert(uid.to_owned());
         } else {
@@ -74,38 +69,33 @@ pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
 }
 
 fn check_fit(state: &SandboxState, kubelet_pod: &KubeletPod, pod: &Value, behaviour: &Behaviour) -> ResizeAdmission {
-    let desired: Vec<&Value> = resources::long_running(&pod["spec"]).map(|(c, _)| &c["resources"]).collect();
-    let is_same = |(container, desired): (&KubeletContainer, &&Value)| resources::same(&container.allocated, desired);
-    if kubelet_pod.containers.iter().zip(&desired).all(is_same)
-        && resources::same(&kubelet_pod.pod_resources, &pod["spec"]["resources"])
+    let desired = resources::long_running(&pod["spec"]).map(|(c, _)| &c["resources"]);
+    if kubelet_pod.containers.iter().zip(desired).all(|(c, desired)| resources::are_equal(&c.allocated, desired))
+        && resources::are_equal(&kubelet_pod.pod_resources, &pod["spec"]["resources"])
     {
         return ResizeAdmission::Unchanged;
     }
-    let cpu_changes = || {
-        let pairs = kubelet_pod.containers.iter().zip(&desired);
-        pairs.into_iter().any(|(c, w)| resources::requests(&c.allocated).cpu != resources::requests(w).cpu)
-    };
-    if behaviour.static_cpu && resources::qos(&pod["spec"]) == "Guaranteed" && cpu_changes() {
+    let cpu_changes = (kubelet_pod.containers.iter().zip(resources::long_running(&pod["spec"])))
+        .any(|(c, (spec, _))| resources::requests(&c.allocated).cpu != resources::requests(&spec["resources"]).cpu);
+    if behaviour.static_cpu && cpu_changes && resources::qos(&pod["spec"]) == "Guaranteed" {
         let message = "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"";
         return ResizeAdmission::Pending("Infeasible", message.to_owned());
     }
     let Some(node) = state.kubelets.nodes.get(&kubelet_pod.node) else { return ResizeAdmission::Fits };
     let requested = resources::pod_requests(&pod["spec"]);
     let others = node.used.minus(kubelet_pod.used);
-    let allocated = kubelet_pod.containers.iter().map(|c| resources::requests(&c.allocated));
-    let allocated = allocated.fold(Amounts::default(), Amounts::plus);
     let by_resource = [
-        ("cpu", requested.cpu, others.cpu, node.allocatable.cpu, requested.cpu > allocated.cpu),
-        ("memory", requested.memory, others.memory, node.allocatable.memory, requested.memory > allocated.memory),
+        ("cpu", requested.cpu, others.cpu, node.allocatable.cpu),
+        ("memory", requested.memory, others.memory, node.allocatable.memory),
     ];
-    for (name, requested, _, capacity, _) in by_resource {
+    for (name, requested, _, capacity) in by_resource {
         if requested > capacity {
             let message =
                 format!("Node didn't have enough capacity: {name}, requested: {requested}, capacity: {capacity}");
             return ResizeAdmission::Pending("Infeasible", message);
         }
     }
-    for (name, requested, used, capacity, _) in by_resource {
+    for (name, requested, used, capacity) in by_resource {
         if used + requested > capacity {
             let message = format!(
                 "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"
@@ -117,7 +107,7 @@ fn check_fit(state: &SandboxState, kubelet_pod: &KubeletPod, pod: &Value, behavi
 }
 
 fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, behaviour: &Behaviour) {
-    let now = state.clock.stamp();
+    let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let desired = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone());
     for (container, requested) in kubelet_pod.containers.iter_mut().zip(desired) {
@@ -127,67 +117,51 @@ fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, b
     kubelet_pod.pending = None;
     kubelet_pod.epoch += 1;
     kubelet_pod.progress = Some(InProgressResizeCondition { generation, error: None, since: now });
-    let epoch = kubelet_pod.epoch;
     if state.minor() >= 35 {
-        let details = event_json(pod, event_generation(state, generation), None);
-        super::event(state, pod, "Normal", "ResizeStarted", &format!("Pod resize started: {details}"));
+        record_resize_event(state, pod, "Started", generation, None);
     }
     if !behaviour.coalesces {
         status::write(state, uid);
     }
-    state.after(behaviour.actuation_delay, Timer::Actuate(uid.to_owned(), epoch));
+    schedule(state, uid, behaviour.actuation_delay, PodAction::Actuate);
 }
 
 /// Applies the allocated resources to the containers.
-pub(crate) fn actuate(state: &mut SandboxState, uid: &str, epoch: u64) {
+pub(crate) fn actuate(state: &mut SandboxState, uid: &str) {
     let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
-    if kubelet_pod.epoch != epoch || kubelet_pod.stopping {
-        return;
-    }
-    let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return };
-    let behaviour = state.rules.of(&pod);
+    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
     if behaviour.never_actuates {
         return;
     }
     if let Some(message) = memory_limit_error(kubelet_pod, &pod, behaviour.memory_usage, state.minor()) {
         let is_reported = kubelet_pod.progress.as_ref().is_some_and(|p| p.error.is_some());
         if !is_reported {
-            state.after(behaviour.error_delay, Timer::ActuationFailed(uid.to_owned(), epoch, message));
+            schedule(state, uid, behaviour.error_delay, PodAction::ReportResizeError(message));
         }
-        state.after(behaviour.retry_period, Timer::Actuate(uid.to_owned(), epoch));
+        schedule(state, uid, behaviour.retry_period, PodAction::Actuate);
         return;
     }
-    let restarting: Vec<usize> =
-        (0..kubelet_pod.containers.len()).filter(|i| needs_restart(kubelet_pod, &pod, *i)).collect();
+    let containers = kubelet_pod.containers.iter().enumerate();
+    let restarting: Vec<usize> = containers.filter(|(_, c)| needs_restart(c, &pod)).map(|(index, _)| index).collect();
     if restarting.is_empty() {
-        complete(state, uid);
+        complete(state, uid, &pod, &behaviour);
     } else {
         for index in restarting {
             faults::terminate(state, uid, index, "Completed", 0);
         }
         status::write(state, uid);
-        state.after(behaviour.restart_delay, Timer::Restart(uid.to_owned()));
+        schedule(state, uid, behaviour.restart_delay, PodAction::RestartAfterResize);
     }
 }
 
-fn spec_of<'a>(pod: &'a Value, name: &str) -> &'a Value {
-    resources::long_running(&pod["spec"]).map(|(c, _)| c).find(|c| c["name"] == name).unwrap_or(&Value::Null)
-}
-
-fn restarts_for(container: &Value, resource: &str) -> bool {
-    let policies = container["resizePolicy"].as_array();
-    policies.into_iter().flatten().any(|p| p["resourceName"] == resource && p["restartPolicy"] == "RestartContainer")
-}
-
-fn needs_restart(kubelet_pod: &KubeletPod, pod: &Value, index: usize) -> bool {
-    let container = &kubelet_pod.containers[index];
-    let spec = spec_of(pod, &container.name);
+fn needs_restart(container: &KubeletContainer, pod: &Value) -> bool {
+    let spec = resources::container(&pod["spec"], &container.name);
     ["cpu", "memory"].iter().any(|resource| {
         let is_changed = ["requests", "limits"].iter().any(|section| {
             let amount_of = |values| resources::amount(values, section, resource);
             amount_of(&container.allocated) != amount_of(&container.actual)
         });
-        is_changed && restarts_for(spec, resource)
+        is_changed && resources::restarts_on_resize(spec, resource)
     })
 }
 
@@ -201,7 +175,8 @@ fn memory_limit_error(kubelet_pod: &KubeletPod, pod: &Value, usage: i64, minor: 
         let amount_of = |values| resources::amount(values, "limits", "memory");
         let (Some(new), old) = (amount_of(&container.allocated), amount_of(&container.actual)) else { continue };
         let is_decrease = old.is_none_or(|old| new < old);
-        if is_decrease && new <= usage && !restarts_for(spec_of(pod, &container.name), "memory") {
+        let spec = resources::container(&pod["spec"], &container.name);
+        if is_decrease && new <= usage && !resources::restarts_on_resize(spec, "memory") {
             messages.push(format!(
                 "attempting to set container {:?} memory limit ({new}) below current usage ({usage})",
                 container.name
@@ -223,59 +198,42 @@ fn pod_memory_limit_error(kubelet_pod: &KubeletPod, usage: i64) -> Option<String
     };
     let (new, old) = (total(|c| &c.allocated)?, total(|c| &c.actual));
     let usage = usage * i64::try_from(kubelet_pod.containers.len()).ok()?;
-    let refused = new <= usage && old.is_none_or(|old| new < old);
-    refused.then(|| format!("attempting to set pod memory limit ({new}) below current usage ({usage})"))
+    let rejected = new <= usage && old.is_none_or(|old| new < old);
+    rejected.then(|| format!("attempting to set pod memory limit ({new}) below current usage ({usage})"))
 }
 
 /// Reports an actuation error in the status.
-pub(crate) fn report_error(state: &mut SandboxState, uid: &str, epoch: u64, message: &str) {
-    let minor = state.minor();
+pub(crate) fn report_error(state: &mut SandboxState, uid: &str, message: &str) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    if kubelet_pod.epoch != epoch || kubelet_pod.stopping {
-        return;
-    }
-    let (key, generation) = (kubelet_pod.key.clone(), kubelet_pod.observed);
+    let generation = kubelet_pod.observed_generation;
     let Some(progress) = kubelet_pod.progress.as_mut() else { return };
     progress.error = Some(message.to_owned());
     status::write(state, uid);
-    if minor >= 35
-        && let Some(pod) = state.get(&PODS, &key)
-    {
-        let details = event_json(&pod, event_generation(state, generation), Some(message));
-        super::event(state, &pod, "Warning", "ResizeError", &format!("Pod resize error: {details}"));
+    if let Some((pod, _)) = find_pod(state, uid).filter(|_| state.minor() >= 35) {
+        record_resize_event(state, &pod, "Error", generation, Some(message));
     }
 }
 
 /// Restarts the containers that were stopped for a resize.
-pub(crate) fn restarted(state: &mut SandboxState, uid: &str) {
-    let now = state.clock.stamp();
+pub(crate) fn restart_containers(state: &mut SandboxState, uid: &str) {
+    let now = state.clock.timestamp();
+    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    if kubelet_pod.stopping {
-        return;
-    }
-    let key = kubelet_pod.key.clone();
     for container in &mut kubelet_pod.containers {
         if let ContainerState::Terminated(last) = &container.state {
-            container.last = Some(last.clone());
-            container.restarts += 1;
-            container.id = state.ids.container();
-            container.state = ContainerState::Running { since: now.clone() };
+            container.last_termination = Some(last.clone());
+            container.restart(state.ids.container(), &now);
             container.actual = container.allocated.clone();
         }
     }
-    let Some(pod) = state.get(&PODS, &key) else { return };
-    let behaviour = state.rules.of(&pod);
     super::startup::begin(state, uid);
-    complete(state, uid);
+    complete(state, uid, &pod, &behaviour);
     if !behaviour.never_ready {
-        state.after(behaviour.ready_delay, Timer::Ready(uid.to_owned()));
+        schedule(state, uid, behaviour.ready_delay, PodAction::BecomeReady);
     }
 }
 
-fn complete(state: &mut SandboxState, uid: &str) {
-    let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
-    let Some(pod) = state.get(&PODS, &kubelet_pod.key.clone()) else { return };
-    let behaviour = state.rules.of(&pod);
+fn complete(state: &mut SandboxState, uid: &str, pod: &Value, behaviour: &Behaviour) {
     let minor = state.minor();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     // Older kubelets update the pod-level cgroup only together with a running container.
@@ -285,16 +243,15 @@ fn complete(state: &mut SandboxState, uid: &str) {
         kubelet_pod.stale_memory_limit.or_else(|| limits.sum()).filter(|_| is_stopped && minor < 37);
     for container in &mut kubelet_pod.containers {
         container.actual = container.allocated.clone();
-        if behaviour.diverges && !resources::same(&container.allocated, &container.initial) {
+        if behaviour.diverges && !resources::are_equal(&container.allocated, &container.initial) {
             diverge(&mut container.actual);
         }
     }
-    let generation = kubelet_pod.progress.take().map_or(kubelet_pod.observed, |p| p.generation);
-    if state.minor() >= 34 {
-        let details = event_json(&pod, event_generation(state, generation), None);
-        super::event(state, &pod, "Normal", "ResizeCompleted", &format!("Pod resize completed: {details}"));
+    let generation = kubelet_pod.progress.take().map_or(kubelet_pod.observed_generation, |p| p.generation);
+    if minor >= 34 {
+        record_resize_event(state, pod, "Completed", generation, None);
     }
-    faults::after_resize(state, uid, &behaviour);
+    faults::after_resize(state, uid, behaviour);
     status::write(state, uid);
 }
 
@@ -340,29 +297,25 @@ pub(crate) fn retry_deferred(state: &mut SandboxState, node: &str) {
     }
 }
 
-/// Events include the generation only since 1.35.
-fn event_generation(state: &SandboxState, generation: i64) -> Option<i64> {
-    (state.minor() >= 35).then_some(generation)
-}
-
-/// The JSON at the end of an event's message.
-fn event_json(pod: &Value, generation: Option<i64>, error: Option<&str>) -> Value {
-    let entries = |field: &str, only_sidecars: bool| -> Vec<Value> {
-        let list = pod["spec"][field].as_array().into_iter().flatten();
-        list.filter(|c| !only_sidecars || c["restartPolicy"] == "Always")
-            .map(|c| json!({"name": c["name"], "resources": c["resources"]}))
-            .collect()
+/// Records the event `Resize{stage}`, which is a warning if there is an `error`.
+fn record_resize_event(state: &mut SandboxState, pod: &Value, stage: &str, generation: i64, error: Option<&str>) {
+    let entries = |sidecars: bool| -> Vec<Value> {
+        let containers = resources::long_running(&pod["spec"]).filter(|(_, sidecar)| *sidecar == sidecars);
+        containers.map(|(c, _)| json!({"name": c["name"], "resources": c["resources"]})).collect()
     };
-    let mut details = json!({"containers": entries("containers", false)});
-    if let Some(generation) = generation {
-        details["generation"] = generation.into();
-    }
-    let sidecars = entries("initContainers", true);
+    let (mut details, sidecars) = (json!({"containers": entries(false)}), entries(true));
     if !sidecars.is_empty() {
         details["initContainers"] = sidecars.into();
     }
-    if let Some(text) = error {
-        details["error"] = text.into();
+    if state.minor() >= 35 {
+        details["generation"] = generation.into();
     }
-    details
+    if let Some(error) = error {
+        details["error"] = error.into();
+    }
+    let kind = if error.is_some() { "Warning" } else { "Normal" };
+    // The kubelet capitalizes only the reasons of a pending resize.
+    let word = if matches!(stage, "Deferred" | "Infeasible") { stage.to_owned() } else { stage.to_lowercase() };
+    let message = format!("Pod resize {word}: {details}");
+    super::record_event(state, "kubelet", pod, kind, &format!("Resize{stage}"), &message);
 }

@@ -1,11 +1,12 @@
 //! Conversion of the kubelet's pod state to the pod's `status`.
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::{ContainerState, KubeletContainer, KubeletPod};
+use super::{ContainerState, InProgressResizeCondition, KubeletContainer, KubeletPod, PendingResizeCondition};
 use crate::sandbox::apiserver::registry::PODS;
+use crate::sandbox::object::{find_condition, has_condition, items_of, remove_field, str_of, transition_time, uid_of};
 use crate::sandbox::resources;
-use crate::sandbox::state::{SandboxState, condition};
+use crate::sandbox::state::SandboxState;
 
 /// Writes a pod's status.
 pub(crate) fn write(state: &mut SandboxState, uid: &str) {
@@ -16,15 +17,15 @@ pub(crate) fn write(state: &mut SandboxState, uid: &str) {
 pub(crate) fn write_with_node(state: &mut SandboxState, uid: &str, node_ready: bool) {
     let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
     let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return };
-    if pod["metadata"]["uid"] != uid {
+    if uid_of(&pod) != uid {
         return;
     }
-    let (now, minor) = (state.clock.stamp(), state.minor());
+    let (now, minor) = (state.clock.timestamp(), state.minor());
     let status = pod_status(kubelet_pod, &pod, &now, minor, node_ready);
     let key = kubelet_pod.key.clone();
     crate::sandbox::prometheus::cadvisor::record_pod(state, uid);
     if let Some(pod) = state.update(&PODS, &key, |pod| pod["status"] = status) {
-        super::recount(state, uid, &pod);
+        super::update_node_usage(state, uid, &pod);
     }
 }
 
@@ -33,9 +34,7 @@ fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
     let statuses = |sidecar: bool| -> Vec<Value> {
         kubelet_pod.containers.iter().filter(|c| c.sidecar == sidecar).map(container_status).collect()
     };
-    let ended =
-        kubelet_pod.stopping && kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
-    let phase = match (ended, kubelet_pod.started) {
+    let phase = match (has_stopped(kubelet_pod), kubelet_pod.started) {
         _ if kubelet_pod.failed.is_some() => "Failed",
         (true, _) => "Succeeded",
         (false, true) => "Running",
@@ -50,7 +49,7 @@ fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
         "qosClass": resources::qos(spec),
     });
     if minor >= 34 {
-        status["observedGeneration"] = kubelet_pod.observed.into();
+        status["observedGeneration"] = kubelet_pod.observed_generation.into();
     }
     if let Some(reason) = kubelet_pod.failed.filter(|reason| !reason.is_empty()) {
         status["reason"] = reason.into();
@@ -77,6 +76,11 @@ fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
     status
 }
 
+/// Whether the pod is terminating and all its containers have exited.
+fn has_stopped(kubelet_pod: &KubeletPod) -> bool {
+    kubelet_pod.stopping && kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)))
+}
+
 fn total(kubelet_pod: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> Value {
     let mut sum = json!({});
     for section in ["requests", "limits"] {
@@ -86,19 +90,19 @@ fn total(kubelet_pod: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> 
                 if section == "limits" { amounts.collect() } else { Some(amounts.flatten().collect()) };
             let Some(known) = known.filter(|k| !k.is_empty()) else { continue };
             let n: i64 = known.iter().sum();
-            sum[section][resource] = resources::text(resource, n).into();
+            sum[section][resource] = resources::format_amount(resource, n).into();
         }
     }
     sum
 }
 
 fn pod_ip(uid: &str) -> String {
-    let hash = crate::sandbox::clock::fnv(uid);
+    let hash = crate::sandbox::ids::fnv(uid);
     format!("10.244.{}.{}", (hash >> 8) & 0xff, hash & 0xff)
 }
 
 fn finished_init_containers(spec: &Value, at: &str) -> Vec<Value> {
-    let containers = spec["initContainers"].as_array().into_iter().flatten();
+    let containers = items_of(&spec["initContainers"]).iter();
     containers
         .filter(|c| c["restartPolicy"] != "Always")
         .map(|c| {
@@ -110,7 +114,7 @@ fn finished_init_containers(spec: &Value, at: &str) -> Vec<Value> {
 }
 
 fn container_status(container: &KubeletContainer) -> Value {
-    let running = matches!(container.state, ContainerState::Running { .. });
+    let running = container.is_running();
     let state = match &container.state {
         ContainerState::Waiting { reason, message } if message.is_empty() => json!({"waiting": {"reason": reason}}),
         ContainerState::Waiting { reason, message } => json!({"waiting": {"reason": reason, "message": message}}),
@@ -120,7 +124,7 @@ fn container_status(container: &KubeletContainer) -> Value {
     let mut status = json!({
         "name": container.name, "image": container.image, "imageID": "", "restartCount": container.restarts,
         "ready": container.ready, "started": running, "state": state,
-        "lastState": container.last.as_ref().map_or(json!({}), |last| json!({"terminated": last})),
+        "lastState": container.last_termination.as_ref().map_or(json!({}), |last| json!({"terminated": last})),
     });
     if !container.id.is_empty() {
         status["containerID"] = container.id.clone().into();
@@ -133,20 +137,12 @@ fn container_status(container: &KubeletContainer) -> Value {
 
 fn conditions(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
     let mut list = resize_conditions(kubelet_pod);
-    list.extend(condition(pod, "DisruptionTarget").and_then(Value::as_object).cloned());
-    let ended =
-        kubelet_pod.stopping && kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)));
+    list.extend(find_condition(pod, "DisruptionTarget").cloned());
+    let ended = has_stopped(kubelet_pod);
     let unready: Vec<&str> = kubelet_pod.containers.iter().filter(|c| !c.ready).map(|c| c.name.as_str()).collect();
-    let (reason, message) = if ended {
-        ("PodCompleted", String::new())
-    } else {
-        ("ContainersNotReady", format!("containers with unready status: [{}]", unready.join(" ")))
-    };
     let ready = unready.is_empty() && !ended;
-    let mut gates = pod["spec"]["readinessGates"].as_array().into_iter().flatten();
-    let gates_pass = gates.all(|gate| {
-        condition(pod, gate["conditionType"].as_str().unwrap_or_default()).is_some_and(|c| c["status"] == "True")
-    });
+    let mut gates = items_of(&pod["spec"]["readinessGates"]).iter();
+    let gates_pass = gates.all(|gate| has_condition(pod, str_of(&gate["conditionType"])));
     for (kind, is_true) in [
         ("PodReadyToStartContainers", kubelet_pod.started && !ended),
         ("Initialized", true),
@@ -154,57 +150,43 @@ fn conditions(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
         ("ContainersReady", ready),
         ("PodScheduled", true),
     ] {
-        let mut entry = Map::new();
-        entry.insert("type".into(), kind.into());
-        entry.insert("status".into(), if is_true { "True" } else { "False" }.into());
-        entry.insert("lastProbeTime".into(), Value::Null);
-        if !is_true && matches!(kind, "Ready" | "ContainersReady") && !ready {
-            entry.insert("reason".into(), reason.into());
-            if !message.is_empty() {
-                entry.insert("message".into(), message.clone().into());
-            }
+        let mut entry = json!({"type": kind, "status": if is_true { "True" } else { "False" }, "lastProbeTime": null});
+        if matches!(kind, "Ready" | "ContainersReady") && ended {
+            entry["reason"] = "PodCompleted".into();
+        } else if matches!(kind, "Ready" | "ContainersReady") && !ready {
+            entry["reason"] = "ContainersNotReady".into();
+            entry["message"] = format!("containers with unready status: [{}]", unready.join(" ")).into();
         }
         list.push(entry);
     }
     for entry in &mut list {
-        if minor >= 34 && !entry.contains_key("observedGeneration") {
-            entry.insert("observedGeneration".into(), kubelet_pod.observed.into());
-        }
         if minor < 34 {
-            entry.remove("observedGeneration");
+            remove_field(entry, "observedGeneration");
+        } else if entry.get("observedGeneration").is_none() {
+            entry["observedGeneration"] = kubelet_pod.observed_generation.into();
         }
-        if !entry.contains_key("lastTransitionTime") {
-            let kind = entry["type"].as_str().unwrap_or_default();
-            let old = condition(pod, kind).filter(|old| old["status"] == entry["status"]);
-            let since = old.map_or_else(|| Value::from(now), |o| o["lastTransitionTime"].clone());
-            entry.insert("lastTransitionTime".into(), since);
+        if entry.get("lastTransitionTime").is_none() {
+            entry["lastTransitionTime"] = transition_time(pod, str_of(&entry["type"]), str_of(&entry["status"]), now);
         }
     }
-    Value::Array(list.into_iter().map(Value::Object).collect())
+    list.into()
 }
 
-fn resize_conditions(kubelet_pod: &KubeletPod) -> Vec<Map<String, Value>> {
-    let mut list = Vec::new();
-    let mut add = |kind: &str, generation: i64, since: &str, reason: Option<&str>, message: Option<&str>| {
-        let mut entry = Map::new();
-        entry.insert("type".into(), kind.into());
-        entry.insert("status".into(), "True".into());
-        entry.insert("observedGeneration".into(), generation.into());
-        entry.insert("lastProbeTime".into(), Value::Null);
-        entry.insert("lastTransitionTime".into(), since.into());
-        if let Some(reason) = reason {
-            entry.insert("reason".into(), reason.into());
+fn resize_conditions(kubelet_pod: &KubeletPod) -> Vec<Value> {
+    let condition = |kind: &str, generation: i64, since: &str, reason_and_message: Option<(&str, &str)>| {
+        let mut entry = json!({"type": kind, "status": "True", "observedGeneration": generation,
+            "lastProbeTime": null, "lastTransitionTime": since});
+        if let Some((reason, message)) = reason_and_message {
+            (entry["reason"], entry["message"]) = (reason.into(), message.into());
         }
-        if let Some(message) = message {
-            entry.insert("message".into(), message.into());
-        }
-        list.push(entry);
+        entry
     };
-    if let Some(p) = &kubelet_pod.pending {
-        add("PodResizePending", p.generation, &p.since, Some(p.reason), Some(&p.message));
+    let mut list = Vec::new();
+    if let Some(PendingResizeCondition { reason, message, generation, since }) = &kubelet_pod.pending {
+        list.push(condition("PodResizePending", *generation, since, Some((reason, message))));
     }
-    if let Some(p) = &kubelet_pod.progress {
-        add("PodResizeInProgress", p.generation, &p.since, p.error.as_ref().map(|_| "Error"), p.error.as_deref());
+    if let Some(InProgressResizeCondition { generation, error, since }) = &kubelet_pod.progress {
+        list.push(condition("PodResizeInProgress", *generation, since, error.as_deref().map(|error| ("Error", error))));
     }
     list
 }

@@ -6,11 +6,10 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::past::PastUsage;
-use crate::sandbox::apiserver::registry::PODS;
+use super::history::UsageHistory;
 use crate::sandbox::behavior::Behaviour;
-use crate::sandbox::kubelet::ContainerState;
-use crate::sandbox::quantity;
+use crate::sandbox::kubelet::find_pod;
+use crate::sandbox::resources::amount;
 use crate::sandbox::state::SandboxState;
 
 /// The rate of CFS periods.
@@ -59,7 +58,7 @@ pub(crate) struct Meter {
     pub node: String,
     pub container: String,
     pub image: String,
-    pub past: Option<PastUsage>,
+    pub history: Option<UsageHistory>,
     intervals: Vec<UsageInterval>,
 }
 
@@ -109,19 +108,18 @@ impl Meters {
 pub(crate) fn record_pod(state: &mut SandboxState, uid: &str) {
     let now = state.clock.wall();
     let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
-    let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return };
-    let behaviour = state.rules.of(&pod);
+    let Some((_, behaviour)) = find_pod(state, uid) else { return };
     for container in &kubelet_pod.containers {
-        let running = matches!(container.state, ContainerState::Running { .. });
+        let running = container.is_running();
         let load = running.then(|| (container.id.clone(), ContainerLoad::of(&behaviour, &container.actual)));
         let meter = state.meters.0.entry((uid.to_owned(), container.name.clone())).or_insert_with(|| Meter {
-            namespace: kubelet_pod.key.0.clone(),
-            pod: kubelet_pod.key.1.clone(),
+            namespace: kubelet_pod.key.namespace.clone(),
+            pod: kubelet_pod.key.name.clone(),
             uid: uid.to_owned(),
             node: kubelet_pod.node.clone(),
             container: container.name.clone(),
             image: container.image.clone(),
-            past: PastUsage::of(&kubelet_pod.key.1, &behaviour, now),
+            history: UsageHistory::of(&kubelet_pod.key.name, &behaviour, now),
             intervals: Vec::new(),
         });
         meter.record(load, now);
@@ -137,8 +135,8 @@ pub(crate) fn record_all(state: &mut SandboxState) {
 
 impl ContainerLoad {
     fn of(behaviour: &Behaviour, resources: &Value) -> Self {
-        let limit = quantity::text_of(&resources["limits"]["cpu"]).and_then(|text| quantity::millis(&text));
-        let memory_limit = quantity::text_of(&resources["limits"]["memory"]).and_then(|text| quantity::units(&text));
+        let limit = amount(resources, "limits", "cpu");
+        let memory_limit = amount(resources, "limits", "memory");
         Self {
             request_rate: behaviour.request_rate,
             kills_children: behaviour.child_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
@@ -147,7 +145,7 @@ impl ContainerLoad {
             granted: behaviour.cpu_granted,
             memory: behaviour.memory_usage,
             unscraped: behaviour.unscraped,
-            lag_ms: i64::try_from(behaviour.metrics_lag.as_millis()).unwrap_or(0),
+            lag_ms: super::millis(behaviour.metrics_lag),
         }
     }
 
@@ -212,15 +210,8 @@ impl Meter {
         }
         let periods = current.load.limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
         let (memory, throttled_seconds) = (current.load.memory as f64, throttled / PERIODS_PER_SECOND);
-        Some(CadvisorSample {
-            id: current.id.clone(),
-            usage_seconds,
-            periods,
-            memory,
-            throttled_seconds,
-            oom_kills,
-            requests,
-        })
+        let id = current.id.clone();
+        Some(CadvisorSample { id, usage_seconds, periods, memory, throttled_seconds, oom_kills, requests })
     }
 }
 
@@ -248,7 +239,7 @@ mod tests {
     fn meter() -> Meter {
         let text = String::new;
         let (namespace, pod, uid, node) = (text(), text(), text(), text());
-        Meter { namespace, pod, uid, node, container: text(), image: text(), past: None, intervals: Vec::new() }
+        Meter { namespace, pod, uid, node, container: text(), image: text(), history: None, intervals: Vec::new() }
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! Evaluation of `PromQL` functions, aggregations, operators and subqueries. Times are in milliseconds.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use regex::Regex;
 
-use super::promql::{Expression, Selector};
-use super::{LOOKBACK, Labels};
+use super::promql::Expression::{self, Number, Text};
+use super::promql::Selector;
+use super::{Labels, millis};
 
 /// Series with their points in order.
 pub(super) type Matrix = BTreeMap<Labels, Vec<(i64, f64)>>;
@@ -17,10 +17,6 @@ pub(super) type Storage<'a> = &'a dyn Fn(&Selector, i64, i64) -> Matrix;
 /// Reduces the points in `(start, end]` to one value.
 type RangeFunction<'a> = &'a dyn Fn(&[(i64, f64)], i64, i64) -> Option<f64>;
 
-fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX / 2)
-}
-
 /// The points of a range expression for the evaluation times from `first` to `last`, and the length of its range.
 pub(super) fn range(
     expression: &Expression,
@@ -30,7 +26,7 @@ pub(super) fn range(
 ) -> Result<(Matrix, i64), String> {
     match expression {
         Expression::Select(selector) => {
-            let (length, offset) = (millis(selector.range.unwrap_or(LOOKBACK)), millis(selector.offset));
+            let (length, offset) = (selector.window(), millis(selector.offset));
             let mut matrix = storage(selector, first - length - offset, last - offset);
             matrix.values_mut().flatten().for_each(|(at, _)| *at += offset);
             Ok((matrix, length))
@@ -69,31 +65,18 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             ("count_over_time", [inner]) => {
                 over_time(inner, &|points, _, _| (!points.is_empty()).then(|| points.iter().map(|_| 1.0).sum()))
             }
-            ("clamp_max", [inner, Expression::Number(max)]) => {
-                Ok(map(instant(inner, times, storage)?, |value| value.min(*max)))
+            ("clamp_max", [inner, Number(max)]) => Ok(map(instant(inner, times, storage)?, |value| value.min(*max))),
+            ("quantile_over_time", [Number(rank), inner]) => over_time(inner, &|points, _, _| quantile(*rank, points)),
+            ("clamp_min", [inner, Number(min)]) => Ok(map(instant(inner, times, storage)?, |value| value.max(*min))),
+            ("label_replace", [inner, Text(target), Text(replacement), Text(source), Text(pattern)]) => {
+                label_replace(instant(inner, times, storage)?, [target, replacement, source, pattern])
             }
-            ("quantile_over_time", [Expression::Number(rank), inner]) => {
-                over_time(inner, &|points, _, _| quantile(*rank, points))
-            }
-            ("clamp_min", [inner, Expression::Number(min)]) => {
-                Ok(map(instant(inner, times, storage)?, |value| value.max(*min)))
-            }
-            (
-                "label_replace",
-                [
-                    inner,
-                    Expression::Text(target),
-                    Expression::Text(replacement),
-                    Expression::Text(source),
-                    Expression::Text(pattern),
-                ],
-            ) => label_replace(instant(inner, times, storage)?, [target, replacement, source, pattern]),
             _ => Err(format!("the sandbox does not support this call of {function}")),
         },
         Expression::Aggregate { operator, by, arguments } => match (operator.as_str(), &arguments[..]) {
             ("max", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::max)),
             ("sum", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, |a, b| a + b)),
-            ("topk", [Expression::Number(1.0), inner]) => Ok(top(&instant(inner, times, storage)?, by)),
+            ("topk", [Number(1.0), inner]) => Ok(top(&instant(inner, times, storage)?, by)),
             _ => Err(format!("the sandbox does not support this use of {operator}")),
         },
         Expression::Binary { operator, left, right } => {
@@ -158,7 +141,7 @@ fn group(labels: &Labels, by: &[String]) -> Labels {
     labels.iter().filter(|(name, _)| by.contains(name)).map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-fn aggregate(matrix: Matrix, by: &[String], combine: fn(f64, f64) -> f64) -> Matrix {
+pub(super) fn aggregate(matrix: Matrix, by: &[String], combine: fn(f64, f64) -> f64) -> Matrix {
     let mut groups = BTreeMap::<Labels, BTreeMap<i64, f64>>::new();
     for (labels, points) in matrix {
         let totals = groups.entry(group(&labels, by)).or_default();
@@ -200,7 +183,7 @@ fn binary(
         "/" => a / b,
         _ => a - b,
     };
-    if let Expression::Number(number) = right {
+    if let Number(number) = right {
         return Ok(map(left, |value| apply(value, *number)));
     }
     let mut right = instant(right, times, storage)?;

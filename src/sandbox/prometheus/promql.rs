@@ -5,6 +5,11 @@ use std::time::Duration;
 
 use regex::Regex;
 
+use super::{Labels, millis};
+
+/// The lookback delta of an instant selector.
+const LOOKBACK: Duration = Duration::from_mins(5);
+
 #[derive(Clone, Debug)]
 pub(crate) enum Expression {
     Time,
@@ -46,8 +51,19 @@ pub(crate) enum MatchOperator {
     MatchesNot(Regex),
 }
 
-impl Matcher {
+impl Selector {
+    /// The range in milliseconds, or the lookback delta for an instant selector.
+    pub(crate) fn window(&self) -> i64 {
+        millis(self.range.unwrap_or(LOOKBACK))
+    }
+
     /// An absent label matches as the empty string.
+    pub(crate) fn matches(&self, labels: &Labels) -> bool {
+        self.matchers.iter().all(|matcher| matcher.matches(labels.get(&matcher.label).map_or("", String::as_str)))
+    }
+}
+
+impl Matcher {
     pub(crate) fn matches(&self, value: &str) -> bool {
         match &self.test {
             MatchOperator::Equal => value == self.value,
@@ -95,16 +111,20 @@ impl<'a> Parser<'a> {
         self.text[self.at..].starts_with(token).then(|| self.at += token.len())
     }
 
+    /// Consumes the ASCII characters that `is_part` accepts.
+    fn take_while(&mut self, is_part: impl Fn(&u8) -> bool) -> &'a str {
+        let rest = &self.text[self.at..];
+        let length = rest.bytes().take_while(is_part).count();
+        self.at += length;
+        &rest[..length]
+    }
+
     fn skip_spaces(&mut self) {
-        self.at += self.text[self.at..].bytes().take_while(u8::is_ascii_whitespace).count();
+        self.take_while(u8::is_ascii_whitespace);
     }
 
     fn name(&mut self) -> &'a str {
-        let text = self.text;
-        let length = text[self.at..].bytes().take_while(|b| b.is_ascii_alphanumeric() || b"_:".contains(b)).count();
-        let start = self.at;
-        self.at += length;
-        &text[start..self.at]
+        self.take_while(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(byte))
     }
 
     fn expression(&mut self, precedence: usize) -> Option<Expression> {
@@ -115,24 +135,19 @@ impl<'a> Parser<'a> {
             let Some(operator) = operators.iter().copied().find(|operator| self.take(operator).is_some()) else {
                 return Some(left);
             };
-            left = Expression::Binary {
-                operator,
-                left: Box::new(left),
-                right: Box::new(self.expression(precedence + 1)?),
-            };
+            let right = Box::new(self.expression(precedence + 1)?);
+            left = Expression::Binary { operator, left: Box::new(left), right };
         }
     }
 
     fn term(&mut self) -> Option<Expression> {
         self.terms = Some(self.terms + 1).filter(|terms| *terms <= MAX_TERMS)?;
         self.skip_spaces();
-        let rest = &self.text[self.at..];
-        let number = &rest[..rest.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count()];
+        let number = self.take_while(|byte| byte.is_ascii_digit() || *byte == b'.');
         if !number.is_empty() {
-            self.at += number.len();
             return number.parse().ok().map(Expression::Number);
         }
-        if rest.starts_with('"') {
+        if self.text[self.at..].starts_with('"') {
             return self.quoted().map(Expression::Text);
         }
         if self.take("(").is_some() {
@@ -142,17 +157,12 @@ impl<'a> Parser<'a> {
         if self.take(" by (").is_some() {
             let by = self.list(|parser| Some(parser.name().to_owned()))?;
             self.take(" (")?;
-            return Some(Expression::Aggregate {
-                operator: name.to_owned(),
-                by,
-                arguments: self.list(|parser| parser.expression(0))?,
-            });
+            let arguments = self.list(|parser| parser.expression(0))?;
+            return Some(Expression::Aggregate { operator: name.to_owned(), by, arguments });
         }
         if self.take("(").is_some() {
-            return Some(Expression::Call {
-                function: name.to_owned(),
-                arguments: self.list(|parser| parser.expression(0))?,
-            });
+            let arguments = self.list(|parser| parser.expression(0))?;
+            return Some(Expression::Call { function: name.to_owned(), arguments });
         }
         self.selector(name).map(Expression::Select)
     }

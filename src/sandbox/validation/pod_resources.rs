@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use crate::sandbox::apiserver::error::Cause;
-use crate::sandbox::resources::{self, amount, text};
+use crate::sandbox::object::items_of;
+use crate::sandbox::resources::{self, amount, format_amount};
 
 const RESOURCES: [&str; 2] = ["cpu", "memory"];
 
@@ -14,7 +15,7 @@ pub(crate) fn is_set(spec: &Value) -> bool {
 
 /// Defaults missing values from the containers. Requests default to the aggregate requests, or to the limit if no
 /// container has any. Limits default to the aggregate limits if every container has one, and are at least the request.
-pub(crate) fn fill(spec: &mut Value) {
+pub(crate) fn apply_defaults(spec: &mut Value) {
     if !is_set(spec) {
         return;
     }
@@ -22,8 +23,8 @@ pub(crate) fn fill(spec: &mut Value) {
         let pod_level = |spec: &Value, section: &str| amount(&spec["resources"], section, resource);
         let has_amount =
             |section: &str, container: &Value| amount(&container["resources"], section, resource).is_some();
-        let any_requests = containers(spec).any(|container| has_amount("requests", container));
-        let all_limited = containers(spec).all(|container| has_amount("limits", container));
+        let any_requests = resources::all_containers(spec).any(|container| has_amount("requests", container));
+        let all_limited = resources::all_containers(spec).all(|container| has_amount("limits", container));
         let aggregate = |section: &str| resources::aggregate(spec, section).get(resource);
         let request = if any_requests { Some(aggregate("requests")) } else { pod_level(spec, "limits") };
         let request = pod_level(spec, "requests").or(request);
@@ -31,15 +32,10 @@ pub(crate) fn fill(spec: &mut Value) {
         let limit = pod_level(spec, "limits").or(limit);
         for (section, value) in [("requests", request), ("limits", limit)] {
             if let Some(value) = value.filter(|_| pod_level(spec, section).is_none()) {
-                spec["resources"][section][resource] = text(resource, value).into();
+                spec["resources"][section][resource] = format_amount(resource, value).into();
             }
         }
     }
-}
-
-fn containers(spec: &Value) -> impl Iterator<Item = &Value> {
-    let list = |field: &str| spec[field].as_array().into_iter().flatten();
-    list("containers").chain(list("initContainers"))
 }
 
 /// Validates pod-level resources against the containers'.
@@ -49,24 +45,24 @@ pub(crate) fn check(spec: &Value) -> Vec<Cause> {
         let pod_level = |section: &str| amount(&spec["resources"], section, resource);
         let sum = resources::aggregate(spec, "requests").get(resource);
         if let Some(request) = pod_level("requests").filter(|request| *request < sum) {
-            let detail =
-                format!("must be greater than or equal to aggregate container requests of {}", text(resource, sum));
-            causes.push(Cause::invalid(
-                format!("spec.resources.requests[{resource}]"),
-                &text(resource, request),
-                &detail,
-            ));
+            let detail = format!(
+                "must be greater than or equal to aggregate container requests of {}",
+                format_amount(resource, sum)
+            );
+            let field = format!("spec.resources.requests[{resource}]");
+            causes.push(Cause::invalid(field, &format_amount(resource, request), &detail));
         }
         let Some(limit) = pod_level("limits") else { continue };
         if let Some(request) = pod_level("requests").filter(|request| *request > limit) {
-            let detail = format!("must be less than or equal to {resource} limit of {}", text(resource, limit));
-            causes.push(Cause::invalid("spec.resources.requests", &text(resource, request), &detail));
+            let detail =
+                format!("must be less than or equal to {resource} limit of {}", format_amount(resource, limit));
+            causes.push(Cause::invalid("spec.resources.requests", &format_amount(resource, request), &detail));
         }
-        for (index, container) in spec["containers"].as_array().into_iter().flatten().enumerate() {
+        for (index, container) in items_of(&spec["containers"]).iter().enumerate() {
             if let Some(value) = amount(&container["resources"], "limits", resource).filter(|value| *value > limit) {
                 let field = format!("spec.resources.containers[{index}][{resource}].limits");
-                let detail = format!("must be less than or equal to pod limits of {}", text(resource, limit));
-                causes.push(Cause::invalid(field, &text(resource, value), &detail));
+                let detail = format!("must be less than or equal to pod limits of {}", format_amount(resource, limit));
+                causes.push(Cause::invalid(field, &format_amount(resource, value), &detail));
             }
         }
     }
@@ -75,15 +71,11 @@ pub(crate) fn check(spec: &Value) -> Vec<Cause> {
 
 /// Rejects a resize that removes pod-level resources.
 pub(crate) fn removals(old: &Value, new: &Value) -> Vec<Cause> {
-    let has_removal = |section: &&str| {
-        let mut keys = old["resources"][*section].as_object().into_iter().flatten().map(|(key, _)| key);
-        keys.any(|key| new["resources"][*section].get(key).is_none())
-    };
     let forbidden = |section: &str| {
         let detail = format!("pod-level resource {section} cannot be removed");
         Cause::forbidden(format!("spec.resources.{section}"), &detail)
     };
-    ["requests", "limits"].iter().filter(|section| has_removal(section)).map(|section| forbidden(section)).collect()
+    resources::sections_with_removals(&old["resources"], &new["resources"]).map(forbidden).collect()
 }
 
 #[cfg(test)]
@@ -115,8 +107,8 @@ mod tests {
     ) {
         let containers = containers.as_array().unwrap().iter().map(|resources| json!({"resources": resources}));
         let mut spec = json!({"resources": pod_level, "containers": containers.collect::<Vec<_>>()});
-        resources::normalise(&mut spec).unwrap();
-        fill(&mut spec);
+        resources::normalize(&mut spec).unwrap();
+        apply_defaults(&mut spec);
         assert_eq!(spec["resources"], expected);
     }
 }

@@ -2,9 +2,9 @@
 
 use serde_json::Value;
 
-use super::defaults;
-use super::pod_resources;
+use super::{pod_resources, workloads};
 use crate::sandbox::apiserver::error::{Cause, StatusError};
+use crate::sandbox::object::{items_of, name_of, remove_field};
 use crate::sandbox::resources;
 
 /// The old pod with the written pod's resources and resize policies.
@@ -14,53 +14,47 @@ pub(crate) fn prepare(old: &Value, written: &Value) -> Value {
         let (Some(before), Some(requested)) = (old["spec"][field].as_array(), written["spec"][field].as_array()) else {
             continue;
         };
-        let names = |list: &[Value]| list.iter().map(|c| c["name"].clone()).collect::<Vec<_>>();
         if before.len() != requested.len() {
             pod["spec"][field] = requested.clone().into();
             continue;
         }
-        let renamed = names(before) != names(requested);
         for (container, requested) in pod["spec"][field].as_array_mut().into_iter().flatten().zip(requested) {
-            if renamed {
-                container["name"] = requested["name"].clone();
-            }
+            container["name"] = requested["name"].clone();
             for key in ["resources", "resizePolicy"] {
                 match requested.get(key).filter(|v| !v.is_null()) {
                     Some(value) => container[key] = value.clone(),
-                    None => {
-                        container.as_object_mut().map(|c| c.remove(key));
-                    }
+                    None => remove_field(container, key),
                 }
             }
         }
     }
     if old["spec"]["resources"].is_object() {
         pod["spec"]["resources"] = written["spec"]["resources"].clone();
-        pod_resources::fill(&mut pod["spec"]);
+        pod_resources::apply_defaults(&mut pod["spec"]);
     }
     pod
 }
 
 /// Validates a resize and reports all causes together.
 pub(crate) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), StatusError> {
-    let name = old["metadata"]["name"].as_str().unwrap_or_default();
-    let refuse = |causes: &[Cause]| Err(StatusError::invalid("", "Pod", name, causes));
+    let name = name_of(old);
+    let reject = |causes: &[Cause]| Err(StatusError::invalid("", "Pod", name, causes));
     if old["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some() {
-        return refuse(&[Cause::forbidden("", "static pods cannot be resized")]);
+        return reject(&[Cause::forbidden("", "static pods cannot be resized")]);
     }
     if old["spec"]["os"]["name"] == "windows" {
-        return refuse(&[Cause::forbidden("spec", "windows pods cannot be resized")]);
+        return reject(&[Cause::forbidden("spec", "windows pods cannot be resized")]);
     }
     if minor < 35 && old["spec"].get("resources").is_some_and(|r| !r.is_null()) {
-        return refuse(&[Cause::forbidden("spec", "pods with pod-level resources cannot be resized")]);
+        return reject(&[Cause::forbidden("spec", "pods with pod-level resources cannot be resized")]);
     }
-    let mut causes = defaults::check_containers(&new["spec"], "spec");
+    let mut causes = workloads::check_containers(&new["spec"], "spec");
     causes.extend(pod_resources::check(&new["spec"]));
     causes.extend(pod_resources::removals(&old["spec"], &new["spec"]));
     let container_causes = check_same_containers(old, new);
     if !container_causes.is_empty() {
         causes.extend(container_causes);
-        return refuse(&causes);
+        return reject(&causes);
     }
     if resources::qos(&old["spec"]) != resources::qos(&new["spec"]) {
         let class = resources::qos(&old["spec"]);
@@ -71,20 +65,18 @@ pub(crate) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), StatusEr
         check_memory_limits_on_1_33(old, new, &mut causes);
     }
     check_only_cpu_and_memory(old, new, minor, &mut causes);
-    if causes.is_empty() { Ok(()) } else { refuse(&causes) }
+    if causes.is_empty() { Ok(()) } else { reject(&causes) }
 }
 
 fn check_same_containers(old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for field in ["containers", "initContainers"] {
-        let list = |pod: &Value| pod["spec"][field].as_array().cloned().unwrap_or_default();
-        let (before, after) = (list(old), list(new));
-        if before.len() != after.len() {
+        if items_of(&old["spec"][field]).len() != items_of(&new["spec"][field]).len() {
             let detail = "containers may not be added or removed on resize";
             causes.push(Cause::forbidden(format!("spec.{field}"), detail));
             continue;
         }
-        for (index, _) in before.iter().zip(&after).enumerate().filter(|(_, (a, b))| a["name"] != b["name"]) {
+        for (index, ..) in pairs(old, new, field).filter(|(_, a, b)| a["name"] != b["name"]) {
             let detail = "containers may not be renamed or reordered on resize";
             causes.push(Cause::forbidden(format!("spec.{field}[{index}].name"), detail));
         }
@@ -93,20 +85,16 @@ fn check_same_containers(old: &Value, new: &Value) -> Vec<Cause> {
 }
 
 fn pairs<'a>(old: &'a Value, new: &'a Value, field: &'a str) -> impl Iterator<Item = (usize, &'a Value, &'a Value)> {
-    let list = |pod: &'a Value| pod["spec"][field].as_array().into_iter().flatten();
+    let list = |pod: &'a Value| items_of(&pod["spec"][field]).iter();
     list(old).zip(list(new)).enumerate().map(|(i, (a, b))| (i, a, b))
 }
 
 fn check_removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     for field in ["containers", "initContainers"] {
         for (index, before, after) in pairs(old, new, field) {
-            for section in ["requests", "limits"] {
-                let keys = before["resources"][section].as_object().into_iter().flatten().map(|(key, _)| key);
-                let has_removal = keys.into_iter().any(|key| after["resources"][section].get(key).is_none());
-                if has_removal {
-                    let at = format!("spec.{field}[{index}].resources.{section}");
-                    causes.push(Cause::forbidden(at, &format!("resource {section} cannot be removed")));
-                }
+            for section in resources::sections_with_removals(&before["resources"], &after["resources"]) {
+                let at = format!("spec.{field}[{index}].resources.{section}");
+                causes.push(Cause::forbidden(at, &format!("resource {section} cannot be removed")));
             }
         }
     }
@@ -114,25 +102,18 @@ fn check_removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
 
 fn check_memory_limits_on_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     for (index, before, after) in pairs(old, new, "containers") {
-        let policies = before["resizePolicy"].as_array().into_iter().flatten();
-        let restarts =
-            policies.into_iter().any(|p| p["resourceName"] == "memory" && p["restartPolicy"] == "RestartContainer");
-        if restarts {
+        if resources::restarts_on_resize(before, "memory") {
             continue;
         }
         let limit = |c: &Value| resources::amount(&c["resources"], "limits", "memory");
         let at = format!("spec.containers[{index}].resources.limits[memory]");
-        match (limit(before), limit(after)) {
-            (Some(old_limit), Some(new_limit)) if new_limit < old_limit => {
-                let detail = "memory limits cannot be decreased unless resizePolicy is RestartContainer";
-                causes.push(Cause::forbidden(at, detail));
-            }
-            (None, Some(_)) => {
-                let detail = "memory limits cannot be added unless resizePolicy is RestartContainer";
-                causes.push(Cause::forbidden(at, detail));
-            }
-            _ => {}
-        }
+        let change = match (limit(before), limit(after)) {
+            (Some(old_limit), Some(new_limit)) if new_limit < old_limit => "decreased",
+            (None, Some(_)) => "added",
+            _ => continue,
+        };
+        let detail = format!("memory limits cannot be {change} unless resizePolicy is RestartContainer");
+        causes.push(Cause::forbidden(at, &detail));
     }
 }
 
@@ -156,7 +137,7 @@ fn check_only_cpu_and_memory(old: &Value, new: &Value, minor: u32, causes: &mut 
         causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));
     }
     let resizes_init_container = pairs(old, new, "initContainers")
-        .any(|(_, a, b)| a["restartPolicy"] != "Always" && !resources::same(&a["resources"], &b["resources"]));
+        .any(|(_, a, b)| a["restartPolicy"] != "Always" && !resources::are_equal(&a["resources"], &b["resources"]));
     if resizes_init_container && minor < 36 {
         causes.push(Cause::forbidden("spec", "resources for non-sidecar init containers are immutable"));
     }

@@ -1,10 +1,13 @@
 //! The harness that runs the binary in an isolated environment and checks its output.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kapr::sandbox::{Sandbox, SandboxConfig};
 use tempfile::TempDir;
+
+use crate::support::eventually::eventually_blocking;
 
 /// A temporary working and home directory, with a kubeconfig if there is a cluster.
 pub struct TestDir {
@@ -18,9 +21,6 @@ pub struct CommandOutput {
     pub stdout: String,
     pub stderr: String,
 }
-
-/// Timeout for a command, so that a hang fails the test.
-const COMMAND_TIMEOUT: Duration = crate::support::eventually::TIMEOUT;
 
 impl TestDir {
     pub fn new() -> Self {
@@ -47,24 +47,19 @@ impl TestDir {
         command
     }
 
-    /// Runs a command to completion.
+    /// Runs a command to completion. A command that hangs is killed and fails the test.
     pub fn run(&self, args: &[&str]) -> CommandOutput {
         let mut child = self.command(args).spawn().unwrap();
         // Drain the pipes concurrently, because a full pipe would block the child.
         let (out, err) =
             (read_in_background(child.stdout.take().unwrap()), read_in_background(child.stderr.take().unwrap()));
-        let deadline = Instant::now() + COMMAND_TIMEOUT;
-        let mut timed_out = false;
-        while child.try_wait().unwrap().is_none() && !timed_out {
-            std::thread::sleep(Duration::from_millis(5));
-            timed_out = Instant::now() > deadline;
-        }
-        if timed_out {
+        let wait = || eventually_blocking("the command to exit", || child.try_wait().unwrap());
+        let Ok(status) = catch_unwind(AssertUnwindSafe(wait)) else {
             child.kill().unwrap();
-        }
-        let code = child.wait().unwrap().code();
-        assert!(!timed_out, "{args:?} timed out after {COMMAND_TIMEOUT:?}: {}", err.join().unwrap());
-        CommandOutput { code, stdout: out.join().unwrap(), stderr: err.join().unwrap() }
+            child.wait().unwrap();
+            panic!("{args:?} timed out: {}", err.join().unwrap());
+        };
+        CommandOutput { code: status.code(), stdout: out.join().unwrap(), stderr: err.join().unwrap() }
     }
 }
 

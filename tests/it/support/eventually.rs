@@ -18,9 +18,11 @@ pub async fn eventually<T>(description: &str, mut probe: impl AsyncFnMut() -> Op
     }
 }
 
-/// The blocking form, for probes that run a process.
+/// The blocking form, for probes that run or wait for a process.
 pub fn eventually_blocking<T>(description: &str, mut probe: impl FnMut() -> Option<T>) -> T {
     let deadline = std::time::Instant::now() + TIMEOUT;
+    // Start with a short interval, because many commands exit within milliseconds.
+    let mut interval = INTERVAL / 10;
     loop {
         let started = std::time::Instant::now();
         if let Some(value) = probe() {
@@ -28,6 +30,7 @@ pub fn eventually_blocking<T>(description: &str, mut probe: impl FnMut() -> Opti
         }
         assert!(std::time::Instant::now() < deadline, "timed out waiting for: {description}");
         // Sleep four times as long as the probe took, to leave most of the CPU to the cluster.
-        std::thread::sleep((started.elapsed() * 4).max(INTERVAL));
+        std::thread::sleep((started.elapsed() * 4).max(interval));
+        interval = (interval * 2).min(INTERVAL);
     }
 }

@@ -10,9 +10,14 @@ use crate::sandbox::apiserver::error::StatusError;
 use crate::sandbox::apiserver::registry::{Kind, PODS};
 use crate::sandbox::apiserver::request::ApiRequest;
 use crate::sandbox::apiserver::storage::Key;
-use crate::sandbox::state::{SandboxState, is_deleting};
+use crate::sandbox::controllers::garbage_collector;
+use crate::sandbox::object::{
+    generation_of, has_finalizers, is_deleting, is_terminated, key_of, name_of, str_of, uid_of,
+};
+use crate::sandbox::state::SandboxState;
 
 /// `DeleteOptions`. As on a real server, query parameters such as `dryRun` are ignored if the request has a body.
+#[derive(Default)]
 pub(crate) struct Options {
     pub grace: Option<u64>,
     pub uid: Option<String>,
@@ -26,10 +31,9 @@ impl Options {
         if req.body.is_empty() {
             return Ok(Self {
                 grace: req.param("gracePeriodSeconds").and_then(|g| g.parse().ok()),
-                uid: None,
-                version: None,
                 dry_run: req.dry_run("DeleteOptions")?,
                 propagation: req.param("propagationPolicy").map(str::to_owned),
+                ..Self::default()
             });
         }
         Ok(Self::of_object(&req.object()?))
@@ -49,25 +53,24 @@ impl Options {
     /// Checks the UID and resourceVersion preconditions.
     pub(crate) fn check(&self, kind: &Kind, object: &Value) -> Result<(), StatusError> {
         let meta = &object["metadata"];
-        let (name, text) = (meta["name"].as_str().unwrap_or_default(), |v: &Value| v.as_str().unwrap_or("").to_owned());
-        let refuse = |reason: String| {
-            let mut failure = StatusError::conflict(kind, name, &reason);
-            failure.message = format!("Operation cannot be fulfilled on {} {name:?}: {reason}", kind.kind);
-            failure.details = json!({"name": name, "kind": kind.kind});
-            Err(failure)
+        let name = name_of(object);
+        let reject = |reason: String| {
+            let message = format!("Operation cannot be fulfilled on {} {name:?}: {reason}", kind.kind);
+            let details = json!({"name": name, "kind": kind.kind});
+            Err(StatusError { details, ..StatusError::new(409, "Conflict", message) })
         };
         if let Some(uid) = self.uid.as_ref().filter(|uid| meta["uid"] != ***uid) {
-            return refuse(format!(
+            return reject(format!(
                 "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have \
                  been deleted and then recreated",
-                text(&meta["uid"])
+                str_of(&meta["uid"])
             ));
         }
         if let Some(version) = self.version.as_ref().filter(|v| meta["resourceVersion"] != ***v) {
-            return refuse(format!(
+            return reject(format!(
                 "the ResourceVersion in the precondition ({version}) does not match the ResourceVersion in record \
                  ({}). The object might have been modified",
-                text(&meta["resourceVersion"])
+                str_of(&meta["resourceVersion"])
             ));
         }
         Ok(())
@@ -77,21 +80,20 @@ impl Options {
 pub(crate) fn delete(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let options = Options::of(req)?;
     let kind = req.target.kind;
-    let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
-    let object = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.1))?;
+    let key = req.target.key();
+    let object = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.name))?;
     options.check(kind, &object)?;
     if !options.dry_run {
         if options.propagation.as_deref() == Some("Orphan") {
-            orphan_dependents(state, &object);
+            garbage_collector::orphan_dependents(state, uid_of(&object));
         }
         delete_object(state, kind, &key, options.grace);
     }
-    let remaining = state.get(kind, &key);
-    let object = match (remaining, kind.plural) {
+    let object = match (state.get(kind, &key), kind.plural) {
         (Some(remaining), _) => remaining,
         (None, "pods") => object,
         (None, _) => Arc::new(json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success",
-            "details": {"name": key.1, "kind": kind.plural, "uid": object["metadata"]["uid"]}})),
+            "details": {"name": key.name, "kind": kind.plural, "uid": object["metadata"]["uid"]}})),
     };
     Ok(Reply::Object { code: 200, object })
 }
@@ -101,22 +103,10 @@ pub(crate) fn delete_collection(state: &mut SandboxState, req: &ApiRequest) -> R
     let Reply::List { items, metadata } = reads::list(state, req)? else { return Err(StatusError::no_such_resource()) };
     if !options.dry_run {
         for item in &items {
-            delete_object(state, req.target.kind, &crate::sandbox::state::key_of(item), options.grace);
+            delete_object(state, req.target.kind, &key_of(item), options.grace);
         }
     }
     Ok(Reply::List { items, metadata })
-}
-
-fn orphan_dependents(state: &mut SandboxState, owner: &Value) {
-    let uid = owner["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-    for dependent in state.all_dependents(&uid) {
-        let Some(kind) = crate::sandbox::state::kind_of(dependent.id) else { continue };
-        state.update(kind, &dependent.key, |object| {
-            if let Some(list) = object["metadata"]["ownerReferences"].as_array_mut() {
-                list.retain(|r| r["uid"] != uid.as_str());
-            }
-        });
-    }
 }
 
 /// Deletes an object immediately, or marks it for deletion if it has a grace period or finalizers.
@@ -126,12 +116,11 @@ pub(crate) fn delete_object(state: &mut SandboxState, kind: &'static Kind, key: 
         return;
     }
     let Some(object) = state.get(kind, key) else { return };
-    let has_finalizers = object["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
-    if !has_finalizers && kind.plural != "namespaces" {
+    if !has_finalizers(&object) && kind.plural != "namespaces" {
         state.remove(kind, key);
         return;
     }
-    let stamp = state.clock.stamp();
+    let stamp = state.clock.timestamp();
     state.update(kind, key, |object| {
         if !is_deleting(object) {
             object["metadata"]["deletionTimestamp"] = stamp.into();
@@ -145,23 +134,19 @@ pub(crate) fn delete_object(state: &mut SandboxState, kind: &'static Kind, key: 
 /// Starts a pod's graceful deletion. An unscheduled or terminated pod has no grace period.
 pub(crate) fn delete_pod_gracefully(state: &mut SandboxState, key: &Key, grace: Option<u64>) {
     let Some(pod) = state.get(&PODS, key) else { return };
-    let is_terminated = matches!(pod["status"]["phase"].as_str(), Some("Failed" | "Succeeded"));
     let default_grace = pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30);
     let unscheduled = pod["spec"]["nodeName"].is_null();
-    let grace = if is_terminated || unscheduled { 0 } else { grace.unwrap_or(default_grace) };
-    let has_finalizers = pod["metadata"]["finalizers"].as_array().is_some_and(|f| !f.is_empty());
-    if grace == 0 && !has_finalizers {
+    let grace = if is_terminated(&pod) || unscheduled { 0 } else { grace.unwrap_or(default_grace) };
+    if grace == 0 && !has_finalizers(&pod) {
         state.remove(&PODS, key);
         return;
     }
-    let deadline = state.clock.stamp_in(Duration::from_secs(grace));
+    let deadline = state.clock.timestamp_after(Duration::from_secs(grace));
     state.update(&PODS, key, |pod| {
-        let metadata = &mut pod["metadata"];
-        if metadata.get("deletionTimestamp").is_none() {
-            let generation = metadata["generation"].as_i64().unwrap_or(0) + 1;
-            metadata["deletionTimestamp"] = deadline.into();
-            metadata["deletionGracePeriodSeconds"] = grace.into();
-            metadata["generation"] = generation.into();
+        if !is_deleting(pod) {
+            pod["metadata"]["deletionTimestamp"] = deadline.into();
+            pod["metadata"]["deletionGracePeriodSeconds"] = grace.into();
+            pod["metadata"]["generation"] = (generation_of(pod) + 1).into();
         }
     });
 }

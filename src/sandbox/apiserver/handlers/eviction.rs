@@ -11,49 +11,47 @@ use crate::sandbox::apiserver::registry::{BUDGETS, PODS};
 use crate::sandbox::apiserver::request::ApiRequest;
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::controllers::disruption;
-use crate::sandbox::state::{SandboxState, health, is_deleting};
+use crate::sandbox::object::{is_deleting, is_ready, key_of};
+use crate::sandbox::state::SandboxState;
 
-pub(crate) fn evict(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
-    let body = req.object()?;
-    let mut options = Options::of_object(&body["deleteOptions"]);
+pub(crate) fn create(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
+    let mut options = Options::of_object(&req.object()?["deleteOptions"]);
     options.dry_run |= req.dry_run("CreateOptions")?;
-    let key = (req.target.namespace_key().to_owned(), req.target.name().to_owned());
-    let pod = state.get(&PODS, &key).ok_or_else(|| StatusError::not_found(&PODS, &key.1))?;
-    options.check(&PODS, &pod)?;
-    let counts_against_budget = health(&pod).alive && pod["status"]["phase"] == "Running" && !is_deleting(&pod);
-    if counts_against_budget {
-        consume_disruption(state, &key, &pod, options.dry_run)?;
-    }
-    if !options.dry_run {
-        deletes::delete_object(state, &PODS, &key, options.grace);
-    }
+    evict(state, &req.target.key(), &options)?;
     let success = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
     Ok(Reply::Object { code: 201, object: Arc::new(success) })
 }
 
+pub(crate) fn evict(state: &mut SandboxState, key: &Key, options: &Options) -> Result<(), StatusError> {
+    let pod = state.get(&PODS, key).ok_or_else(|| StatusError::not_found(&PODS, &key.name))?;
+    options.check(&PODS, &pod)?;
+    let counts_against_budget = pod["status"]["phase"] == "Running" && !is_deleting(&pod);
+    if counts_against_budget {
+        consume_disruption(state, &pod, options.dry_run)?;
+    }
+    if !options.dry_run {
+        deletes::delete_pod_gracefully(state, key, options.grace);
+    }
+    Ok(())
+}
+
 /// Consumes one disruption from the pod's PDB, or returns the rejection.
-fn consume_disruption(state: &mut SandboxState, key: &Key, pod: &Value, dry_run: bool) -> Result<(), StatusError> {
-    let budgets: Vec<Key> = state
-        .store
-        .list(BUDGETS.id, Some(&key.0))
-        .filter(|(_, b)| disruption::selects(b, pod))
-        .map(|(key, _)| key.clone())
-        .collect();
+fn consume_disruption(state: &mut SandboxState, pod: &Value, dry_run: bool) -> Result<(), StatusError> {
+    let budgets = disruption::budgets_of(state, pod);
     if budgets.len() > 1 {
         let message =
             "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
         return Err(StatusError::new(500, "InternalError", message));
     }
-    let Some(budget_key) = budgets.first() else { return Ok(()) };
+    let Some(budget_key) = &budgets.first().map(|budget| key_of(budget)) else { return Ok(()) };
     // The PDB's status may be stale.
     disruption::sync(state, budget_key);
     let Some(budget) = state.get(&BUDGETS, budget_key) else { return Ok(()) };
     let status = &budget["status"];
     let number = |field: &str| status[field].as_i64().unwrap_or(0);
-    let ready = health(pod).ready;
     let policy = budget["spec"]["unhealthyPodEvictionPolicy"].as_str();
     let may_evict_unhealthy = policy == Some("AlwaysAllow") || number("currentHealthy") >= number("desiredHealthy");
-    if !ready && may_evict_unhealthy {
+    if !is_ready(pod) && may_evict_unhealthy {
         return Ok(());
     }
     if number("disruptionsAllowed") > 0 {
@@ -65,11 +63,10 @@ fn consume_disruption(state: &mut SandboxState, key: &Key, pod: &Value, dry_run:
     }
     let reason = format!(
         "The disruption budget {} needs {} healthy pods and has {} currently",
-        budget_key.1,
+        budget_key.name,
         number("desiredHealthy"),
         number("currentHealthy")
     );
     let message = "Cannot evict pod as it would violate the pod's disruption budget.";
-    let failure = StatusError { details: json!({}), ..StatusError::new(429, "TooManyRequests", message) };
-    Err(failure.with_cause("DisruptionBudget", Some(&reason)))
+    Err(StatusError::new(429, "TooManyRequests", message).with_cause("DisruptionBudget", Some(&reason)))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::sandbox::apiserver::error::{Cause, StatusError};
+use crate::sandbox::object::{copy_field, items_of, remove_field, str_of};
 
 /// A field path in `fieldsV1` syntax: `f:NAME`, `k:{"KEY":"VALUE"}`, and `.` for a list item itself.
 type Path = Vec<String>;
@@ -62,7 +63,7 @@ impl Entry {
     fn display(&self) -> String {
         let manager = &self.head["manager"];
         let sub = self.head["subresource"].as_str().map_or(String::new(), |sub| format!(" with subresource {sub:?}"));
-        let version = self.head["apiVersion"].as_str().unwrap_or_default();
+        let version = str_of(&self.head["apiVersion"]);
         let using = if self.head["operation"] == "Update" { format!(" using {version}") } else { String::new() };
         format!("{manager}{sub}{using}")
     }
@@ -132,20 +133,14 @@ pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, writer: &Field
 
 /// The part of an object that this endpoint accepts, without identifying metadata.
 fn managed_part(object: &Value, subresource: Option<&str>) -> Value {
-    let mut part = Map::new();
     if subresource == Some("status") {
-        part.insert("status".to_owned(), object["status"].clone());
-        return Value::Object(part);
+        return json!({"status": object["status"]});
     }
-    part.insert("spec".to_owned(), object["spec"].clone());
-    let mut metadata = Map::new();
+    let mut part = json!({"metadata": {}, "spec": object["spec"]});
     for field in ["labels", "annotations", "ownerReferences", "finalizers"] {
-        if let Some(value) = object["metadata"].get(field) {
-            metadata.insert(field.to_owned(), value.clone());
-        }
+        copy_field(&object["metadata"], &mut part["metadata"], field);
     }
-    part.insert("metadata".to_owned(), Value::Object(metadata));
-    Value::Object(part)
+    part
 }
 
 fn is_item(path: &Path) -> bool {
@@ -281,17 +276,11 @@ fn conflict(mut conflicts: Vec<(Path, String)>) -> StatusError {
         let mut lines = Vec::new();
         for manager in managers {
             lines.push(format!("conflicts with {manager}:"));
-            lines.extend(
-                conflicts
-                    .iter()
-                    .filter(|(_, owner)| owner == manager)
-                    .map(|(path, _)| format!("- {}", format_path(path))),
-            );
+            let owned = conflicts.iter().filter(|(_, owner)| owner == manager);
+            lines.extend(owned.map(|(path, _)| format!("- {}", format_path(path))));
         }
         format!("Apply failed with {} conflicts: {}", conflicts.len(), lines.join("\n"))
     };
-    let causes: Vec<Value> =
-        causes.iter().map(|c| json!({"reason": c.reason, "message": c.message, "field": c.field})).collect();
     StatusError { details: json!({"causes": causes}), ..StatusError::new(409, "Conflict", message) }
 }
 
@@ -311,12 +300,11 @@ fn format_path(path: &Path) -> String {
 
 fn without_managed_fields(object: &Value) -> Value {
     let mut object = object.clone();
-    object["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
+    remove_field(&mut object["metadata"], "managedFields");
     object
 }
 
 fn read_entries(object: &Value) -> Vec<Entry> {
-    let list = object["metadata"]["managedFields"].as_array();
     let entry = |value: &Value| {
         let mut head = value.clone();
         let tree = head.as_object_mut().and_then(|h| h.remove("fieldsV1")).unwrap_or_default();
@@ -324,7 +312,7 @@ fn read_entries(object: &Value) -> Vec<Entry> {
         flatten(&tree, &mut Vec::new(), &mut fields);
         Entry { head, fields }
     };
-    list.into_iter().flatten().map(entry).collect()
+    items_of(&object["metadata"]["managedFields"]).iter().map(entry).collect()
 }
 
 fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
@@ -344,20 +332,15 @@ fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
 /// Writes `managedFields` in the server's order.
 fn write_entries(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|entry| !entry.fields.is_empty());
-    let text = |entry: &Entry, field: &str| entry.head[field].as_str().unwrap_or_default().to_owned();
+    let text = |entry: &Entry, field: &str| str_of(&entry.head[field]).to_owned();
     entries.sort_by_key(|e| ["operation", "time", "manager", "subresource"].map(|field| text(e, field)));
     let list: Vec<Value> = entries
         .into_iter()
         .map(|Entry { mut head, fields }| {
             let mut tree = json!({});
             for path in fields {
-                let mut node = &mut tree;
-                for step in path {
-                    node = &mut node[step];
-                    if node.is_null() {
-                        *node = json!({});
-                    }
-                }
+                // Paths are sorted, so a parent comes before its children and overwrites none of them.
+                *path.into_iter().fold(&mut tree, |node, step| &mut node[step]) = json!({});
             }
             head["fieldsV1"] = tree;
             head
@@ -414,11 +397,11 @@ mod tests {
             apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
         apply(&first, &entry(json!({"startTime": "s"})), &writer("mine"), false)
             .expect("the same value must not conflict");
-        let refused = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false)
+        let rejected = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false)
             .expect_err("changing another manager's field must conflict");
         let expected = "Apply failed with 1 conflict: conflict with \"control\" with subresource \"status\": \
             .status.responders[name=\"a.io/x\"].startTime";
-        assert_eq!((refused.code, refused.message.as_str()), (409, expected));
+        assert_eq!((rejected.code, rejected.message.as_str()), (409, expected));
         let forced = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), true)
             .expect("a forced apply must not conflict");
         assert_eq!(forced["status"]["responders"][0]["startTime"], "t");

@@ -2,7 +2,8 @@
 
 use serde_json::{Map, Value};
 
-use crate::sandbox::apiserver::error::StatusError;
+use crate::sandbox::apiserver::error::{Cause, StatusError};
+use crate::sandbox::validation::types;
 
 /// A list's strategic merge key; `None` if the list is replaced.
 fn merge_key(parent: &str, field: &str) -> Option<&'static str> {
@@ -21,25 +22,26 @@ fn merge_key(parent: &str, field: &str) -> Option<&'static str> {
     })
 }
 
-fn merges_primitives(field: &str) -> bool {
-    field == "finalizers"
-}
-
 /// Applies a patch according to its content type.
 pub(crate) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<Value, StatusError> {
-    let parse = || -> Result<Value, StatusError> {
-        serde_json::from_slice(body).map_err(|_| StatusError::bad_request("invalid JSON patch"))
-    };
+    let invalid = |_| StatusError::bad_request("invalid JSON patch");
     let mut result = object.clone();
     match content_type {
-        "application/strategic-merge-patch+json" => strategic(&mut result, parse()?, ""),
-        "application/merge-patch+json" => json_patch::merge(&mut result, &parse()?),
-        "application/json-patch+json" => json_patch(&mut result, &parse()?)?,
+        "application/strategic-merge-patch+json" => {
+            strategic(&mut result, Value::Object(serde_json::from_slice(body).map_err(invalid)?), "");
+        }
+        "application/merge-patch+json" => {
+            json_patch::merge(&mut result, &serde_json::from_slice(body).map_err(invalid)?);
+        }
+        "application/json-patch+json" => json_patch(&mut result, serde_json::from_slice(body).map_err(invalid)?)?,
         _ => {
-            let refused = StatusError::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
-            return Err(StatusError { details: serde_json::json!({}), ..refused });
+            let rejected = StatusError::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
+            return Err(StatusError { details: serde_json::json!({}), ..rejected });
         }
     }
+    types::check(&result).map_err(|reason| {
+        StatusError::invalid("", "", "", &[Cause::invalid("patch", &String::from_utf8_lossy(body), &reason)])
+    })?;
     Ok(result)
 }
 
@@ -87,7 +89,8 @@ fn delete_primitives(list: Option<&mut Value>, deleted: &Value) {
 }
 
 fn merge_list(list: &mut Value, items: Vec<Value>, parent: &str, field: &str) {
-    if merges_primitives(field) {
+    // The only list of primitives that is merged.
+    if field == "finalizers" {
         let Value::Array(old) = list else { return };
         for item in items {
             if !old.contains(&item) {
@@ -96,12 +99,11 @@ fn merge_list(list: &mut Value, items: Vec<Value>, parent: &str, field: &str) {
         }
         return;
     }
-    let key = merge_key(parent, field);
-    let (Some(key), Value::Array(old)) = (key, &mut *list) else {
+    let (Some(key), Value::Array(old)) = (merge_key(parent, field), &mut *list) else {
         *list = Value::Array(items);
         return;
     };
-    if items.iter().any(|i| i.get("$patch").and_then(Value::as_str) == Some("replace")) {
+    if items.iter().any(|i| i["$patch"] == "replace") {
         *old = items.into_iter().filter(|i| i.get("$patch").is_none()).collect();
         return;
     }
@@ -116,7 +118,7 @@ fn merge_list(list: &mut Value, items: Vec<Value>, parent: &str, field: &str) {
 
 fn merge_item(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
     let at = list.iter().position(|o| o.get(key).is_some() && o.get(key) == item.get(key));
-    let deletes = item.get("$patch").and_then(Value::as_str) == Some("delete");
+    let deletes = item["$patch"] == "delete";
     match (at, deletes) {
         (Some(at), true) => {
             list.remove(at);
@@ -152,10 +154,9 @@ fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], before: &[Va
 }
 
 /// Applies an RFC 6902 patch atomically.
-fn json_patch(object: &mut Value, patch: &Value) -> Result<(), StatusError> {
-    let operations = patch.as_array().ok_or_else(|| StatusError::bad_request("invalid JSON patch"))?;
+fn json_patch(object: &mut Value, operations: Vec<Value>) -> Result<(), StatusError> {
     for operation in operations {
-        let done = match serde_json::from_value(operation.clone()) {
+        let done = match serde_json::from_value(operation) {
             // Unlike the RFC, the API server lets a test for null pass on a missing path. Acquiring a free lease
             // relies on that.
             Ok(json_patch::PatchOperation::Test(test)) => {

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
 
 use crate::sandbox::apiserver::error::StatusError;
 use crate::sandbox::apiserver::request::ApiRequest;
 use crate::sandbox::apiserver::selectors::{FieldSelector, LabelSelector};
 use crate::sandbox::apiserver::storage::Key;
+use crate::sandbox::object::{key_of, namespace_of};
 use crate::sandbox::state::SandboxState;
 
 /// A handler's result, before encoding.
@@ -22,7 +24,7 @@ pub(crate) enum Reply {
 pub(crate) struct WatchStart {
     pub version: u64,
     /// Objects to send as initial `ADDED` events.
-    pub first: Vec<Arc<Value>>,
+    pub initial_objects: Vec<Arc<Value>>,
     pub filter: Filter,
     pub timeout: Option<u64>,
     pub bookmarks: bool,
@@ -31,7 +33,6 @@ pub(crate) struct WatchStart {
 }
 
 /// The namespace and selectors of a list or watch.
-#[derive(Clone)]
 pub(crate) struct Filter {
     pub namespace: Option<String>,
     pub labels: LabelSelector,
@@ -51,8 +52,8 @@ impl Filter {
         })
     }
 
-    pub(crate) fn passes(&self, namespace: &str, object: &Value) -> bool {
-        self.namespace.as_deref().is_none_or(|ns| ns == namespace)
+    pub(crate) fn matches(&self, object: &Value) -> bool {
+        self.namespace.as_deref().is_none_or(|namespace| namespace == namespace_of(object))
             && self.labels.matches(object)
             && self.fields.matches(object)
     }
@@ -60,7 +61,7 @@ impl Filter {
 
 pub(crate) fn get(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let target = &req.target;
-    let object = state.store.get(target.kind.id, target.namespace_key(), target.name()).cloned();
+    let object = state.get(target.kind, &target.key());
     let object = object.ok_or_else(|| StatusError::not_found(target.kind, target.name()))?;
     if target.sub.as_deref() == Some("scale") {
         return Ok(Reply::Object { code: 200, object: Arc::new(super::scale::of(&object)) });
@@ -73,81 +74,62 @@ pub(crate) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Stat
     let id = req.target.kind.id;
     let limit = req.param("limit").and_then(|l| l.parse::<usize>().ok()).filter(|l| *l > 0);
     let mut version = state.store.version();
-    let mut rest: Box<dyn Iterator<Item = (&Key, &Arc<Value>)>> = state.store.list(id, filter.namespace.as_deref());
+    let mut rest: Box<dyn Iterator<Item = &Arc<Value>>> = Box::new(state.store.list(id, filter.namespace.as_deref()));
     if let Some(token) = req.param("continue") {
         let (token_version, key) = decode_token(token)?;
         state.store.check_version(id, token_version).map_err(|_| token_expired())?;
         version = token_version;
-        rest = state.store.after(id, &key);
+        rest = Box::new(state.store.after(id, key));
     }
-    let mut matching = rest.filter(|((ns, _), object)| filter.passes(ns, object));
-    let mut metadata = json!({});
-    let items: Vec<Arc<Value>> = match limit {
-        None => matching.map(|(_, object)| object.clone()).collect(),
-        Some(limit) => {
-            let page: Vec<(&Key, &Arc<Value>)> = matching.by_ref().take(limit).collect();
-            let remaining = matching.count();
-            if let Some((key, _)) = page.last().filter(|_| remaining > 0) {
-                metadata["continue"] = encode_token(version, key).into();
-                if filter.labels.is_everything() && filter.fields.is_everything() {
-                    metadata["remainingItemCount"] = remaining.into();
-                }
-            }
-            page.into_iter().map(|(_, object)| object.clone()).collect()
+    let mut matching = rest.filter(|object| filter.matches(object));
+    let items: Vec<Arc<Value>> = matching.by_ref().take(limit.unwrap_or(usize::MAX)).cloned().collect();
+    let remaining = matching.count();
+    let mut metadata = json!({"resourceVersion": version.to_string()});
+    if let Some(last) = items.last().filter(|_| remaining > 0) {
+        metadata["continue"] = encode_token(version, &key_of(last)).into();
+        if filter.labels.is_everything() && filter.fields.is_everything() {
+            metadata["remainingItemCount"] = remaining.into();
         }
-    };
-    metadata["resourceVersion"] = version.to_string().into();
+    }
     Ok(Reply::List { items, metadata })
 }
 
 fn encode_token(version: u64, key: &Key) -> String {
-    base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(json!([version, key.0, key.1]).to_string())
+    URL_SAFE_NO_PAD.encode(json!([version, key.namespace, key.name]).to_string())
 }
 
 fn decode_token(token: &str) -> Result<(u64, Key), StatusError> {
     let read = || -> Option<(u64, Key)> {
-        let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(token).ok()?;
+        let bytes = URL_SAFE_NO_PAD.decode(token).ok()?;
         let (version, namespace, name) = serde_json::from_slice(&bytes).ok()?;
-        Some((version, (namespace, name)))
+        Some((version, Key { namespace, name }))
     };
-    read().ok_or_else(|| {
-        StatusError::bad_request(
-            "invalid continue token: continue key is not valid: illegal base64 data at input byte 0",
-        )
-    })
+    let message = "invalid continue token: continue key is not valid: illegal base64 data at input byte 0";
+    read().ok_or_else(|| StatusError::bad_request(message))
 }
 
 fn token_expired() -> StatusError {
-    StatusError::new(
-        410,
-        "Expired",
-        "The provided continue parameter is too old to display a consistent list result. You must start a new list \
-         without the continue parameter.",
-    )
+    let message = "The provided continue parameter is too old to display a consistent list result. You must start a \
+        new list without the continue parameter.";
+    StatusError::new(410, "Expired", message)
 }
 
 pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let filter = Filter::of(req)?;
     let kind = req.target.kind;
-    let requested = req.param("resourceVersion").unwrap_or("");
-    let version: u64 = if requested.is_empty() {
-        0
-    } else {
-        requested
-            .parse()
-            .map_err(|_| StatusError::bad_request(format!("Invalid value: {requested:?}: strconv.ParseUint")))?
-    };
+    let requested = req.param("resourceVersion").unwrap_or("0");
+    let invalid = |_| StatusError::bad_request(format!("Invalid value: {requested:?}: strconv.ParseUint"));
+    let version: u64 = requested.parse().map_err(invalid)?;
     let send_initial_events = req.flag("sendInitialEvents");
-    let (version, first) = if version == 0 || send_initial_events {
+    let (version, initial_objects) = if version == 0 || send_initial_events {
         let objects = state.store.list(kind.id, filter.namespace.as_deref());
-        let first = objects.filter(|((ns, _), o)| filter.passes(ns, o)).map(|(_, o)| o.clone()).collect();
-        (state.store.version(), first)
+        (state.store.version(), objects.filter(|object| filter.matches(object)).cloned().collect())
     } else {
         (version, Vec::new())
     };
     Ok(Reply::Watch(WatchStart {
         version,
-        first,
+        initial_objects,
         filter,
         timeout: req.param("timeoutSeconds").and_then(|t| t.parse().ok()),
         bookmarks: req.flag("allowWatchBookmarks"),

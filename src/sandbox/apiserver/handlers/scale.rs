@@ -2,12 +2,13 @@
 
 use serde_json::{Value, json};
 
+use crate::sandbox::object::str_of;
+
 /// The Scale of a workload.
 pub(crate) fn of(object: &Value) -> Value {
     let meta = &object["metadata"];
     let labels = object["spec"]["selector"]["matchLabels"].as_object();
-    let selector: Vec<String> =
-        labels.into_iter().flatten().map(|(k, v)| format!("{k}={}", v.as_str().unwrap_or_default())).collect();
+    let selector: Vec<String> = labels.into_iter().flatten().map(|(k, v)| format!("{k}={}", str_of(v))).collect();
     json!({
         "kind": "Scale", "apiVersion": "autoscaling/v1",
         "metadata": {"name": meta["name"], "namespace": meta["namespace"], "uid": meta["uid"],

@@ -40,17 +40,8 @@ pub(crate) fn lines(
 ) -> impl Stream<Item = Bytes> + Send {
     let now = Instant::now();
     let deadline = now + start.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
-    let versions = shared.versions();
-    let watch = Watch {
-        shared,
-        kind,
-        format,
-        start,
-        versions,
-        deadline,
-        next_bookmark: now + BOOKMARK_INTERVAL,
-        has_ended: false,
-    };
+    let (versions, next_bookmark) = (shared.versions(), now + BOOKMARK_INTERVAL);
+    let watch = Watch { shared, kind, format, start, versions, deadline, next_bookmark, has_ended: false };
     stream::unfold(watch, |mut watch| async move {
         let chunk = watch.next().await?;
         Some((chunk, watch))
@@ -89,26 +80,23 @@ impl Watch {
     /// Encodes all pending events.
     fn read(&mut self) -> Vec<u8> {
         let mut chunk = Vec::new();
-        for object in std::mem::take(&mut self.start.first) {
+        for object in std::mem::take(&mut self.start.initial_objects) {
             self.write_event(&mut chunk, "ADDED", &object);
         }
         if std::mem::take(&mut self.start.initial_end) {
             chunk.extend(self.bookmark_line(true));
         }
-        let changes = self.shared.with_state(|state| {
-            let changes = state.store.since(self.kind.id, self.start.version);
-            (changes, state.store.version())
-        });
-        match changes {
+        let (id, version) = (self.kind.id, self.start.version);
+        match self.shared.with_state(|state| (state.store.since(id, version), state.store.version())) {
             (Ok(changes), newest) => {
                 for change in &changes {
                     self.write_change(&mut chunk, change);
                 }
                 self.start.version = newest;
             }
-            (Err(failure), _) => {
+            (Err(error), _) => {
                 self.has_ended = true;
-                Self::write_error(&mut chunk, &failure);
+                chunk.extend(error_line(&error).into_bytes());
             }
         }
         chunk
@@ -116,8 +104,8 @@ impl Watch {
 
     fn write_change(&self, chunk: &mut Vec<u8>, change: &Change) {
         let filter = &self.start.filter;
-        let matches_now = !change.deleted && filter.passes(&change.namespace, &change.object);
-        let matched_before = change.before.as_ref().is_some_and(|b| filter.passes(&change.namespace, b));
+        let matches_now = !change.deleted && filter.matches(&change.object);
+        let matched_before = change.before.as_ref().is_some_and(|b| filter.matches(b));
         match (matched_before, matches_now) {
             (false, true) => self.write_event(chunk, "ADDED", &change.object),
             (true, true) => self.write_event(chunk, "MODIFIED", &change.object),
@@ -133,11 +121,6 @@ impl Watch {
         chunk.extend_from_slice(b"}\n");
     }
 
-    fn write_error(chunk: &mut Vec<u8>, failure: &StatusError) {
-        let line = json!({"type": "ERROR", "object": failure.body()});
-        chunk.extend_from_slice(format!("{line}\n").as_bytes());
-    }
-
     fn bookmark_line(&self, initial: bool) -> Vec<u8> {
         let mut metadata = json!({"resourceVersion": self.start.version.to_string(), "creationTimestamp": null});
         if initial {
@@ -146,4 +129,9 @@ impl Watch {
         let object = json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": metadata});
         format!("{}\n", json!({"type": "BOOKMARK", "object": object})).into_bytes()
     }
+}
+
+/// The event that ends a watch with an error.
+pub(crate) fn error_line(error: &StatusError) -> String {
+    format!("{}\n", json!({"type": "ERROR", "object": error.body()}))
 }

@@ -6,19 +6,20 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::managed_fields::{self, FieldManagerWrite};
-use super::patch;
 use super::reads::Reply;
-use super::scale;
+use super::{patch, scale};
 use crate::sandbox::admission;
 use crate::sandbox::admission::policies;
 use crate::sandbox::apiserver::error::{Cause, StatusError};
 use crate::sandbox::apiserver::registry::{EVICTIONS, Kind, NAMESPACES, PODS, SERVICE_ACCOUNTS};
 use crate::sandbox::apiserver::request::ApiRequest;
 use crate::sandbox::apiserver::storage::Key;
-use crate::sandbox::state::{SandboxState, is_deleting};
-use crate::sandbox::validation::defaults;
-use crate::sandbox::validation::lifecycle;
-use crate::sandbox::validation::resize;
+use crate::sandbox::object::{
+    copy_field, generation_of, has_finalizers, is_deleting, items_of, name_of, namespace_of, remove_field, str_of,
+    uid_of,
+};
+use crate::sandbox::state::SandboxState;
+use crate::sandbox::validation::{defaults, lifecycle, resize, workloads};
 
 pub(crate) fn create(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let dry_run = req.dry_run("CreateOptions")?;
@@ -32,19 +33,18 @@ fn create_object(
     mut object: Value,
     dry_run: bool,
 ) -> Result<Arc<Value>, StatusError> {
-    let (kind, target) = (req.target.kind, &req.target);
+    let (kind, namespace) = (req.target.kind, req.target.namespace.as_deref().unwrap_or_default());
     object["kind"] = kind.kind.into();
     object["apiVersion"] = kind.api_version().into();
     let name = ensure_name(state, kind, &mut object)?;
     if kind.namespaced {
-        let namespace = target.namespace_key().to_owned();
         if object["metadata"]["namespace"].as_str().is_some_and(|ns| ns != namespace) {
             return Err(StatusError::bad_request(
                 "the namespace of the provided object does not match the namespace sent on the request",
             ));
         }
-        let Some(namespace_object) = state.get(&NAMESPACES, &(String::new(), namespace.clone())) else {
-            return Err(StatusError::not_found(&NAMESPACES, &namespace));
+        let Some(namespace_object) = state.get(&NAMESPACES, &Key::new("", namespace)) else {
+            return Err(StatusError::not_found(&NAMESPACES, namespace));
         };
         if is_deleting(&namespace_object) {
             let reason =
@@ -61,7 +61,7 @@ fn create_object(
         lifecycle::drop_responders(kind, &mut object);
     }
     defaults::apply(kind, &mut object)?;
-    defaults::check(kind, &object)?;
+    workloads::check(kind, &object)?;
     lifecycle::check(kind, None, None, &object, state.clock.wall())?;
     init_metadata(state, kind, &mut object);
     if kind.plural == "pods" {
@@ -69,7 +69,7 @@ fn create_object(
         admission::check_new_pod(state, &object)?;
     }
     update_managed_fields(state, req, None, &mut object);
-    if state.get(kind, &(target.namespace_key().to_owned(), name.clone())).is_some() {
+    if state.get(kind, &Key::new(namespace, &name)).is_some() {
         return Err(StatusError::already_exists(kind, &name));
     }
     if dry_run {
@@ -106,14 +106,7 @@ fn ensure_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Res
         let cause = Cause::required("metadata.name", "name or generateName is required");
         return Err(StatusError::invalid(kind.group, kind.kind, "", &[cause]));
     };
-    let prefix = prefix.to_owned();
-    let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-    let name = loop {
-        let name = format!("{prefix}{}", state.ids.suffix());
-        if state.store.get(kind.id, &namespace, &name).is_none() {
-            break name;
-        }
-    };
+    let name = state.generate_name(kind, namespace_of(object), prefix);
     object["metadata"]["name"] = name.clone().into();
     Ok(name)
 }
@@ -121,9 +114,9 @@ fn ensure_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Res
 fn init_metadata(state: &mut SandboxState, kind: &Kind, object: &mut Value) {
     let metadata = &mut object["metadata"];
     metadata["uid"] = state.ids.uid().into();
-    metadata["creationTimestamp"] = state.clock.stamp().into();
+    metadata["creationTimestamp"] = state.clock.timestamp().into();
     for field in ["deletionTimestamp", "deletionGracePeriodSeconds", "resourceVersion", "managedFields"] {
-        metadata.as_object_mut().map(|m| m.remove(field));
+        remove_field(metadata, field);
     }
     if kind.has_generation {
         metadata["generation"] = 1.into();
@@ -140,23 +133,22 @@ pub(crate) fn update(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
     let dry_run = req.dry_run("UpdateOptions")?;
     let written = req.object()?;
     let kind = req.target.kind;
-    let key = key(req);
-    let old = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.1))?;
-    if written["metadata"]["name"].as_str().is_some_and(|n| n != key.1) {
+    let key = req.target.key();
+    let old = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.name))?;
+    if written["metadata"]["name"].as_str().is_some_and(|n| n != key.name) {
         let reason = "the name of the object does not match the name on the URL";
-        return Err(StatusError::bad_request(format!("{reason} ({})", key.1)));
+        return Err(StatusError::bad_request(format!("{reason} ({})", key.name)));
     }
-    let uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
-    if let Some(uid) = uid.filter(|uid| old["metadata"]["uid"] != **uid) {
+    if let Some(uid) = changed_uid(&old, &written) {
         let reason = format!(
             "StorageError: invalid object, Code: 4, Key: /registry/{}/{}/{}, ResourceVersion: 0, AdditionalErrorMsg: \
              Precondition failed: UID in precondition: {uid}, UID in object meta: {}",
             kind.plural,
-            key.0,
-            key.1,
-            old["metadata"]["uid"].as_str().unwrap_or_default()
+            key.namespace,
+            key.name,
+            uid_of(&old)
         );
-        return Err(StatusError::conflict(kind, &key.1, &reason));
+        return Err(StatusError::conflict(kind, &key.name, &reason));
     }
     commit_update(state, req, &old, written, dry_run)
 }
@@ -164,7 +156,7 @@ pub(crate) fn update(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
 pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
     let dry_run = req.dry_run("PatchOptions")?;
     let kind = req.target.kind;
-    let key = key(req);
+    let key = req.target.key();
     let applying = req.is_apply();
     if applying && req.param("fieldManager").is_none() {
         let cause = Cause::required("fieldManager", "is required for apply patch");
@@ -172,25 +164,25 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
     }
     let Some(old) = state.get(kind, &key) else {
         if applying && req.target.sub.is_none() {
-            let written = crate::sandbox::apiserver::request::parse("yaml", &req.body)?;
+            let written = req.object()?;
             if let Some(uid) = written["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
                 let reason = "and no existing object was found";
                 let reason = format!("uid mismatch: the provided object specified uid {uid}, {reason}");
-                return Err(StatusError::conflict(kind, &key.1, &reason));
+                return Err(StatusError::conflict(kind, &key.name, &reason));
             }
             let object = create_object(state, req, written, dry_run)?;
             return Ok(Reply::Object { code: 201, object });
         }
-        return Err(StatusError::not_found(kind, &key.1));
+        return Err(StatusError::not_found(kind, &key.name));
     };
     let scaling = req.target.sub.as_deref() == Some("scale");
     let base = if scaling { scale::of(&old) } else { (*old).clone() };
     let patched = if applying {
         let mut merged = base;
-        let mut applied = crate::sandbox::apiserver::request::parse("yaml", &req.body)?;
-        applied["metadata"].as_object_mut().map(|m| m.remove("managedFields"));
+        let mut applied = req.object()?;
+        remove_field(&mut applied["metadata"], "managedFields");
         if lifecycle::is_lifecycle_kind(kind) {
-            lifecycle::whole_seconds(&mut applied["status"]);
+            lifecycle::truncate_timestamps(&mut applied["status"]);
             merged = managed_fields::apply(&merged, &applied, &writer(state, req), req.flag("force"))?;
             applied = json!({"metadata": {"uid": applied["metadata"]["uid"],
                 "resourceVersion": applied["metadata"]["resourceVersion"]}});
@@ -201,10 +193,6 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         patch::apply(req.media_type(), &base, &req.body)?
     };
     commit_update(state, req, &old, patched, dry_run)
-}
-
-fn key(req: &ApiRequest) -> Key {
-    (req.target.namespace_key().to_owned(), req.target.name().to_owned())
 }
 
 /// The update path shared by PUT and PATCH.
@@ -218,12 +206,11 @@ fn commit_update(
     let kind = req.target.kind;
     let name = req.target.name();
     let sub = req.target.sub.as_deref();
-    let version = written["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+    let version = str_of(&written["metadata"]["resourceVersion"]);
     if !version.is_empty() && old["metadata"]["resourceVersion"] != version {
         return Err(StatusError::modified(kind, name));
     }
-    let new_uid = written["metadata"]["uid"].as_str().filter(|u| !u.is_empty());
-    if let Some(uid) = new_uid.filter(|uid| old["metadata"]["uid"] != **uid) {
+    if let Some(uid) = changed_uid(old, &written) {
         let mut cause = Cause::invalid("metadata.uid", uid, "field is immutable");
         if state.minor() >= 38 && kind.kind == "Pod" {
             "Invalid value: null: field is immutable".clone_into(&mut cause.message);
@@ -234,21 +221,20 @@ fn commit_update(
     if let Some(floor) = state.rules.of(old).cpu_floor.filter(|_| sub == Some("resize")) {
         admission::raise_cpu(&mut written, floor);
     }
-    let mut new = apply_update_strategy(kind, sub, old, written, req, state.minor())?;
+    let mut new = apply_update_strategy(req, old, written, state.minor())?;
     lifecycle::check(kind, sub, Some(old), &new, state.clock.wall())?;
     if lifecycle::is_lifecycle_kind(kind) && req.is_apply() {
         new["metadata"]["managedFields"] = merged_ownership;
     }
     if sub.is_none() && kind.group == "apps" {
         policies::on_update(&state.policies, kind, old, &mut new);
-        defaults::check(kind, &new)?;
+        workloads::check(kind, &new)?;
     }
-    if sub == Some("resize") && spec_changed(old, &new) {
+    if sub == Some("resize") && new["spec"] != old["spec"] {
         admission::check_resize(state, old, &new)?;
     }
     if kind.has_generation && sub != Some("status") && new["spec"] != old["spec"] {
-        let generation = old["metadata"]["generation"].as_i64().unwrap_or(0) + 1;
-        new["metadata"]["generation"] = generation.into();
+        new["metadata"]["generation"] = (generation_of(old) + 1).into();
     }
     if new == **old {
         return Ok(reply(sub, old.clone()));
@@ -257,20 +243,16 @@ fn commit_update(
     if dry_run {
         return Ok(reply(sub, Arc::new(new)));
     }
-    let finalizers = new["metadata"]["finalizers"].as_array().map_or(0, Vec::len);
     let stored = state.put(kind, new);
-    if crate::sandbox::state::is_deleting(&stored)
-        && finalizers == 0
-        && kind.plural != "pods"
-        && kind.plural != "namespaces"
-    {
-        state.remove(kind, &key(req));
+    if is_deleting(&stored) && !has_finalizers(&stored) && !matches!(kind.plural, "pods" | "namespaces") {
+        state.remove(kind, &req.target.key());
     }
     Ok(reply(sub, stored))
 }
 
-fn spec_changed(old: &Value, new: &Value) -> bool {
-    old["spec"] != new["spec"]
+/// The written UID, if it is set and differs from the stored one.
+fn changed_uid<'a>(old: &Value, written: &'a Value) -> Option<&'a str> {
+    Some(uid_of(written)).filter(|uid| !uid.is_empty() && *uid != uid_of(old))
 }
 
 fn reply(sub: Option<&str>, object: Arc<Value>) -> Reply {
@@ -279,20 +261,14 @@ fn reply(sub: Option<&str>, object: Arc<Value>) -> Reply {
 }
 
 /// The update strategy: which parts of a written object the resource or subresource accepts.
-fn apply_update_strategy(
-    kind: &Kind,
-    sub: Option<&str>,
-    old: &Value,
-    mut written: Value,
-    req: &ApiRequest,
-    minor: u32,
-) -> Result<Value, StatusError> {
-    match sub {
+fn apply_update_strategy(req: &ApiRequest, old: &Value, mut written: Value, minor: u32) -> Result<Value, StatusError> {
+    let kind = req.target.kind;
+    match req.target.sub.as_deref() {
         Some("status") => {
             let mut new = old.clone();
             new["status"] = written["status"].take();
             if lifecycle::is_lifecycle_kind(kind) {
-                lifecycle::whole_seconds(&mut new["status"]);
+                lifecycle::truncate_timestamps(&mut new["status"]);
             }
             Ok(new)
         }
@@ -314,15 +290,10 @@ fn apply_update_strategy(
         _ => {
             decode(kind, &mut written, req)?;
             if kind.has_status() && kind.plural != "nodes" {
-                match old.get("status") {
-                    Some(status) => written["status"] = status.clone(),
-                    None => {
-                        written.as_object_mut().map(|o| o.remove("status"));
-                    }
-                }
+                copy_field(old, &mut written, "status");
             }
             let new = restore_metadata(kind, old, written);
-            defaults::check(kind, &new)?;
+            workloads::check(kind, &new)?;
             check_immutable_fields(kind, old, &new)?;
             Ok(new)
         }
@@ -331,17 +302,17 @@ fn apply_update_strategy(
 
 /// Defaults and canonicalizes a written object. As on a real server, the error quotes the patch.
 fn decode(kind: &Kind, written: &mut Value, req: &ApiRequest) -> Result<(), StatusError> {
-    defaults::apply(kind, written).map_err(|mut failure| {
+    defaults::apply(kind, written).map_err(|mut error| {
         if req.method == http::Method::PATCH
             && let Ok(patch) = serde_json::from_slice::<Value>(&req.body)
         {
             let printed = go_map(&patch);
-            let cause = failure.details["causes"][0]["message"].as_str().unwrap_or_default().to_owned();
+            let cause = error.details["causes"][0]["message"].as_str().unwrap_or_default().to_owned();
             let message = cause.split_once("\": ").map_or(cause.as_str(), |(_, s)| s).to_owned();
-            failure = StatusError::invalid("", "", "", &[Cause::invalid("patch", &printed, &message)]);
-            failure.details = json!({"causes": failure.details["causes"]});
+            error = StatusError::invalid("", "", "", &[Cause::invalid("patch", &printed, &message)]);
+            error.details = json!({"causes": error.details["causes"]});
         }
-        failure
+        error
     })
 }
 
@@ -375,12 +346,7 @@ fn restore_metadata(kind: &Kind, old: &Value, mut new: Value) -> Value {
         "resourceVersion",
         "managedFields",
     ] {
-        match old["metadata"].get(field) {
-            Some(value) => new["metadata"][field] = value.clone(),
-            None => {
-                new["metadata"].as_object_mut().map(|m| m.remove(field));
-            }
-        }
+        copy_field(&old["metadata"], &mut new["metadata"], field);
     }
     new
 }
@@ -390,17 +356,17 @@ const POD_UPDATE_FORBIDDEN: &str = "pod updates may not change fields other than
     tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
 fn check_immutable_fields(kind: &Kind, old: &Value, new: &Value) -> Result<(), StatusError> {
-    let name = old["metadata"]["name"].as_str().unwrap_or_default();
+    let name = name_of(old);
     if kind.id == PODS.id {
         let masked = |pod: &Value| {
             let mut spec = pod["spec"].clone();
             for field in ["containers", "initContainers"] {
                 for container in spec[field].as_array_mut().into_iter().flatten() {
-                    container.as_object_mut().map(|c| c.remove("image"));
+                    remove_field(container, "image");
                 }
             }
             for field in ["activeDeadlineSeconds", "tolerations", "terminationGracePeriodSeconds"] {
-                spec.as_object_mut().map(|s| s.remove(field));
+                remove_field(&mut spec, field);
             }
             spec
         };
@@ -419,7 +385,7 @@ fn writer(state: &SandboxState, req: &ApiRequest) -> FieldManagerWrite {
     let subresource = req.target.sub.clone().filter(|sub| sub != "scale");
     let operation = if req.is_apply() { "Apply" } else { "Update" };
     let api_version = req.target.kind.api_version();
-    FieldManagerWrite { manager: req.manager(), operation, subresource, api_version, time: state.clock.stamp() }
+    FieldManagerWrite { manager: req.manager(), operation, subresource, api_version, time: state.clock.timestamp() }
 }
 
 /// Updates `managedFields`. Field ownership is only tracked for the lifecycle API.
@@ -434,14 +400,12 @@ fn update_managed_fields(state: &SandboxState, req: &ApiRequest, old: Option<&Va
     }
     let mut entry = writer.entry();
     entry["fieldsV1"] = json!({});
-    if !object["metadata"]["managedFields"].is_array() {
-        object["metadata"]["managedFields"] = json!([]);
-    }
-    let Some(list) = object["metadata"]["managedFields"].as_array_mut() else { return };
+    let mut list = items_of(&object["metadata"]["managedFields"]).to_vec();
     list.retain(|e| {
         e["manager"] != entry["manager"]
             || e["operation"] != entry["operation"]
             || e.get("subresource") != entry.get("subresource")
     });
     list.push(entry);
+    object["metadata"]["managedFields"] = list.into();
 }

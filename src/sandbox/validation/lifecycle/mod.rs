@@ -3,15 +3,21 @@
 
 mod status;
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use serde_json::Value;
 
 pub(crate) use self::status::in_activation_order;
 use crate::sandbox::apiserver::error::{Cause, StatusError};
 use crate::sandbox::apiserver::registry::{EVICTION_REQUESTS, EVICTIONS, Kind};
+use crate::sandbox::object::{name_of, time_of};
 
 /// Name and priority of the built-in responder.
 pub(crate) const EVICTOR: (&str, i64) = ("imperative-eviction.k8s.io/evictor", 100);
+
+/// How long an active responder may go without a heartbeat before it is interrupted.
+pub(crate) const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 
 /// Whether a resource belongs to this API.
 pub(crate) fn is_lifecycle_kind(kind: &Kind) -> bool {
@@ -43,23 +49,23 @@ pub(crate) fn check(
         (_, Some(old)) => check_spec_update(kind, &old["spec"], &new["spec"]),
         (_, None) => check_new_spec(kind, &new["spec"]),
     };
-    let name = new["metadata"]["name"].as_str().unwrap_or_default();
+    let name = name_of(new);
     if causes.is_empty() { Ok(()) } else { Err(StatusError::invalid(kind.group, kind.kind, name, &causes)) }
 }
 
 /// Truncates a status's timestamps to seconds, as they are stored.
-pub(crate) fn whole_seconds(status: &mut Value) {
+pub(crate) fn truncate_timestamps(status: &mut Value) {
     match status {
         Value::Object(map) => {
             for (key, value) in map.iter_mut() {
-                let time = value.as_str().filter(|_| key.ends_with("Time")).and_then(|t| t.parse::<Timestamp>().ok());
+                let time = time_of(value).filter(|_| key.ends_with("Time"));
                 match time.and_then(|time| Timestamp::from_second(time.as_second()).ok()) {
                     Some(time) => *value = time.to_string().into(),
-                    None => whole_seconds(value),
+                    None => truncate_timestamps(value),
                 }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(whole_seconds),
+        Value::Array(items) => items.iter_mut().for_each(truncate_timestamps),
         _ => {}
     }
 }
@@ -69,7 +75,7 @@ fn check_spec_update(kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes: Vec<Cause> = immutable
         .iter()
         .filter(|field| old[**field] != new[**field])
-        .map(|field| invalid(format!("spec.{field}"), "null", "field is immutable"))
+        .map(|field| Cause::invalid_unquoted(format!("spec.{field}"), "null", "field is immutable"))
         .collect();
     if kind.id == EVICTION_REQUESTS.id {
         causes.extend(one_of("spec.intent", &new["intent"], &["Eviction", "Withdrawn"]));
@@ -82,12 +88,12 @@ fn check_new_spec(kind: &Kind, spec: &Value) -> Vec<Cause> {
     let pod = &spec["target"]["pod"];
     if pod.is_object() {
         let at = |field: &str| format!("spec.target.pod.{field}");
-        match text(&pod["name"]) {
+        match non_empty(&pod["name"]) {
             None => causes.push(Cause::required(at("name"), "")),
             Some(name) if !is_subdomain(name) => causes.push(Cause::invalid(at("name"), name, SUBDOMAIN)),
             Some(_) => {}
         }
-        match text(&pod["uid"]) {
+        match non_empty(&pod["uid"]) {
             None => causes.push(Cause::required(at("uid"), "")),
             Some(uid) if !is_uid(uid) => {
                 causes.push(Cause::invalid(at("uid"), uid, "must be a lowercase UUID in 8-4-4-4-12 format"));
@@ -123,10 +129,10 @@ pub(crate) fn check_pod_responders(spec: &Value, path: &str) -> Vec<Cause> {
         let field = format!("{at}.priority");
         match responder["priority"].as_i64() {
             None => causes.push(Cause::required(field, "")),
-            Some(low @ ..0) => causes.push(invalid(field, &low.to_string(), "must be greater than or equal to 0")),
-            Some(low @ 0..1000) => causes.push(invalid(field, &low.to_string(), RESERVED_PRIORITY)),
+            Some(low @ ..0) => causes.push(Cause::invalid_unquoted(field, low, "must be greater than or equal to 0")),
+            Some(low @ 0..1000) => causes.push(Cause::invalid_unquoted(field, low, RESERVED_PRIORITY)),
             Some(high @ 100_001..) => {
-                causes.push(invalid(field, &high.to_string(), "must be less than or equal to 100000"));
+                causes.push(Cause::invalid_unquoted(field, high, "must be less than or equal to 100000"));
             }
             Some(_) => {}
         }
@@ -142,7 +148,7 @@ const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower ca
 
 /// Validates a third-party requester or responder name: `DOMAIN/KEY`.
 fn check_third_party_name(field: &str, name: &Value) -> Option<Cause> {
-    let Some(name) = text(name) else { return Some(Cause::required(field, "")) };
+    let Some(name) = non_empty(name) else { return Some(Cause::required(field, "")) };
     let reason = match name.split_once('/') {
         None => "must include a prefix (e.g. 'example.com/key')".to_owned(),
         Some((domain, _)) if !is_subdomain(domain) => format!("prefix part {SUBDOMAIN}"),
@@ -171,17 +177,12 @@ fn is_uid(text: &str) -> bool {
     parts == [8, 4, 4, 4, 12] && text.chars().all(|c| matches!(c, '0'..='9' | 'a'..='f' | '-'))
 }
 
-fn text(value: &Value) -> Option<&str> {
+fn non_empty(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
 }
 
-/// An `Invalid value` cause with an unquoted value.
-fn invalid(field: impl Into<String>, value: &str, detail: &str) -> Cause {
-    Cause { reason: "FieldValueInvalid", message: format!("Invalid value: {value}: {detail}"), field: field.into() }
-}
-
 fn one_of(field: &str, value: &Value, allowed: &[&str]) -> Option<Cause> {
-    let Some(value) = text(value) else { return Some(Cause::required(field, "")) };
+    let Some(value) = non_empty(value) else { return Some(Cause::required(field, "")) };
     if allowed.contains(&value) {
         return None;
     }

@@ -7,11 +7,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{EVICTOR, RESERVED_PRIORITY, invalid, one_of, text};
+use super::{EVICTOR, HEARTBEAT_DEADLINE, RESERVED_PRIORITY, non_empty, one_of};
 use crate::sandbox::apiserver::error::Cause;
+use crate::sandbox::object::{items_of, str_of, time_of};
 
-/// How long an active responder may go without a heartbeat.
-const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);
 /// Allowed clock skew.
 const SKEW: Duration = Duration::from_secs(30);
 /// Upper bound of `expectedCompletionTime`, from now.
@@ -29,13 +28,13 @@ pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause
     let mut causes = Vec::new();
     let mut is_final = false;
     for kind in ["Failed", "TargetEvicted"] {
-        let [before, after] = [old, new].map(|status| condition(status, kind));
+        let [before, after] = [old, new].map(|status| status_condition(status, kind));
         let was_true = before.is_some_and(|c| c["status"] == "True");
         let is_preserved =
             after.is_some_and(|a| a["status"] != "False" && before.is_some_and(|b| b["reason"] == a["reason"]));
         if was_true && !is_preserved {
             let detail = format!("{kind} condition status cannot be reverted");
-            causes.push(invalid("status.conditions", &format_conditions(new), &detail));
+            causes.push(Cause::invalid_unquoted("status.conditions", format_conditions(new), &detail));
         }
         is_final |= (was_true && !is_preserved) || after.is_some_and(|c| c["status"] == "True");
     }
@@ -43,7 +42,7 @@ pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause
     causes.extend(check_reports(old, new, now));
     causes.extend(check_generation(old, new));
     causes.extend(check_conditions(new));
-    for (index, requester) in items(new, "requesters").iter().enumerate() {
+    for (index, requester) in items_of(&new["requesters"]).iter().enumerate() {
         let field = format!("status.requesters[{index}].intent");
         causes.extend(one_of(&field, &requester["intent"], &["Eviction", "Withdrawn"]));
     }
@@ -51,29 +50,25 @@ pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause
     causes
 }
 
-fn items<'a>(status: &'a Value, field: &str) -> &'a [Value] {
-    status[field].as_array().map_or(&[], Vec::as_slice)
-}
-
 fn find_by_name<'a>(list: &'a [Value], name: &Value) -> Option<&'a Value> {
     list.iter().find(|item| item["name"] == *name)
 }
 
-fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
-    items(status, "conditions").iter().find(|c| c["type"] == kind)
+fn status_condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
+    items_of(&status["conditions"]).iter().find(|c| c["type"] == kind)
 }
 
 fn check_generation(old: &Value, new: &Value) -> Vec<Cause> {
     const FIELD: &str = "status.observedGeneration";
     let mut causes = Vec::new();
     match (old["observedGeneration"].as_i64(), new["observedGeneration"].as_i64()) {
-        (Some(_), None) => causes.push(invalid(FIELD, "null", "field cannot be cleared once set")),
+        (Some(_), None) => causes.push(Cause::invalid_unquoted(FIELD, "null", "field cannot be cleared once set")),
         (before, Some(after)) => {
             if after < 1 {
-                causes.push(invalid(FIELD, &after.to_string(), "must be greater than or equal to 1"));
+                causes.push(Cause::invalid_unquoted(FIELD, after, "must be greater than or equal to 1"));
             }
             if let Some(before) = before.filter(|before| after < *before) {
-                causes.push(invalid(FIELD, &after.to_string(), &format!("may not be decreased from {before}")));
+                causes.push(Cause::invalid_unquoted(FIELD, after, &format!("may not be decreased from {before}")));
             }
         }
         (None, None) => {}
@@ -83,11 +78,11 @@ fn check_generation(old: &Value, new: &Value) -> Vec<Cause> {
 
 fn check_conditions(new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
-    for (index, condition) in items(new, "conditions").iter().enumerate() {
+    for (index, condition) in items_of(&new["conditions"]).iter().enumerate() {
         let at = |field: &str| format!("status.conditions[{index}].{field}");
         causes.extend(one_of(&at("status"), &condition["status"], &["False", "True", "Unknown"]));
         for field in ["lastTransitionTime", "reason"] {
-            if text(&condition[field]).is_none() {
+            if non_empty(&condition[field]).is_none() {
                 causes.push(Cause::required(at(field), ""));
             }
         }
@@ -99,7 +94,7 @@ fn check_conditions(new: &Value) -> Vec<Cause> {
 pub(crate) fn in_activation_order(responders: &[Value]) -> Vec<&Value> {
     let mut sorted: Vec<&Value> = responders.iter().collect();
     sorted.sort_by_key(|responder| {
-        let name = responder["name"].as_str().unwrap_or_default();
+        let name = str_of(&responder["name"]);
         let (domain, key) = name.split_once('/').unwrap_or((name, ""));
         let labels: Vec<&str> = domain.rsplit('.').collect();
         (Reverse(responder["priority"].as_i64()), labels, key)
@@ -144,17 +139,14 @@ impl ResponderTransition<'_> {
 
 fn check_target_responders(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Cause> {
     const FIELD: &str = "status.targetResponders";
-    let (before, after) = (items(old, "targetResponders"), items(new, "targetResponders"));
-    let display = || match after {
-        [] => "null".to_owned(),
-        list => format!("[{}]", list.iter().map(format_target).collect::<Vec<_>>().join(",")),
-    };
+    let (before, after) = (items_of(&old["targetResponders"]), items_of(&new["targetResponders"]));
+    let display = || format_list(after, format_target);
     if !before.is_empty() {
         if before.len() != after.len() {
-            return vec![invalid(FIELD, &display(), "must preserve the same length and the same keys")];
+            return vec![Cause::invalid_unquoted(FIELD, display(), "must preserve the same length and the same keys")];
         }
         if before.iter().any(|responder| find_by_name(after, &responder["name"]).is_none()) {
-            return vec![invalid(FIELD, &display(), "must preserve the same keys")];
+            return vec![Cause::invalid_unquoted(FIELD, display(), "must preserve the same keys")];
         }
     }
     let (sorted, before) = (in_activation_order(after), in_activation_order(before));
@@ -164,15 +156,9 @@ fn check_target_responders(old: &Value, new: &Value, is_final: bool, now: Timest
     let mut causes = Vec::new();
     for (rank, responder) in sorted.into_iter().enumerate() {
         let position = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(rank);
-        let report = find_by_name(items(new, "responders"), &responder["name"]);
-        causes.extend(check_target_responder(
-            responder,
-            &format!("{FIELD}[{position}]"),
-            report,
-            &transition.allowed(rank),
-            is_final,
-            now,
-        ));
+        let report = find_by_name(items_of(&new["responders"]), &responder["name"]);
+        let at = format!("{FIELD}[{position}]");
+        causes.extend(check_target_responder(responder, &at, report, &transition.allowed(rank), is_final, now));
     }
     causes
 }
@@ -185,29 +171,30 @@ fn check_target_responder(
     is_final: bool,
     now: Timestamp,
 ) -> Vec<Cause> {
-    let name = responder["name"].as_str().unwrap_or_default();
+    let name = str_of(&responder["name"]);
     let Some(report) = report else {
         let detail = format!("{name:?} has to be tracked in status.responders first");
-        return vec![invalid(at, &format_target(responder), &detail)];
+        return vec![Cause::invalid_unquoted(at, format_target(responder), &detail)];
     };
     let mut causes = Vec::new();
     if let Some(priority) = responder["priority"].as_i64() {
-        let mut reject = |reason: &str| causes.push(invalid(format!("{at}.priority"), &priority.to_string(), reason));
+        let mut reject =
+            |reason: &str| causes.push(Cause::invalid_unquoted(format!("{at}.priority"), priority, reason));
         if name == EVICTOR.0 && priority != EVICTOR.1 {
             reject("core k8s responder is expected to have priority: 100");
         } else if name != EVICTOR.0 && (0..1000).contains(&priority) {
             reject(RESERVED_PRIORITY);
         }
     }
-    let state = responder["state"].as_str().unwrap_or_default();
+    let state = str_of(&responder["state"]);
     let field = format!("{at}.state");
     if !allowed.contains(&state) {
         let detail = format!("must be one of: {}, because {because}", allowed.join(", "));
         causes.push(Cause::invalid(field, state, &detail));
         return causes;
     }
-    let completed_at = time(report, "completionTime");
-    let last_seen = time(report, "startTime").map(|start| time(report, "heartbeatTime").unwrap_or(start));
+    let completed_at = time_of(&report["completionTime"]);
+    let last_seen = time_of(&report["startTime"]).map(|start| time_of(&report["heartbeatTime"]).unwrap_or(start));
     if state != "Active"
         && completed_at.is_none()
         && !is_final
@@ -226,25 +213,26 @@ fn check_target_responder(
 
 fn check_reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
     const FIELD: &str = "status.responders";
-    let (targets, after) = (items(new, "targetResponders"), items(new, "responders"));
-    let display = || match after {
-        [] => "null".to_owned(),
-        list => format!("[{}]", list.iter().map(format_report).collect::<Vec<_>>().join(",")),
-    };
+    let (targets, after) = (items_of(&new["targetResponders"]), items_of(&new["responders"]));
+    let display = || format_list(after, format_report);
     if targets.len() != after.len() {
         let detail = "must be the same length as status.targetResponders and contain the same keys";
-        return vec![invalid(FIELD, &display(), detail)];
+        return vec![Cause::invalid_unquoted(FIELD, display(), detail)];
     }
     if targets.iter().any(|target| find_by_name(after, &target["name"]).is_none()) {
-        return vec![invalid(FIELD, &display(), "must contain the same keys as status.targetResponders")];
+        return vec![Cause::invalid_unquoted(
+            FIELD,
+            display(),
+            "must contain the same keys as status.targetResponders",
+        )];
     }
     let mut causes = Vec::new();
     for (index, report) in after.iter().enumerate() {
         let at = format!("{FIELD}[{index}]");
         let active = find_by_name(targets, &report["name"]).is_some_and(|target| target["state"] == "Active");
-        let before = find_by_name(items(old, "responders"), &report["name"]);
+        let before = find_by_name(items_of(&old["responders"]), &report["name"]);
         if !active && before.is_some_and(|before| before != report) {
-            causes.push(invalid(at, &format_report(report), "field is immutable"));
+            causes.push(Cause::invalid_unquoted(at, format_report(report), "field is immutable"));
         } else {
             causes.extend(check_timestamps(before.unwrap_or(&Value::Null), report, active, &at, now));
         }
@@ -252,20 +240,16 @@ fn check_reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
     causes
 }
 
-fn time(report: &Value, field: &str) -> Option<Timestamp> {
-    report[field].as_str()?.parse().ok()
-}
-
 /// Validates a responder's timestamps.
 fn check_timestamps(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Vec<Cause> {
-    let start = time(new, "startTime");
+    let start = time_of(&new["startTime"]);
     let is_near = |time: Timestamp| time > now - SKEW && time < now + SKEW;
     let mut causes = Vec::new();
-    if start.is_none() && active && time(old, "startTime").is_none() {
+    if start.is_none() && active && time_of(&old["startTime"]).is_none() {
         causes.push(Cause::required(format!("{at}.startTime"), "is required for an active responder"));
     }
     for field in ["startTime", "heartbeatTime", "expectedCompletionTime", "completionTime"] {
-        let (before, after) = (time(old, field), time(new, field));
+        let (before, after) = (time_of(&old[field]), time_of(&new[field]));
         let path = format!("{at}.{field}");
         if field == "heartbeatTime" && before.is_some() && after.is_none() {
             causes.push(Cause::required(path, "is required once set"));
@@ -289,7 +273,7 @@ fn check_timestamps(old: &Value, new: &Value, active: bool, at: &str, now: Times
             _ if is_near(after) => continue,
             _ => "must be set to the present time".to_owned(),
         };
-        causes.push(Cause::invalid(path, new[field].as_str().unwrap_or_default(), &reason));
+        causes.push(Cause::invalid(path, str_of(&new[field]), &reason));
     }
     causes
 }
@@ -300,36 +284,41 @@ fn check_fields(old: &Value, new: &Value) -> Vec<Cause> {
     let mut check_set_once = |before: &Value, after: &Value, field: String| {
         if !before.is_null() && before != after {
             let action = if after.is_null() { "cleared" } else { "modified" };
-            causes.push(invalid(field, "null", &format!("field cannot be {action} once set")));
+            causes.push(Cause::invalid_unquoted(field, "null", &format!("field cannot be {action} once set")));
         }
     };
-    for (index, target) in items(new, "targetResponders").iter().enumerate() {
-        let before = find_by_name(items(old, "targetResponders"), &target["name"]).unwrap_or(&Value::Null);
+    for (index, target) in items_of(&new["targetResponders"]).iter().enumerate() {
+        let before = find_by_name(items_of(&old["targetResponders"]), &target["name"]).unwrap_or(&Value::Null);
         check_set_once(&before["priority"], &target["priority"], format!("status.targetResponders[{index}].priority"));
     }
-    for (index, report) in items(new, "responders").iter().enumerate() {
-        let before = find_by_name(items(old, "responders"), &report["name"]).unwrap_or(&Value::Null);
+    for (index, report) in items_of(&new["responders"]).iter().enumerate() {
+        let before = find_by_name(items_of(&old["responders"]), &report["name"]).unwrap_or(&Value::Null);
         for field in ["startTime", "completionTime"] {
             check_set_once(&before[field], &report[field], format!("status.responders[{index}].{field}"));
         }
     }
-    for (index, target) in items(new, "targetResponders").iter().enumerate() {
+    for (index, target) in items_of(&new["targetResponders"]).iter().enumerate() {
         if target["priority"].is_null() {
             causes.push(Cause::required(format!("status.targetResponders[{index}].priority"), ""));
         }
         causes.extend(one_of(&format!("status.targetResponders[{index}].state"), &target["state"], &STATES));
     }
-    for (index, report) in items(new, "responders").iter().enumerate() {
+    for (index, report) in items_of(&new["responders"]).iter().enumerate() {
         if report["message"].as_str().is_some_and(|message| message.chars().count() > 4000) {
             let message = "Too long: may not be more than 4000 characters".to_owned();
-            causes.push(Cause {
-                reason: "FieldValueTooLong",
-                message,
-                field: format!("status.responders[{index}].message"),
-            });
+            let field = format!("status.responders[{index}].message");
+            causes.push(Cause { reason: "FieldValueTooLong", message, field });
         }
     }
     causes
+}
+
+/// A list as Go's JSON encoder prints it.
+fn format_list(list: &[Value], format_item: fn(&Value) -> String) -> String {
+    if list.is_empty() {
+        return "null".to_owned();
+    }
+    format!("[{}]", list.iter().map(format_item).collect::<Vec<_>>().join(","))
 }
 
 fn format_target(target: &Value) -> String {
@@ -355,5 +344,5 @@ fn format_conditions(status: &Value) -> String {
             c["type"], c["status"], c["lastTransitionTime"], c["reason"], c["message"]
         )
     };
-    format!("[{}]", items(status, "conditions").iter().map(display).collect::<Vec<_>>().join(","))
+    format!("[{}]", items_of(&status["conditions"]).iter().map(display).collect::<Vec<_>>().join(","))
 }

@@ -20,7 +20,7 @@ const MEMORY_SWING: f64 = 0.15;
 const RESTART_AGE: i64 = 4000;
 
 #[derive(Clone, Debug)]
-pub(crate) struct PastUsage {
+pub(crate) struct UsageHistory {
     /// A name that the pod's controller could have generated.
     pub pod: String,
     pub until: Timestamp,
@@ -31,7 +31,7 @@ pub(crate) struct PastUsage {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "millicores, bytes and milliseconds fit in an f64 mantissa")]
-impl PastUsage {
+impl UsageHistory {
     pub(crate) fn of(pod: &str, behaviour: &Behaviour, now: Timestamp) -> Option<Self> {
         let scrapes = i64::try_from(behaviour.history.as_millis()).ok()? / SCRAPE_INTERVAL_MS;
         let (prefix, _) = pod.rsplit_once('-').filter(|_| scrapes > 0)?;
@@ -46,7 +46,7 @@ impl PastUsage {
     }
 
     /// The samples of a metric in `(start, end]`, in milliseconds. Empty for a metric without history.
-    pub(crate) fn samples(&self, metric: &str, start: i64, end: i64) -> Vec<(Timestamp, f64)> {
+    pub(crate) fn samples(&self, metric: &str, start: i64, end: i64) -> Vec<(i64, f64)> {
         let value = |age: i64| {
             let seconds = ((self.scrapes - age) * SCRAPE_INTERVAL_MS) as f64 / 1e3;
             let phase = TAU * seconds / DAY_SECONDS;
@@ -65,6 +65,6 @@ impl PastUsage {
         let at = |age: i64| self.until.as_millisecond() - age * SCRAPE_INTERVAL_MS;
         let oldest = self.scrapes.min((at(0) - start) / SCRAPE_INTERVAL_MS);
         let ages = (0..=oldest).rev().filter(|age| at(*age) > start && at(*age) <= end);
-        ages.map_while(|age| Some((Timestamp::from_millisecond(at(age)).ok()?, value(age)?))).collect()
+        ages.map_while(|age| Some((at(age), value(age)?))).collect()
     }
 }
