@@ -242,9 +242,13 @@ pub(crate) fn values_in_prose(resources: &ContainerResources) -> String {
 
 /// The symbol, style and message for a run's conclusion.
 pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
-    let success = |message: String| (state_style::GOOD, TextStyle::Good, message);
     let failure = |message: String| (state_style::BAD, TextStyle::Bad, message);
     let warning = |message: String| (state_style::WARNING, TextStyle::Attention, message);
+    // The steps can pass although the command fails, for example if a signal ends the adoption.
+    let success = |message: String| match result.exit_code {
+        0 => (state_style::GOOD, TextStyle::Good, message),
+        _ => warning(message),
+    };
     match &result.conclusion {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => success(validated_summary(result, "")),
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {

@@ -141,6 +141,21 @@ async fn a_cancelled_hold_is_released_despite_failed_requests() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_terminated_hold_has_no_success_mark() {
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
+    let ann = harness.process("ann");
+    let hold = AdoptOptions { until: Some(harness.clock_now() + Duration::from_mins(10)), ..AdoptOptions::default() };
+    let terminate = async {
+        assert!(ann.deploy_gate.ready().await);
+        let _ = ann.commands.send(Command::Interrupt { signal: 15 });
+    };
+    let result = tokio::join!(ann.execute(TestCommand::Adopt(hold)), terminate).0.unwrap();
+    assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    assert_eq!((result.exit_code, kapr::render::rollout::wording::outcome(&result).0), (143, "⚠"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_adoption_ends_if_its_reads_keep_failing() {
     let harness = RunHarness::with_eleven_pods().await;
     let (before, held) = (uids(&harness), notify_when_held(&harness));
