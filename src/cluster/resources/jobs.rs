@@ -49,6 +49,7 @@ fn view(job: Object<Spec, Status>) -> JobView {
         failed: failed.into(),
         per_index: per_index_limit.is_some(),
         ignores_disruptions: rule.is_some_and(|rule| rule.action == "Ignore"),
+        fails_on_disruption: rule.is_some_and(|rule| rule.action == "FailJob"),
     }
 }
 

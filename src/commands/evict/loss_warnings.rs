@@ -49,6 +49,12 @@ fn pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
 fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option<String> {
     let count = i64::try_from(pods.len()).unwrap_or(i64::MAX);
     job.fails_if_evicting(count).then(|| {
+        if job.fails_on_disruption {
+            return format!(
+                "job/{name} will fail (its podFailurePolicy has a FailJob rule for disruptions): {}.",
+                names(pods)
+            );
+        }
         let JobView { backoff_limit, failed, .. } = job;
         let so_far = if *failed > 0 { format!(", {failed} failed before") } else { String::new() };
         format!("job/{name} will fail (backoffLimit {backoff_limit}{so_far}): {}.", names(pods))

@@ -1,4 +1,4 @@
-//! The effect of evictions on a Job's backoff limit.
+//! Whether evictions fail a Job.
 
 /// The fields of a Job that decide when it fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -11,13 +11,15 @@ pub(crate) struct JobView {
     pub per_index: bool,
     /// Its `podFailurePolicy` ignores disruptions.
     pub ignores_disruptions: bool,
+    /// Its `podFailurePolicy` has a `FailJob` rule for disruptions.
+    pub fails_on_disruption: bool,
 }
 
 impl JobView {
     /// Whether evicting this many pods fails the Job. Each evicted pod counts as a failure.
     pub(crate) const fn fails_if_evicting(&self, pods: i64) -> bool {
         let pods = if self.per_index && pods > 1 { 1 } else { pods };
-        !self.ignores_disruptions && self.failed + pods > self.backoff_limit
+        self.fails_on_disruption || !self.ignores_disruptions && self.failed + pods > self.backoff_limit
     }
 }
 

@@ -294,3 +294,15 @@ async fn warns_about_empty_dirs_bare_pods_and_jobs() {
     };
     assert!(cluster.sandbox.wait_until(Duration::from_secs(30), failed).await.is_ok(), "the Job fails");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warns_about_a_job_with_a_fail_job_rule() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let policy = "podFailurePolicy: {rules: [{action: FailJob, onPodConditions: [{type: DisruptionTarget}]}]}";
+    cluster.sandbox.apply_yaml(&DISRUPTIVE_WORKLOADS.replace("backoffLimit: 0", policy)).await.unwrap();
+    let has_pod = |view: &kapr::sandbox::ClusterSnapshot| view.ready_pods("shop", "import") == 1;
+    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), has_pod).await.is_ok());
+    let planned = workdir.run(&["evict", "job/import", "-n", "shop", "--dry-run=client"]);
+    assert!(planned.stderr.contains("job/import will fail (its podFailurePolicy has a FailJob rule"), "{planned:?}");
+}
