@@ -226,7 +226,7 @@ async fn expect_no_holder(session: &Session, reference: &WorkloadRef) -> Command
     let workload = session.workload(reference).await?;
     let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
     let LeaseHolder::Held { identity, expired_age: None, .. } = holder else { return Ok(()) };
-    Err(CommandError::from_message(Exit::LeaseHeld, format!("{reference} is held by {}", format_holder(&identity)))
+    Err(CommandError::from_message(Exit::LeaseHeld, format!("{reference} is locked by {}", format_holder(&identity)))
         .hint(format!("to follow it: {}", command("status -w", reference)))
         .hint(format!(
             "if that process has died, this command takes over within a minute: {}",

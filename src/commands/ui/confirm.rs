@@ -71,7 +71,7 @@ pub(crate) fn expect_confirmed_holder(
         None => Ok(()),
         Some(holder) => {
             let message =
-                format!("{workload} is now held by {}, which the prompt did not mention", format_holder(holder));
+                format!("{workload} is now locked by {}, which the prompt did not mention", format_holder(holder));
             Err(CommandError::from_message(Exit::LeaseHeld, message)
                 .hint(format!("to follow it: {}", command("status -w", workload)))
                 .hint("to stop it and take over: rerun the command"))

@@ -267,7 +267,7 @@ impl WorkloadOutcome {
                 StopReason::AwaitingApproval { .. } => ("paused", String::new()),
                 StopReason::SupersedeRequested { by } => ("taken over", format!("by {by}")),
                 StopReason::LostLease { holder, takeover } => {
-                    ("taken over", takeover.clone().unwrap_or_else(|| format!("now held by {holder}")))
+                    ("taken over", takeover.clone().unwrap_or_else(|| format!("now locked by {holder}")))
                 }
                 StopReason::Inconclusive { evaluator, message } => {
                     ("held", format!("{evaluator} was inconclusive: {message}"))
