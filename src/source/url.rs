@@ -68,7 +68,7 @@ pub(crate) async fn read(argument: &str) -> Result<(String, String), SourceError
         return Err(UrlError::Scheme { url: name }.into());
     }
     let failed = |source| request_error(&name, source);
-    let response = client().map_err(failed)?.get(url).send().await.map_err(failed)?;
+    let response = client(&url).map_err(failed)?.get(url).send().await.map_err(failed)?;
     if !response.status().is_success() {
         return Err(UrlError::Status { url: name, status: response.status().to_string() }.into());
     }
@@ -80,9 +80,7 @@ pub(crate) async fn read(argument: &str) -> Result<(String, String), SourceError
     Ok((name, text))
 }
 
-fn client() -> Result<Client, reqwest::Error> {
-    // The builder panics without a crypto provider. This is a no-op in the binary, which has already installed one.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+fn client(url: &Url) -> Result<Client, reqwest::Error> {
     let redirects = redirect::Policy::custom(|attempt| {
         let from_https = attempt.previous().last().is_some_and(|url| url.scheme() == "https");
         if attempt.previous().len() > MAX_REDIRECTS {
@@ -93,11 +91,7 @@ fn client() -> Result<Client, reqwest::Error> {
             attempt.follow()
         }
     });
-    Client::builder()
-        .timeout(TIMEOUT)
-        .redirect(redirects)
-        .user_agent(concat!("kubectl-kapr/", env!("CARGO_PKG_VERSION")))
-        .build()
+    crate::http_client::builder(url.scheme() == "http").timeout(TIMEOUT).redirect(redirects).build()
 }
 
 fn is_allowed(url: &Url) -> bool {

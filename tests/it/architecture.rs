@@ -8,7 +8,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("core", &[]),
     ("clock", &["core"]),
     ("render", &["core"]),
-    ("source", &["core"]),
+    ("source", &["core", "http_client"]),
     // Shares the diagnostics of `source`.
     ("manifest", &["core", "source"]),
     ("repository", &["core", "manifest", "source"]),
