@@ -15,7 +15,7 @@ pub(crate) const ANNOTATION_PREFIX: &str = "sandbox.kapr.dev/";
 /// The behavior of a pod, its kubelet and its runtime. Annotation names are in parentheses.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent annotation")]
-pub struct Behaviour {
+pub struct Behavior {
     /// Time from binding to running containers (`start-delay`).
     pub start_delay: Duration,
     /// Time from running to ready (`ready-delay`).
@@ -77,7 +77,7 @@ pub struct Behaviour {
     pub static_cpu: bool,
 }
 
-impl Default for Behaviour {
+impl Default for Behavior {
     fn default() -> Self {
         Self {
             start_delay: Duration::from_millis(500),
@@ -113,7 +113,7 @@ impl Default for Behaviour {
     }
 }
 
-impl Behaviour {
+impl Behavior {
     fn apply_annotation(&mut self, name: &str, text: &str) {
         let time = || text.parse::<humantime::Duration>().ok().map(Duration::from);
         let set = |field: &mut Duration| *field = time().unwrap_or(*field);
@@ -153,7 +153,7 @@ impl Behaviour {
     }
 }
 
-type Change = Arc<dyn Fn(&mut Behaviour) + Send + Sync>;
+type Change = Arc<dyn Fn(&mut Behavior) + Send + Sync>;
 
 struct Rule {
     namespace: String,
@@ -163,12 +163,12 @@ struct Rule {
 
 /// The default behavior and its overrides.
 pub(crate) struct Rules {
-    base: Behaviour,
+    base: Behavior,
     rules: Vec<Rule>,
 }
 
 impl Rules {
-    pub(super) fn new(base: Behaviour) -> Self {
+    pub(super) fn new(base: Behavior) -> Self {
         Self { base, rules: Vec::new() }
     }
 
@@ -181,19 +181,19 @@ impl Rules {
     }
 
     /// A pod's effective behavior.
-    pub(super) fn of(&self, pod: &Value) -> Behaviour {
-        let mut behaviour = self.base.clone();
+    pub(super) fn of(&self, pod: &Value) -> Behavior {
+        let mut behavior = self.base.clone();
         for rule in &self.rules {
             if rule.namespace == namespace_of(pod) && name_of(pod).starts_with(&rule.name_prefix) {
-                (rule.change)(&mut behaviour);
+                (rule.change)(&mut behavior);
             }
         }
         for (key, value) in entries_of(&pod["metadata"]["annotations"]) {
             if let (Some(name), Some(text)) = (key.strip_prefix(ANNOTATION_PREFIX), value.as_str()) {
-                behaviour.apply_annotation(name, text);
+                behavior.apply_annotation(name, text);
             }
         }
-        behaviour
+        behavior
     }
 }
 
@@ -205,14 +205,14 @@ mod tests {
 
     #[test]
     fn annotations_win_over_rules_and_rules_over_the_default() {
-        let mut rules = Rules::new(Behaviour::default());
+        let mut rules = Rules::new(Behavior::default());
         rules.add("a", "web-", Arc::new(|b| (b.never_actuates, b.memory_usage) = (true, 1)));
         let pod = json!({"metadata": {"namespace": "a", "name": "web-1",
             "annotations": {"sandbox.kapr.dev/memory-usage": "48Mi", "sandbox.kapr.dev/crash-after-resize": "5s"}}});
-        let behaviour = rules.of(&pod);
-        assert_eq!((behaviour.never_actuates, behaviour.memory_usage), (true, 48 << 20));
-        assert_eq!(behaviour.crash_after_resize, Some(Duration::from_secs(5)));
+        let behavior = rules.of(&pod);
+        assert_eq!((behavior.never_actuates, behavior.memory_usage), (true, 48 << 20));
+        assert_eq!(behavior.crash_after_resize, Some(Duration::from_secs(5)));
         let other = json!({"metadata": {"namespace": "b", "name": "web-1"}});
-        assert_eq!(rules.of(&other), Behaviour::default());
+        assert_eq!(rules.of(&other), Behavior::default());
     }
 }

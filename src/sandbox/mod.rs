@@ -38,7 +38,7 @@ pub(crate) use self::apiserver::interceptor::{ConnectionLost, Interceptor};
 pub use self::apiserver::interceptor::{Fault, LoggedRequest, Phase, WatchEnd};
 pub use self::apiserver::listener::{SandboxServer, kubeconfig};
 pub(crate) use self::apiserver::service::SandboxBody;
-pub use self::behavior::Behaviour;
+pub use self::behavior::Behavior;
 pub use self::prometheus::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode};
 pub use self::rng::SeededRng;
 
@@ -101,7 +101,7 @@ pub struct SandboxConfig {
     pub lifecycle: Lifecycle,
     pub nodes: Vec<NodeConfig>,
     /// The default behavior of pods and kubelets.
-    pub behaviour: Behaviour,
+    pub behavior: Behavior,
     /// Seed for names and UIDs.
     pub seed: u64,
     /// The initial cluster time; defaults to the system time.
@@ -114,7 +114,7 @@ impl Default for SandboxConfig {
             version: Version::V1_37,
             lifecycle: Lifecycle::Api,
             nodes: vec![NodeConfig::new("node-1", "16", "64Gi"), NodeConfig::new("node-2", "16", "64Gi")],
-            behaviour: Behaviour::default(),
+            behavior: Behavior::default(),
             seed: 1,
             start_time: None,
         }
@@ -278,7 +278,7 @@ impl Sandbox {
     }
 
     /// Overrides the behavior of a namespace's pods whose names start with `name_prefix`.
-    pub fn behave(&self, namespace: &str, name_prefix: &str, change: impl Fn(&mut Behaviour) + Send + Sync + 'static) {
+    pub fn behave(&self, namespace: &str, name_prefix: &str, change: impl Fn(&mut Behavior) + Send + Sync + 'static) {
         self.shared.with_state(|state| {
             state.rules.add(namespace, name_prefix, Arc::new(change));
             prometheus::cadvisor::record_all(state);

@@ -91,7 +91,7 @@ pub(crate) struct SandboxState {
 impl SandboxState {
     pub(super) fn new(config: SandboxConfig, wake: Arc<Notify>, versions: watch::Sender<u64>) -> Self {
         Self {
-            rules: Rules::new(config.behaviour.clone()),
+            rules: Rules::new(config.behavior.clone()),
             store: Storage::new(WATCH_WINDOW),
             clock: Clock::new(config.start_time),
             ids: Ids::new(config.seed),

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use kapr::core::model::recommendation::Recommendation;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::sandbox::{Behaviour, Lifecycle, NodeConfig, Sandbox, SandboxConfig, Version};
+use kapr::sandbox::{Behavior, Lifecycle, NodeConfig, Sandbox, SandboxConfig, Version};
 use kapr::source::set;
 use serde_json::{Value, json};
 
-use crate::scenario::{Action, Behavior, INITIAL_RESOURCES, Scenario};
+use crate::scenario::{Action, INITIAL_RESOURCES, PodFault, Scenario};
 
 pub const NAMESPACE: &str = "shop";
 pub const STRATEGIC_MERGE: &str = "application/strategic-merge-patch+json";
@@ -37,7 +37,7 @@ pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
         version,
         lifecycle,
         nodes: nodes.collect(),
-        behaviour: behaviour(scenario),
+        behavior: behavior(scenario),
         seed: scenario.seed,
         start_time: Some(START.parse().unwrap()),
     };
@@ -99,14 +99,14 @@ pub fn initial_resources() -> Value {
     block
 }
 
-fn behaviour(scenario: &Scenario) -> Behaviour {
-    let mut config = Behaviour::default();
+fn behavior(scenario: &Scenario) -> Behavior {
+    let mut config = Behavior::default();
     for timed in &scenario.actions {
         match timed.action {
             Action::CpuFloor => config.cpu_floor = Some(50),
             Action::MemoryUsage(mebibytes) => config.memory_usage = mebibytes << 20,
-            Action::PodBehavior(Behavior::SlowToBeReady(seconds)) => config.ready_delay = Duration::from_secs(seconds),
-            Action::PodBehavior(Behavior::SlowRestart(seconds)) => config.restart_delay = Duration::from_secs(seconds),
+            Action::PodBehavior(PodFault::SlowToBeReady(seconds)) => config.ready_delay = Duration::from_secs(seconds),
+            Action::PodBehavior(PodFault::SlowRestart(seconds)) => config.restart_delay = Duration::from_secs(seconds),
             _ => {}
         }
     }
@@ -114,15 +114,15 @@ fn behaviour(scenario: &Scenario) -> Behaviour {
 }
 
 /// Applies a behavior to the pods with this name prefix.
-fn set_behavior(sandbox: &Sandbox, behavior: Behavior, prefix: &str) {
+fn set_behavior(sandbox: &Sandbox, behavior: PodFault, prefix: &str) {
     sandbox.behave(NAMESPACE, prefix, move |config| match behavior {
-        Behavior::SlowKubelet(seconds) => config.resize_delay = Duration::from_secs(seconds),
-        Behavior::IgnoresResize => config.ignores_updates = true,
-        Behavior::NeverActuates => config.never_actuates = true,
-        Behavior::CrashesAfterResize => config.crash_after_resize = Some(Duration::from_secs(1)),
-        Behavior::UnreadyAfterResize => config.unready_after_resize = true,
-        Behavior::Diverges => config.diverges = true,
-        Behavior::SlowToBeReady(_) | Behavior::SlowRestart(_) => {}
+        PodFault::SlowKubelet(seconds) => config.resize_delay = Duration::from_secs(seconds),
+        PodFault::IgnoresResize => config.ignores_updates = true,
+        PodFault::NeverActuates => config.never_actuates = true,
+        PodFault::CrashesAfterResize => config.crash_after_resize = Some(Duration::from_secs(1)),
+        PodFault::UnreadyAfterResize => config.unready_after_resize = true,
+        PodFault::Diverges => config.diverges = true,
+        PodFault::SlowToBeReady(_) | PodFault::SlowRestart(_) => {}
     });
 }
 

@@ -9,7 +9,7 @@ use kapr::core::startup::StartupMode;
 use kapr::sandbox::SeededRng;
 
 use crate::scenario::{
-    Action, AdoptFlags, ApiFault, Behavior, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
+    Action, AdoptFlags, ApiFault, PodFault, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
 };
 
 /// `--set` values: increases, decreases, and changes that can fail.
@@ -101,7 +101,7 @@ impl Scenario {
         if restarts {
             add(Action::RestartOnResize(rng.pick(&["cpu", "memory"])));
             if rng.below(2) == 0 {
-                let slow = [Behavior::SlowRestart(3), Behavior::SlowRestart(15), Behavior::SlowKubelet(8)];
+                let slow = [PodFault::SlowRestart(3), PodFault::SlowRestart(15), PodFault::SlowKubelet(8)];
                 add(Action::PodBehavior(rng.pick(&slow)));
             }
         }
@@ -110,18 +110,18 @@ impl Scenario {
         }
         if rng.below(3) == 0 {
             let behaviors = [
-                Behavior::SlowKubelet(5),
-                Behavior::SlowKubelet(25),
-                Behavior::IgnoresResize,
-                Behavior::NeverActuates,
-                Behavior::CrashesAfterResize,
-                Behavior::UnreadyAfterResize,
-                Behavior::SlowToBeReady(8),
-                Behavior::Diverges,
+                PodFault::SlowKubelet(5),
+                PodFault::SlowKubelet(25),
+                PodFault::IgnoresResize,
+                PodFault::NeverActuates,
+                PodFault::CrashesAfterResize,
+                PodFault::UnreadyAfterResize,
+                PodFault::SlowToBeReady(8),
+                PodFault::Diverges,
             ];
             let behavior = rng.pick(&behaviors);
             // With diverging values, such a container would restart forever.
-            if !(restarts && behavior == Behavior::Diverges) {
+            if !(restarts && behavior == PodFault::Diverges) {
                 add(Action::PodBehavior(behavior));
             }
         }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::checker::{Checker, OBSERVATION_LAG};
 use crate::pod::{Pod, difference};
 use crate::record::Run;
-use crate::scenario::{Action, ApiFault, Behavior, Scenario};
+use crate::scenario::{Action, ApiFault, PodFault, Scenario};
 use crate::startup::can_start;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -87,7 +87,7 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
     // A container that restarts at a limit below its startup memory crash-loops.
     let crash_loops =
         checker.owned().iter().any(|(_, pod)| pod.resized_by_kapr && !pod.ready && !can_start(scenario, &pod.spec));
-    let behavior = |is: fn(&Behavior) -> bool| {
+    let behavior = |is: fn(&PodFault) -> bool| {
         scenario.has(|action| matches!(action, Action::PodBehavior(behavior) if is(behavior)))
     };
     let kubelet_stops = scenario.has(|action| matches!(action, Action::StopKubelet { .. }));
@@ -102,22 +102,22 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
                 || behavior(|n| {
                     matches!(
                         n,
-                        Behavior::SlowKubelet(_)
-                            | Behavior::IgnoresResize
-                            | Behavior::NeverActuates
-                            | Behavior::Diverges
+                        PodFault::SlowKubelet(_)
+                            | PodFault::IgnoresResize
+                            | PodFault::NeverActuates
+                            | PodFault::Diverges
                     )
                 })
                 || scenario.has(|action| matches!(action, Action::MemoryUsage(_)))
         }
-        "Diverged" => behavior(|n| matches!(n, Behavior::Diverges)),
+        "Diverged" => behavior(|n| matches!(n, PodFault::Diverges)),
         "NotReady" => {
             kubelet_stops
                 || restarts
-                || behavior(|n| matches!(n, Behavior::UnreadyAfterResize | Behavior::CrashesAfterResize))
+                || behavior(|n| matches!(n, PodFault::UnreadyAfterResize | PodFault::CrashesAfterResize))
         }
         // An OOM kill before the resize reached the pod is unrelated.
-        "Unhealthy" => oom_killed_at_target || crash_loops || behavior(|n| matches!(n, Behavior::CrashesAfterResize)),
+        "Unhealthy" => oom_killed_at_target || crash_loops || behavior(|n| matches!(n, PodFault::CrashesAfterResize)),
         "StartupFailed" => {
             oom_killed_at_target || checker.startup.created_unstartable_pod && (old_values_start || has_no_control)
         }
@@ -182,7 +182,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
 fn has_pending_resize(run: &Run, uid: &str, pod: &Pod, scenario: &Scenario) -> bool {
     let Some(before) = run.before.get(uid) else { return false };
     // If status never converges, only a value that is neither the baseline nor a target is an error.
-    let is_divergence = scenario.has(|action| matches!(action, Action::PodBehavior(Behavior::Diverges)))
+    let is_divergence = scenario.has(|action| matches!(action, Action::PodBehavior(PodFault::Diverges)))
         && is_mix_of(&pod.spec, [before, &run.target, &run.superseded_target]);
     let is_external = run.other_baselines.get(uid) == Some(&pod.spec) && pod.resized_externally.is_some();
     pod.resized_by_kapr && pod.resize_pending && pod.spec != pod.effective() && !is_divergence && !is_external

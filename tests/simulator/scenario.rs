@@ -93,7 +93,7 @@ pub enum Action {
     RestartOnResize(&'static str),
     /// Memory usage of each pod, in MiB.
     MemoryUsage(i64),
-    PodBehavior(Behavior),
+    PodBehavior(PodFault),
     /// The template has no memory request, so the API server defaults it to the limit.
     ImpliedMemoryRequest,
     /// With a lower limit, in MiB, a container is OOM-killed while starting. The initial pods are already running.
@@ -133,7 +133,7 @@ pub enum Action {
 }
 
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
-pub enum Behavior {
+pub enum PodFault {
     SlowKubelet(u64),
     IgnoresResize,
     NeverActuates,
@@ -217,10 +217,10 @@ impl Scenario {
             self.actions.iter().filter_map(|timed| delay(timed.action)).max().unwrap_or(0)
         };
         let kubelet = longest(|action| {
-            if let Action::PodBehavior(Behavior::SlowKubelet(seconds)) = action { Some(seconds) } else { None }
+            if let Action::PodBehavior(PodFault::SlowKubelet(seconds)) = action { Some(seconds) } else { None }
         });
         let restart = longest(|action| {
-            if let Action::PodBehavior(Behavior::SlowRestart(seconds)) = action { Some(seconds) } else { None }
+            if let Action::PodBehavior(PodFault::SlowRestart(seconds)) = action { Some(seconds) } else { None }
         });
         // A resumed run restarts the timeout, and sees such a resize succeed.
         let exceeds_timeout = Duration::from_secs(kubelet + restart) >= self.policy.resize_timeout;
@@ -228,7 +228,7 @@ impl Scenario {
         let cannot_restart =
             self.has(|action| matches!(action, Action::RestartOnResize(_))) && !can_start(self, &initial_resources());
         let crashes_after_setup =
-            self.template_has_values && self.has(|action| *action == Action::PodBehavior(Behavior::CrashesAfterResize));
+            self.template_has_values && self.has(|action| *action == Action::PodBehavior(PodFault::CrashesAfterResize));
         exceeds_timeout || cannot_restart || crashes_after_setup
     }
 

@@ -15,7 +15,7 @@ use crate::core::respond::task::HookOutcome;
 use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::CommandResult;
 use crate::hook::{Hook, HookInput, HookLine, HookResult};
-use crate::sandbox::{Behaviour, Lifecycle, SandboxConfig};
+use crate::sandbox::{Behavior, Lifecycle, SandboxConfig};
 
 const WEB: &str = r"
 apiVersion: v1
@@ -71,8 +71,8 @@ impl Hook for ScriptedHook {
 }
 
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
-    let behaviour = Behaviour { stop_delay: Duration::from_secs(1), ..Behaviour::default() };
-    let config = SandboxConfig { lifecycle: Lifecycle::Controllers, behaviour, ..SandboxConfig::default() };
+    let behavior = Behavior { stop_delay: Duration::from_secs(1), ..Behavior::default() };
+    let config = SandboxConfig { lifecycle: Lifecycle::Controllers, behavior, ..SandboxConfig::default() };
     let cluster = DemoCluster::open(config, WEB, 3, "deployment/web").await?;
     write_stderr(
         "\nThis demo evicts three pods. Their template lists two responders that run \

@@ -28,7 +28,7 @@ use crate::cluster::FIELD_MANAGER;
 use crate::core::exit::Exit;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
-use crate::sandbox::{Behaviour, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, SandboxServer};
+use crate::sandbox::{Behavior, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, SandboxServer};
 
 /// Watch a rollout on an embedded cluster; no cluster or network required
 ///
@@ -152,12 +152,12 @@ struct DemoCluster {
 
 impl DemoCluster {
     async fn build(script: &Script, scenario: Scenario) -> CommandResult<Self> {
-        let behaviour = Behaviour {
+        let behavior = Behavior {
             start_delay: Duration::from_millis(200),
             actuation_delay: Duration::from_millis(700),
-            ..Behaviour::default()
+            ..Behavior::default()
         };
-        let config = SandboxConfig { nodes: script.nodes.clone(), behaviour, ..SandboxConfig::default() };
+        let config = SandboxConfig { nodes: script.nodes.clone(), behavior, ..SandboxConfig::default() };
         let limit = if script.cpu_limit.is_empty() { String::new() } else { format!("cpu: {}, ", script.cpu_limit) };
         let mut manifest = WEB.replace("ANNOTATIONS", script.annotations).replace("LIMIT", &limit);
         if scenario == Scenario::Deferred {

@@ -360,9 +360,9 @@ impl PreflightReport {
         let mut pods_by_message = BTreeMap::<String, Vec<&str>>::new();
         for pod in &self.plan.pods {
             let Some(eligible) = pod.to_resize() else { continue };
-            let one_way = pod.one_way.iter().map(ToString::to_string);
+            let irreversible = pod.irreversible.iter().map(ToString::to_string);
             let warnings = eligible.warnings.iter().map(ToString::to_string);
-            for message in eligible.restart_warning().into_iter().chain(one_way).chain(warnings) {
+            for message in eligible.restart_warning().into_iter().chain(irreversible).chain(warnings) {
                 pods_by_message.entry(message).or_default().push(&pod.name);
             }
         }
@@ -441,7 +441,11 @@ fn plan_error(plan: &Plan, spec: &RunSpec) -> Option<PreflightError> {
         let workload = spec.recommendation.workload.clone();
         return Some(PreflightError::NoEligiblePods { workload, reasons: reasons.into_values().collect() });
     }
-    plan.one_way().pop_first().filter(|_| !spec.policy.allow_one_way).cloned().map(PreflightError::Irreversible)
+    plan.irreversible_changes()
+        .pop_first()
+        .filter(|_| !spec.policy.allow_one_way)
+        .cloned()
+        .map(PreflightError::Irreversible)
 }
 
 /// The error if the workload does not support persistence, or if admission would reject new pods with the values.

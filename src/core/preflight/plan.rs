@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::capacity::PodResize;
 use super::eligibility::{self, Eligible};
 use super::ineligible::IneligibleReason;
-use super::reversibility::{IrreversibleChange, forbids_memory_limit_decrease, irreversible_changes};
+use super::reversibility::{IrreversibleChange, forbids_memory_limit_decrease, irreversible_in_container};
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::policy::Policy;
@@ -48,7 +48,7 @@ pub struct PodPlan {
     /// See [`PodView::preempts_below`].
     pub preempts_below: Option<i32>,
     /// Changes that cannot be rolled back on this pod.
-    pub one_way: Vec<IrreversibleChange>,
+    pub irreversible: Vec<IrreversibleChange>,
     /// The zero-based step that selects the pod.
     pub step: Option<usize>,
 }
@@ -89,13 +89,13 @@ pub fn plan<'a>(
             effective: BeforeAfter::default(),
             pod_level: None,
             preempts_below: pod.preempts_below,
-            one_way: Vec::new(),
+            irreversible: Vec::new(),
             step: None,
         };
         if let Ok(checked) = &mut planned.eligibility {
             checked.changes = interner.shared(Arc::clone(&checked.changes));
             (planned.effective, planned.pod_level) = effective_resources(pod, &checked.changes, &workload.pod_level);
-            planned.one_way = one_way(pod, &planned.before, target, server_minor);
+            planned.irreversible = irreversible_changes(pod, &planned.before, target, server_minor);
             eligible.push(planned);
         } else {
             ineligible.push(planned);
@@ -161,7 +161,7 @@ impl ResourcesInterner {
 
 /// The irreversible changes on a pod whose current resources are `before`. Containers that `before` lacks are skipped,
 /// because the eligibility check rejects them.
-pub(crate) fn one_way(
+pub(crate) fn irreversible_changes(
     pod: &PodView,
     before: &ContainerResources,
     target: &ContainerResources,
@@ -172,7 +172,7 @@ pub(crate) fn one_way(
         let Some(before) = before.get(name) else { continue };
         let restarts = pod.containers.get(name).is_some_and(|container| container.restarts_on.memory);
         let can_lower_memory_limit = restarts || !forbids_memory_limit_decrease(server_minor);
-        changes.extend(irreversible_changes(name, before, desired, can_lower_memory_limit));
+        changes.extend(irreversible_in_container(name, before, desired, can_lower_memory_limit));
     }
     changes
 }
@@ -231,8 +231,8 @@ impl Plan {
     }
 
     /// The distinct changes that cannot be rolled back in place.
-    pub(crate) fn one_way(&self) -> BTreeSet<&IrreversibleChange> {
-        self.pods.iter().flat_map(|pod| &pod.one_way).collect()
+    pub(crate) fn irreversible_changes(&self) -> BTreeSet<&IrreversibleChange> {
+        self.pods.iter().flat_map(|pod| &pod.irreversible).collect()
     }
 
     /// The nodes with the most pods to resize. One full node is enough to stall a run.

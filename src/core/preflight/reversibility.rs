@@ -42,7 +42,7 @@ impl fmt::Display for IrreversibleChange {
 }
 
 /// The irreversible parts of one container's change from `before` to `desired`, which may be partial.
-pub(super) fn irreversible_changes(
+pub(super) fn irreversible_in_container(
     name: &str,
     before: &Resources,
     desired: &Resources,
@@ -82,7 +82,7 @@ mod tests {
 
     use super::*;
     use crate::core::model::resources::ContainerResources;
-    use crate::core::preflight::plan::one_way;
+    use crate::core::preflight::plan::irreversible_changes;
     use crate::core::testing::{any_resources, containers, pod};
 
     fn irreversible(
@@ -92,7 +92,7 @@ mod tests {
     ) -> Vec<IrreversibleChange> {
         let mut pod = pod(&[("app", ""), ("restarts-on-memory", "")]);
         pod.containers.get_mut("restarts-on-memory").unwrap().restarts_on.memory = true;
-        one_way(&pod, before, target, server_minor)
+        irreversible_changes(&pod, before, target, server_minor)
     }
 
     #[rstest]

@@ -247,8 +247,8 @@ fn pod_notes(pod: &PodPlan) -> Vec<(NoteKind, String)> {
         Ok(eligible) => eligible,
         Err(reason) => return vec![(NoteKind::Refused(reason.code()), reason.to_string())],
     };
-    let one_way = pod.one_way.iter().map(|change| format!("{change}; `rollout` requires --allow-one-way"));
-    one_way
+    let irreversible = pod.irreversible.iter().map(|change| format!("{change}; `rollout` requires --allow-one-way"));
+    irreversible
         .map(|message| (NoteKind::OneWay, message))
         .chain(eligible.restart_warning().map(|message| (NoteKind::Restarts, message)))
         .chain(eligible.warnings.iter().map(|warning| (NoteKind::Warning(warning.code()), warning.to_string())))
@@ -351,7 +351,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "target": view.spec.recommendation.containers(),
         "policy": view.preflight.policy(view.spec).for_record(),
         "steps": plan.steps.iter().map(|step| json!({"share": step.share, "pods": step.pods})).collect::<Vec<_>>(),
-        "oneWay": plan.one_way().into_iter().map(with_message).collect::<Vec<_>>(),
+        "oneWay": plan.irreversible_changes().into_iter().map(with_message).collect::<Vec<_>>(),
         "denied": view.preflight.record.denial(&revision),
         "serverRefused": refused.collect::<Vec<_>>(),
         "tooLarge": view.preflight.too_large_warning(view.spec).into_iter().collect::<Vec<_>>(),
@@ -382,7 +382,7 @@ fn pod_json(pod: &PodPlan) -> Value {
         "node": pod.node,
         "step": pod.step,
         "before": pod.before,
-        "oneWay": pod.one_way.iter().map(with_message).collect::<Vec<_>>(),
+        "oneWay": pod.irreversible.iter().map(with_message).collect::<Vec<_>>(),
     });
     if let Some(pod_level) = &pod.pod_level {
         out["podResources"] = json!(pod_level);

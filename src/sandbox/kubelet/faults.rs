@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{ContainerState, KubeletContainer, KubeletPod, PodAction, find_pod, schedule, startup, status};
 use crate::sandbox::apiserver::registry::PODS;
-use crate::sandbox::behavior::Behaviour;
+use crate::sandbox::behavior::Behavior;
 use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
@@ -20,43 +20,43 @@ fn differs_from_initial(kubelet_pod: &KubeletPod) -> bool {
 }
 
 /// Schedules the pod's configured faults after a resize, or lets it recover.
-pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behaviour: &Behaviour) {
+pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behavior: &Behavior) {
     let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let is_backing_off = kubelet_pod.containers.iter().any(KubeletContainer::is_backing_off);
     // A resize resets the crash-loop backoff. With `startup_memory`, even a return to the initial resources needs a
     // restart, which can fail again.
-    if is_backing_off && (differs_from_initial(kubelet_pod) || behaviour.startup_memory.is_some()) {
+    if is_backing_off && (differs_from_initial(kubelet_pod) || behavior.startup_memory.is_some()) {
         kubelet_pod.crashes = 1;
-        schedule(state, uid, behaviour.restart_delay, PodAction::RestartAfterBackoff);
+        schedule(state, uid, behavior.restart_delay, PodAction::RestartAfterBackoff);
         return;
     }
     if !differs_from_initial(kubelet_pod) {
-        clear_faults(kubelet_pod, &now, behaviour);
+        clear_faults(kubelet_pod, &now, behavior);
         return;
     }
-    if behaviour.unready_after_resize {
+    if behavior.unready_after_resize {
         for container in &mut kubelet_pod.containers {
             container.ready = false;
         }
     }
-    if let Some(wait) = behaviour.crash_after_resize {
+    if let Some(wait) = behavior.crash_after_resize {
         schedule(state, uid, wait, PodAction::Crash { oom: false });
     }
-    if let Some(wait) = behaviour.oom_after_resize {
+    if let Some(wait) = behavior.oom_after_resize {
         schedule(state, uid, wait, PodAction::Crash { oom: true });
     }
 }
 
-fn clear_faults(kubelet_pod: &mut KubeletPod, now: &str, behaviour: &Behaviour) {
+fn clear_faults(kubelet_pod: &mut KubeletPod, now: &str, behavior: &Behavior) {
     kubelet_pod.crashes = 0;
     for container in &mut kubelet_pod.containers {
         if matches!(container.state, ContainerState::Waiting { .. }) {
             container.state = ContainerState::Running { since: now.to_owned() };
             container.restarts += 1;
         }
-        let may_be_ready = container.is_running() && !behaviour.never_ready;
-        container.ready = may_be_ready && (container.ready || behaviour.ready_delay.is_zero());
+        let may_be_ready = container.is_running() && !behavior.never_ready;
+        container.ready = may_be_ready && (container.ready || behavior.ready_delay.is_zero());
     }
 }
 
@@ -100,8 +100,8 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
 
 fn schedule_next_crash(state: &mut SandboxState, uid: &str, oom: bool) {
     startup::begin(state, uid);
-    let Some((_, behaviour)) = find_pod(state, uid) else { return };
-    let wait = if oom { behaviour.oom_after_resize } else { behaviour.crash_after_resize };
+    let Some((_, behavior)) = find_pod(state, uid) else { return };
+    let wait = if oom { behavior.oom_after_resize } else { behavior.crash_after_resize };
     if let Some(wait) = wait {
         schedule(state, uid, wait, PodAction::Crash { oom });
     }

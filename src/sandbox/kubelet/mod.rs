@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::apiserver::registry::{EVENTS, NODES, PODS};
 use super::apiserver::storage::Key;
-use super::behavior::Behaviour;
+use super::behavior::Behavior;
 use super::object::{
     generation_of, has_finalizers, is_deleting, is_ready, is_terminated, key_of, name_of, namespace_of, str_of, uid_of,
 };
@@ -233,10 +233,10 @@ fn node_conditions(ready: bool, now: &str) -> Value {
 pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
     let Some(pod) = state.get(&PODS, key) else { return };
     let uid = uid_of(&pod);
-    let behaviour = state.rules.of(&pod);
+    let behavior = state.rules.of(&pod);
     if !state.kubelets.pods.contains_key(uid) {
         admit(state, &pod);
-        schedule(state, uid, behaviour.start_delay, PodAction::Start);
+        schedule(state, uid, behavior.start_delay, PodAction::Start);
         if let Some(seconds) = pod["spec"]["activeDeadlineSeconds"].as_u64() {
             schedule(state, uid, Duration::from_secs(seconds), PodAction::ExceedDeadline);
         }
@@ -247,13 +247,11 @@ pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
         if !kubelet_pod.stopping {
             kubelet_pod.stopping = true;
             let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
-            schedule(state, uid, behaviour.stop_delay.min(Duration::from_secs(grace)), PodAction::FinishTermination);
+            schedule(state, uid, behavior.stop_delay.min(Duration::from_secs(grace)), PodAction::FinishTermination);
         }
-    } else if kubelet_pod.started
-        && generation_of(&pod) != kubelet_pod.observed_generation
-        && !behaviour.ignores_updates
+    } else if kubelet_pod.started && generation_of(&pod) != kubelet_pod.observed_generation && !behavior.ignores_updates
     {
-        schedule(state, uid, behaviour.resize_delay, PodAction::AdmitResize);
+        schedule(state, uid, behavior.resize_delay, PodAction::AdmitResize);
     }
 }
 
@@ -319,10 +317,10 @@ pub(super) fn update_node_usage(state: &mut SandboxState, uid: &str, pod: &Value
 }
 
 /// The stored object and the behavior of a pod that a kubelet has admitted.
-pub(super) fn find_pod(state: &SandboxState, uid: &str) -> Option<(Arc<Value>, Behaviour)> {
+pub(super) fn find_pod(state: &SandboxState, uid: &str) -> Option<(Arc<Value>, Behavior)> {
     let pod = state.get(&PODS, &state.kubelets.pods.get(uid)?.key)?;
-    let behaviour = state.rules.of(&pod);
-    Some((pod, behaviour))
+    let behavior = state.rules.of(&pod);
+    Some((pod, behavior))
 }
 
 fn schedule(state: &mut SandboxState, uid: &str, wait: Duration, action: PodAction) {
@@ -370,14 +368,14 @@ fn run_action(state: &mut SandboxState, uid: &str, epoch: u64, action: PodAction
 
 fn start(state: &mut SandboxState, uid: &str) {
     let now = state.clock.timestamp();
-    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
-    let ready = behaviour.ready_delay.is_zero() && !behaviour.never_ready;
+    let Some((pod, behavior)) = find_pod(state, uid) else { return };
+    let ready = behavior.ready_delay.is_zero() && !behavior.never_ready;
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| pod.failed.is_none()) else { return };
-    if behaviour.image_pull_fails {
+    if behavior.image_pull_fails {
         for container in &mut kubelet_pod.containers {
             container.state = ContainerState::Waiting { reason: "ImagePullBackOff", message: String::new() };
         }
-        schedule(state, uid, behaviour.retry_period, PodAction::Start);
+        schedule(state, uid, behavior.retry_period, PodAction::Start);
         return status::write(state, uid);
     }
     kubelet_pod.started = true;
@@ -394,8 +392,8 @@ fn start(state: &mut SandboxState, uid: &str) {
     }
     startup::begin(state, uid);
     status::write(state, uid);
-    if !ready && !behaviour.never_ready {
-        schedule(state, uid, behaviour.ready_delay, PodAction::BecomeReady);
+    if !ready && !behavior.never_ready {
+        schedule(state, uid, behavior.ready_delay, PodAction::BecomeReady);
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{ContainerState, InProgressResizeCondition, KubeletContainer, KubeletPod, PendingResizeCondition, Timer};
 use super::{PodAction, faults, find_pod, schedule, status};
 use crate::sandbox::apiserver::registry::PODS;
-use crate::sandbox::behavior::Behaviour;
+use crate::sandbox::behavior::Behavior;
 use crate::sandbox::controllers::preemption;
 use crate::sandbox::object::generation_of;
 use crate::sandbox::resources;
@@ -29,8 +29,8 @@ enum ResizeAdmission {
 /// Compares desired with allocated resources, and admits, defers or rejects the resize.
 pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
     let Some(kubelet_pod) = state.kubelets.pods.get(uid).filter(|pod| pod.started && !pod.stopping) else { return };
-    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
-    let admission = check_fit(state, kubelet_pod, &pod, &behaviour);
+    let Some((pod, behavior)) = find_pod(state, uid) else { return };
+    let admission = check_fit(state, kubelet_pod, &pod, &behavior);
     let (now, generation, node) = (state.clock.timestamp(), generation_of(&pod), kubelet_pod.node.clone());
     let deferred = matches!(&admission, ResizeAdmission::Pending("Deferred", _));
     if deferred && preemption::preempt_for_resize(state, uid) {
@@ -53,7 +53,7 @@ pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
                 record_resize_event(state, &pod, reason, generation, Some(&message));
             }
         }
-        ResizeAdmission::Fits => allocate(state, uid, &pod, generation, &behaviour),
+        ResizeAdmission::Fits => allocate(state, uid, &pod, generation, &behavior),
     }
     set_deferred(state, &node, uid, deferred);
 }
@@ -68,7 +68,7 @@ fn set_deferred(state: &mut SandboxState, node: &str, uid: &str, deferred: bool)
     }
 }
 
-fn check_fit(state: &SandboxState, kubelet_pod: &KubeletPod, pod: &Value, behaviour: &Behaviour) -> ResizeAdmission {
+fn check_fit(state: &SandboxState, kubelet_pod: &KubeletPod, pod: &Value, behavior: &Behavior) -> ResizeAdmission {
     let desired = resources::long_running(&pod["spec"]).map(|(c, _)| &c["resources"]);
     if kubelet_pod.containers.iter().zip(desired).all(|(c, desired)| resources::are_equal(&c.allocated, desired))
         && resources::are_equal(&kubelet_pod.pod_resources, &pod["spec"]["resources"])
@@ -77,7 +77,7 @@ fn check_fit(state: &SandboxState, kubelet_pod: &KubeletPod, pod: &Value, behavi
     }
     let cpu_changes = (kubelet_pod.containers.iter().zip(resources::long_running(&pod["spec"])))
         .any(|(c, (spec, _))| resources::requests(&c.allocated).cpu != resources::requests(&spec["resources"]).cpu);
-    if behaviour.static_cpu && cpu_changes && resources::qos(&pod["spec"]) == "Guaranteed" {
+    if behavior.static_cpu && cpu_changes && resources::qos(&pod["spec"]) == "Guaranteed" {
         let message = "Resize is infeasible for Guaranteed Pods alongside CPU Manager policy \"static\"";
         return ResizeAdmission::Pending("Infeasible", message.to_owned());
     }
@@ -106,7 +106,7 @@ fn check_fit(state: &SandboxState, kubelet_pod: &KubeletPod, pod: &Value, behavi
     ResizeAdmission::Fits
 }
 
-fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, behaviour: &Behaviour) {
+fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, behavior: &Behavior) {
     let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let desired = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone());
@@ -120,37 +120,37 @@ fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, b
     if state.minor() >= 35 {
         record_resize_event(state, pod, "Started", generation, None);
     }
-    if !behaviour.coalesces {
+    if !behavior.coalesces {
         status::write(state, uid);
     }
-    schedule(state, uid, behaviour.actuation_delay, PodAction::Actuate);
+    schedule(state, uid, behavior.actuation_delay, PodAction::Actuate);
 }
 
 /// Applies the allocated resources to the containers.
 pub(crate) fn actuate(state: &mut SandboxState, uid: &str) {
     let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
-    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
-    if behaviour.never_actuates {
+    let Some((pod, behavior)) = find_pod(state, uid) else { return };
+    if behavior.never_actuates {
         return;
     }
-    if let Some(message) = memory_limit_error(kubelet_pod, &pod, behaviour.memory_usage, state.minor()) {
+    if let Some(message) = memory_limit_error(kubelet_pod, &pod, behavior.memory_usage, state.minor()) {
         let is_reported = kubelet_pod.progress.as_ref().is_some_and(|p| p.error.is_some());
         if !is_reported {
-            schedule(state, uid, behaviour.error_delay, PodAction::ReportResizeError(message));
+            schedule(state, uid, behavior.error_delay, PodAction::ReportResizeError(message));
         }
-        schedule(state, uid, behaviour.retry_period, PodAction::Actuate);
+        schedule(state, uid, behavior.retry_period, PodAction::Actuate);
         return;
     }
     let containers = kubelet_pod.containers.iter().enumerate();
     let restarting: Vec<usize> = containers.filter(|(_, c)| needs_restart(c, &pod)).map(|(index, _)| index).collect();
     if restarting.is_empty() {
-        complete(state, uid, &pod, &behaviour);
+        complete(state, uid, &pod, &behavior);
     } else {
         for index in restarting {
             faults::terminate(state, uid, index, "Completed", 0);
         }
         status::write(state, uid);
-        schedule(state, uid, behaviour.restart_delay, PodAction::RestartAfterResize);
+        schedule(state, uid, behavior.restart_delay, PodAction::RestartAfterResize);
     }
 }
 
@@ -217,7 +217,7 @@ pub(crate) fn report_error(state: &mut SandboxState, uid: &str, message: &str) {
 /// Restarts the containers that were stopped for a resize.
 pub(crate) fn restart_containers(state: &mut SandboxState, uid: &str) {
     let now = state.clock.timestamp();
-    let Some((pod, behaviour)) = find_pod(state, uid) else { return };
+    let Some((pod, behavior)) = find_pod(state, uid) else { return };
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     for container in &mut kubelet_pod.containers {
         if let ContainerState::Terminated(last) = &container.state {
@@ -227,13 +227,13 @@ pub(crate) fn restart_containers(state: &mut SandboxState, uid: &str) {
         }
     }
     super::startup::begin(state, uid);
-    complete(state, uid, &pod, &behaviour);
-    if !behaviour.never_ready {
-        schedule(state, uid, behaviour.ready_delay, PodAction::BecomeReady);
+    complete(state, uid, &pod, &behavior);
+    if !behavior.never_ready {
+        schedule(state, uid, behavior.ready_delay, PodAction::BecomeReady);
     }
 }
 
-fn complete(state: &mut SandboxState, uid: &str, pod: &Value, behaviour: &Behaviour) {
+fn complete(state: &mut SandboxState, uid: &str, pod: &Value, behavior: &Behavior) {
     let minor = state.minor();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     // Older kubelets update the pod-level cgroup only together with a running container.
@@ -243,7 +243,7 @@ fn complete(state: &mut SandboxState, uid: &str, pod: &Value, behaviour: &Behavi
         kubelet_pod.stale_memory_limit.or_else(|| limits.sum()).filter(|_| is_stopped && minor < 37);
     for container in &mut kubelet_pod.containers {
         container.actual = container.allocated.clone();
-        if behaviour.diverges && !resources::are_equal(&container.allocated, &container.initial) {
+        if behavior.diverges && !resources::are_equal(&container.allocated, &container.initial) {
             diverge(&mut container.actual);
         }
     }
@@ -251,7 +251,7 @@ fn complete(state: &mut SandboxState, uid: &str, pod: &Value, behaviour: &Behavi
     if minor >= 34 {
         record_resize_event(state, pod, "Completed", generation, None);
     }
-    faults::after_resize(state, uid, behaviour);
+    faults::after_resize(state, uid, behavior);
     status::write(state, uid);
 }
 

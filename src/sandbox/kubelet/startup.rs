@@ -10,8 +10,8 @@ const STARTUP_TIME: Duration = Duration::from_secs(1);
 
 /// Begins the main container's startup after a start or restart. If it has startup requirements, it becomes unready.
 pub(crate) fn begin(state: &mut SandboxState, uid: &str) {
-    let Some((_, behaviour)) = find_pod(state, uid) else { return };
-    if behaviour.startup_memory.or(behaviour.startup_cpu).is_some()
+    let Some((_, behavior)) = find_pod(state, uid) else { return };
+    if behavior.startup_memory.or(behavior.startup_cpu).is_some()
         && let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid)
         && let Some(container) = kubelet_pod.containers.iter_mut().find(|container| !container.sidecar)
     {
@@ -23,19 +23,19 @@ pub(crate) fn begin(state: &mut SandboxState, uid: &str) {
 
 /// Ends startup. With too little memory the container is OOM-killed, and with too little CPU it keeps starting.
 pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
-    let Some((_, behaviour)) = find_pod(state, uid) else { return };
+    let Some((_, behavior)) = find_pod(state, uid) else { return };
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let Some(container) = kubelet_pod.containers.iter_mut().find(|c| c.starting && c.is_running()) else { return };
     let limit = |resource| resources::amount(&container.actual, "limits", resource);
     let is_below =
         |limit: Option<i64>, needed: Option<i64>| limit.zip(needed).is_some_and(|(limit, needed)| limit < needed);
-    let pod_lacks_memory = is_below(kubelet_pod.stale_memory_limit, behaviour.startup_memory);
-    if pod_lacks_memory || is_below(limit("memory"), behaviour.startup_memory) {
+    let pod_lacks_memory = is_below(kubelet_pod.stale_memory_limit, behavior.startup_memory);
+    if pod_lacks_memory || is_below(limit("memory"), behavior.startup_memory) {
         faults::crash(state, uid, true);
-    } else if is_below(limit("cpu"), behaviour.startup_cpu) {
+    } else if is_below(limit("cpu"), behavior.startup_cpu) {
         schedule(state, uid, STARTUP_TIME, PodAction::FinishStartup);
     } else {
-        (container.starting, container.ready) = (false, !behaviour.never_ready);
+        (container.starting, container.ready) = (false, !behavior.never_ready);
         status::write(state, uid);
     }
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 
 use super::history::UsageHistory;
-use crate::sandbox::behavior::Behaviour;
+use crate::sandbox::behavior::Behavior;
 use crate::sandbox::kubelet::find_pod;
 use crate::sandbox::resources::amount;
 use crate::sandbox::state::SandboxState;
@@ -108,10 +108,10 @@ impl Meters {
 pub(crate) fn record_pod(state: &mut SandboxState, uid: &str) {
     let now = state.clock.wall();
     let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
-    let Some((_, behaviour)) = find_pod(state, uid) else { return };
+    let Some((_, behavior)) = find_pod(state, uid) else { return };
     for container in &kubelet_pod.containers {
         let running = container.is_running();
-        let load = running.then(|| (container.id.clone(), ContainerLoad::of(&behaviour, &container.actual)));
+        let load = running.then(|| (container.id.clone(), ContainerLoad::of(&behavior, &container.actual)));
         let meter = state.meters.0.entry((uid.to_owned(), container.name.clone())).or_insert_with(|| Meter {
             namespace: kubelet_pod.key.namespace.clone(),
             pod: kubelet_pod.key.name.clone(),
@@ -119,7 +119,7 @@ pub(crate) fn record_pod(state: &mut SandboxState, uid: &str) {
             node: kubelet_pod.node.clone(),
             container: container.name.clone(),
             image: container.image.clone(),
-            history: UsageHistory::of(&kubelet_pod.key.name, &behaviour, now),
+            history: UsageHistory::of(&kubelet_pod.key.name, &behavior, now),
             intervals: Vec::new(),
         });
         meter.record(load, now);
@@ -134,18 +134,18 @@ pub(crate) fn record_all(state: &mut SandboxState) {
 }
 
 impl ContainerLoad {
-    fn of(behaviour: &Behaviour, resources: &Value) -> Self {
+    fn of(behavior: &Behavior, resources: &Value) -> Self {
         let limit = amount(resources, "limits", "cpu");
         let memory_limit = amount(resources, "limits", "memory");
         Self {
-            request_rate: behaviour.request_rate,
-            kills_children: behaviour.child_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
+            request_rate: behavior.request_rate,
+            kills_children: behavior.child_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
             limit,
-            demand: behaviour.cpu_demand,
-            granted: behaviour.cpu_granted,
-            memory: behaviour.memory_usage,
-            unscraped: behaviour.unscraped,
-            lag_ms: super::millis(behaviour.metrics_lag),
+            demand: behavior.cpu_demand,
+            granted: behavior.cpu_granted,
+            memory: behavior.memory_usage,
+            unscraped: behavior.unscraped,
+            lag_ms: super::millis(behavior.metrics_lag),
         }
     }
 

@@ -5,7 +5,7 @@ use std::f64::consts::TAU;
 
 use jiff::Timestamp;
 
-use crate::sandbox::behavior::Behaviour;
+use crate::sandbox::behavior::Behavior;
 
 /// Longer than the live scrape interval, because every query recomputes its samples.
 const SCRAPE_INTERVAL_MS: i64 = 120_000;
@@ -32,16 +32,16 @@ pub(crate) struct UsageHistory {
 
 #[expect(clippy::cast_precision_loss, reason = "millicores, bytes and milliseconds fit in an f64 mantissa")]
 impl UsageHistory {
-    pub(crate) fn of(pod: &str, behaviour: &Behaviour, now: Timestamp) -> Option<Self> {
-        let scrapes = i64::try_from(behaviour.history.as_millis()).ok()? / SCRAPE_INTERVAL_MS;
+    pub(crate) fn of(pod: &str, behavior: &Behavior, now: Timestamp) -> Option<Self> {
+        let scrapes = i64::try_from(behavior.history.as_millis()).ok()? / SCRAPE_INTERVAL_MS;
         let (prefix, _) = pod.rsplit_once('-').filter(|_| scrapes > 0)?;
         Some(Self {
             pod: format!("{prefix}-99999"),
             until: now,
             scrapes,
-            cores: behaviour.cpu_demand as f64 / 1e3,
-            memory: behaviour.memory_usage as f64,
-            startup_memory: behaviour.startup_memory.map(|bytes| bytes as f64),
+            cores: behavior.cpu_demand as f64 / 1e3,
+            memory: behavior.memory_usage as f64,
+            startup_memory: behavior.startup_memory.map(|bytes| bytes as f64),
         })
     }
 

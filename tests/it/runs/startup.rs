@@ -11,7 +11,7 @@ use kapr::core::rollout::types::event::PodState;
 use kapr::core::rollout::types::observation::Command;
 use kapr::core::rollout::types::outcome::RunResult;
 use kapr::core::startup::StartupMode::{self, Pod, Replace};
-use kapr::sandbox::{Behaviour, ClusterSnapshot, SandboxConfig};
+use kapr::sandbox::{Behavior, ClusterSnapshot, SandboxConfig};
 use rstest::rstest;
 use serde_json::{Value, json};
 
@@ -23,9 +23,9 @@ const TOO_LOW: &str = "app=limits.memory=80Mi";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 
 async fn cluster() -> RunHarness {
-    let behaviour = Behaviour { startup_memory: Some(100 << 20), startup_cpu: Some(200), ..Behaviour::default() };
+    let behavior = Behavior { startup_memory: Some(100 << 20), startup_cpu: Some(200), ..Behavior::default() };
     let manifest = WEB.replace("replicas: 11", "replicas: 2").replace("limits: {", "limits: {cpu: 500m, ");
-    RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 2).await
+    RunHarness::with(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, 2).await
 }
 
 fn rollout(values: &str, mode: StartupMode) -> TestCommand<'_> {
@@ -97,11 +97,11 @@ async fn a_reduction_that_breaks_startup_is_denied(
 }
 
 #[rstest]
-#[case::image_pull(|b: &mut Behaviour| b.image_pull_fails = true, "ImagePullBackOff")]
-#[case::old_values_fail_too(|b: &mut Behaviour| b.startup_memory = Some(1 << 30), "did not start either")]
+#[case::image_pull(|b: &mut Behavior| b.image_pull_fails = true, "ImagePullBackOff")]
+#[case::old_values_fail_too(|b: &mut Behavior| b.startup_memory = Some(1 << 30), "did not start either")]
 #[tokio::test(start_paused = true)]
 async fn an_unrelated_failure_denies_nothing(
-    #[case] fault: fn(&mut Behaviour),
+    #[case] fault: fn(&mut Behavior),
     #[case] reason: &str,
     #[values(Pod, Replace)] mode: StartupMode,
 ) {

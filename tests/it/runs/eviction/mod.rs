@@ -15,7 +15,7 @@ use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::Outcome;
 use kapr::core::model::pod::PodUid;
 use kapr::core::model::policy::{OnDeferred, OnInfeasible, Policy};
-use kapr::sandbox::{Behaviour, ClusterSnapshot, NodeConfig, SandboxConfig};
+use kapr::sandbox::{Behavior, ClusterSnapshot, NodeConfig, SandboxConfig};
 use serde_json::{Value, json};
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
@@ -279,8 +279,8 @@ pub(super) async fn shrink_and_fill(harness: &RunHarness) {
 #[tokio::test(start_paused = true)]
 async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi"), NodeConfig::new("node-2", "2", "8Gi")];
-    let behaviour = Behaviour { ready_delay: Duration::from_secs(10), ..Behaviour::default() };
-    let harness = RunHarness::with(SandboxConfig { nodes, behaviour, ..SandboxConfig::default() }, WEB_500M, 3).await;
+    let behavior = Behavior { ready_delay: Duration::from_secs(10), ..Behavior::default() };
+    let harness = RunHarness::with(SandboxConfig { nodes, behavior, ..SandboxConfig::default() }, WEB_500M, 3).await;
     shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
     let min_ready = track_min_ready(&harness);
@@ -300,8 +300,8 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
 /// A Deployment with four pods, each of which takes `ready_delay` to become ready.
 async fn four_pods(ready_delay: Duration) -> (RunHarness, Vec<Target>) {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
-    let behaviour = Behaviour { ready_delay, ..Behaviour::default() };
-    let harness = RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, 4).await;
+    let behavior = Behavior { ready_delay, ..Behavior::default() };
+    let harness = RunHarness::with(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, 4).await;
     let targets = targets(&harness);
     (harness, targets)
 }

@@ -6,7 +6,7 @@ use kapr::core::journal::Append;
 use kapr::core::model::policy::{Pause, Policy};
 use kapr::core::rollout::types::outcome::RunResult;
 use kapr::core::status::state_name;
-use kapr::sandbox::{Behaviour, SandboxConfig};
+use kapr::sandbox::{Behavior, SandboxConfig};
 use rstest::rstest;
 
 use super::crashes::{CrashPoint, run_until_crash};
@@ -55,11 +55,11 @@ async fn steps_that_add_no_pod_need_no_approval(#[case] replicas: usize, #[case]
 }
 
 #[rstest]
-#[case::oom_kill(Behaviour { oom_after_resize: Some(Duration::from_mins(5)), ..Behaviour::default() })]
-#[case::crash(Behaviour { crash_after_resize: Some(Duration::from_mins(5)), ..Behaviour::default() })]
+#[case::oom_kill(Behavior { oom_after_resize: Some(Duration::from_mins(5)), ..Behavior::default() })]
+#[case::crash(Behavior { crash_after_resize: Some(Duration::from_mins(5)), ..Behavior::default() })]
 #[tokio::test(start_paused = true)]
-async fn a_pod_that_fails_during_the_wait_rolls_the_run_back(#[case] behaviour: Behaviour) {
-    let harness = RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, WEB, 11).await;
+async fn a_pod_that_fails_during_the_wait_rolls_the_run_back(#[case] behavior: Behavior) {
+    let harness = RunHarness::with(SandboxConfig { behavior, ..SandboxConfig::default() }, WEB, 11).await;
     assert_eq!(progress(&harness, rollout("1,100%")).await, (9, 1));
     tokio::time::advance(Duration::from_mins(6)).await;
     let unhealthy = harness.sandbox.wait_until(Duration::from_mins(10), |view| view.ready_pods(NAMESPACE, "web") < 11);

@@ -125,7 +125,7 @@ async fn deferred_for_too_long_is_rolled_back_and_denied() {
 #[tokio::test(start_paused = true)]
 async fn a_memory_limit_below_usage_fails_and_is_rolled_back() {
     let harness = RunHarness::with_eleven_pods().await;
-    harness.sandbox.behave(NAMESPACE, "web", |behaviour| behaviour.memory_usage = 100 << 20);
+    harness.sandbox.behave(NAMESPACE, "web", |behavior| behavior.memory_usage = 100 << 20);
     let process = harness.process("ann");
     let result = process.execute(TestCommand::Rollout("app=limits.memory=80Mi", policy())).await.unwrap();
     let Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::ResizeFailed { message, .. } }) = &result.conclusion
@@ -142,7 +142,7 @@ async fn a_memory_limit_below_usage_fails_and_is_rolled_back() {
 #[tokio::test(start_paused = true)]
 async fn a_crash_after_the_resize_fails_the_step() {
     let harness = RunHarness::with_eleven_pods().await;
-    harness.sandbox.behave(NAMESPACE, "web", |behaviour| behaviour.crash_after_resize = Some(Duration::from_secs(3)));
+    harness.sandbox.behave(NAMESPACE, "web", |behavior| behavior.crash_after_resize = Some(Duration::from_secs(3)));
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert!(
         matches!(&result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Unhealthy { .. } })),
@@ -177,7 +177,7 @@ async fn a_container_that_restarts_by_policy_restarts_once_and_one_at_a_time() {
 #[tokio::test(start_paused = true)]
 async fn a_pod_that_is_not_ready_in_time_fails_the_step() {
     let harness = RunHarness::with_eleven_pods().await;
-    harness.sandbox.behave(NAMESPACE, "web", |behaviour| behaviour.unready_after_resize = true);
+    harness.sandbox.behave(NAMESPACE, "web", |behavior| behavior.unready_after_resize = true);
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert!(
         matches!(&result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::NotReady { .. } })),
@@ -190,7 +190,7 @@ async fn a_pod_that_is_not_ready_in_time_fails_the_step() {
 #[tokio::test(start_paused = true)]
 async fn an_unresponsive_kubelet_times_out_and_the_rollback_is_incomplete() {
     let harness = RunHarness::with_eleven_pods().await;
-    harness.sandbox.behave(NAMESPACE, "web", |behaviour| behaviour.ignores_updates = true);
+    harness.sandbox.behave(NAMESPACE, "web", |behavior| behavior.ignores_updates = true);
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert!(
         matches!(

@@ -186,12 +186,13 @@ impl PodReconciler<'_> {
                 let started = &self.run.started;
                 let context = eligibility::EligibilityContext::of(workload, &started.policy, self.server_minor);
                 // Pods created after the plan get the same checks: an irreversible change needs `--allow-one-way`.
-                let one_way = || {
+                let is_irreversible = || {
                     let (before, target) = (view.desired_of(started.target.keys()), &started.target);
-                    !started.policy.allow_one_way && !plan::one_way(view, &before, target, self.server_minor).is_empty()
+                    !started.policy.allow_one_way
+                        && !plan::irreversible_changes(view, &before, target, self.server_minor).is_empty()
                 };
                 match eligibility::check_eligibility(view, &started.target, &context) {
-                    Ok(_) if one_way() => PodProgress::Ineligible { temporary: false },
+                    Ok(_) if is_irreversible() => PodProgress::Ineligible { temporary: false },
                     // The restart would otherwise be attributed to this run.
                     Ok(_) if awaits_restart(view) => PodProgress::Ineligible { temporary: true },
                     Ok(_) => PodProgress::Eligible,

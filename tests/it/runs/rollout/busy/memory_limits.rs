@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kapr::core::model::policy::Policy;
 use kapr::core::rollout::types::event::{Event, PodState};
-use kapr::sandbox::{Behaviour, SandboxConfig};
+use kapr::sandbox::{Behavior, SandboxConfig};
 use serde_json::Value;
 
 use super::{all_resized, final_state, interrupted, pod_values, pod_with_cpu, policy, resize, run_to_end, web_pods};
@@ -16,21 +16,21 @@ const BUDGET: &str = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadat
                       spec: {maxUnavailable: 1, selector: {matchLabels: {app: web}}}}";
 
 /// Pods that restart when their memory changes.
-async fn restarting(replicas: usize, behaviour: Behaviour) -> RunHarness {
+async fn restarting(replicas: usize, behavior: Behavior) -> RunHarness {
     let image = "image: kapr.test/busybox:1";
     let restarts = "resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]";
     let manifest = WEB
         .replace("replicas: 11", &format!("replicas: {replicas}"))
         .replace(image, &format!("{image}\n        {restarts}"));
-    RunHarness::with(SandboxConfig { behaviour, ..SandboxConfig::default() }, &manifest, replicas).await
+    RunHarness::with(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, replicas).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pdb_limits_concurrent_restarts() {
-    let slow = Behaviour {
+    let slow = Behavior {
         actuation_delay: Duration::from_secs(8),
         restart_delay: Duration::from_secs(10),
-        ..Behaviour::default()
+        ..Behavior::default()
     };
     let harness = restarting(6, slow).await;
     harness.sandbox.apply_yaml(BUDGET).await.unwrap();
@@ -43,7 +43,7 @@ async fn a_pdb_limits_concurrent_restarts() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_that_stays_unready_blocks_further_restarts() {
-    let harness = restarting(3, Behaviour::default()).await;
+    let harness = restarting(3, Behavior::default()).await;
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
     let min_ready = track_min_ready(&harness);
     let policy =
@@ -61,7 +61,7 @@ async fn a_pod_that_stays_unready_blocks_further_restarts() {
 /// Restarting a pod that is already unavailable is not a disruption.
 #[tokio::test(start_paused = true)]
 async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
-    let harness = restarting(4, Behaviour::default()).await;
+    let harness = restarting(4, Behavior::default()).await;
     harness.sandbox.apply_yaml(BUDGET).await.unwrap();
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
     let ann = harness.process("ann");
@@ -80,7 +80,7 @@ async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
 /// A pod is OOM-killed at its old limit, which the run is about to raise.
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
-    let slow = Behaviour { restart_delay: Duration::from_secs(10), ..Behaviour::default() };
+    let slow = Behavior { restart_delay: Duration::from_secs(10), ..Behavior::default() };
     let harness = restarting(4, slow).await;
     // Each CPU resize below schedules an OOM kill 12 s later, when the run has not yet patched every pod.
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.oom_after_resize = Some(Duration::from_secs(12)));
