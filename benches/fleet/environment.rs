@@ -18,6 +18,7 @@ pub struct Environment {
     pub program: PathBuf,
     /// The cluster's directory, which holds its audit log.
     pub cluster: PathBuf,
+    /// A plain HTTP client for the API server, used for setup and as the baseline that kapr is compared with.
     pub bare: Bare,
 }
 
@@ -49,7 +50,8 @@ impl Environment {
         })
     }
 
-    /// Creates `workloads` Deployments of `replicas` pods and waits until they have settled.
+    /// Creates `workloads` Deployments of `replicas` pods and waits until they have settled. Extra Deployments from an
+    /// earlier benchmark are scaled to zero. `heavy` makes the pod objects larger; see [`deployment`].
     pub async fn create_workloads(&self, workloads: usize, replicas: usize, heavy: bool) -> Result<Workloads<'_>> {
         let namespace = format!("kapr-bench-{}{replicas}", if heavy { "heavy-" } else { "" });
         let object = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});

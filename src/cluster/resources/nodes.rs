@@ -35,7 +35,8 @@ pub struct NodeCapacityCache {
     pub(crate) informer: Arc<OnceLock<NodeInformer>>,
 }
 
-/// The cache key. Preemption reads add the namespace, because the user may be able to list PDBs only in that one.
+/// The node name, the level of detail and, for preemption reads, the namespace: the user may lack permission to list
+/// PDBs in other namespaces.
 type CacheKey = (Arc<str>, NodeDetail, Option<String>);
 
 impl NodeCapacityCache {
@@ -59,25 +60,28 @@ impl NodeCapacityCache {
         names: Vec<Arc<str>>,
         detail: NodeDetail,
     ) -> Vec<NodeCapacity> {
-        let mut cached = match self.informer.get() {
+        let mut informer_capacities = match self.informer.get() {
             Some(informer) => informer.capacities(&names, detail).await.unwrap_or_default(),
             None => BTreeMap::new(),
         };
         let is_preemption = detail == NodeDetail::Preemption;
         let budgets = if is_preemption { budgets(client, namespace).await } else { Vec::new() };
         let reads = futures::stream::iter(names).map(|name| {
-            let cached = cached.remove(&name);
+            let from_informer = informer_capacities.remove(&name);
             let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
             let capacity = read_node(client, namespace, name, &budgets, detail);
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
-            let copy = move |capacity: &NodeCapacity| {
+            let clone_if_cacheable = move |capacity: &NodeCapacity| {
                 (capacity.has_all_pods || detail == NodeDetail::Allocatable).then(|| capacity.clone())
             };
             async move {
-                if cached.is_some() {
-                    return cached;
+                if from_informer.is_some() {
+                    return from_informer;
                 }
-                self.cache.get_or_load(cache_key, DEFAULT_TTL, copy, async { capacity.await.ok_or(()) }).await.ok()
+                self.cache
+                    .get_or_load(cache_key, DEFAULT_TTL, clone_if_cacheable, async { capacity.await.ok_or(()) })
+                    .await
+                    .ok()
             }
         });
         reads.buffered(MAX_CONCURRENT_READS).filter_map(std::future::ready).collect().await

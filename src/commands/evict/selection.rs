@@ -24,7 +24,7 @@ pub(super) struct SelectedPods {
     pub targets: Vec<Target>,
     /// The targets that still exist.
     pub pods: Vec<TargetPod>,
-    /// The selection, for display: `deployment/web`, `the selector app=web`.
+    /// Completes a phrase such as "the pods of …": `deployment/web`, `the selector app=web`, `the 3 specified`.
     pub description: String,
     /// Warnings about the effects of evicting these pods.
     pub warnings: Vec<String>,
@@ -142,7 +142,7 @@ async fn by_workload(
     let pods = pods.into_iter().filter(is_owned).collect::<Vec<_>>();
     let mut targets = selection::all(&pods);
     if !args.off_target {
-        let warnings = warnings(session, &workload, &targets).await;
+        let warnings = replacement_warnings(session, &workload, &targets).await;
         return Ok(SelectedPods::new(targets, pods, reference.to_string(), warnings));
     }
     let record = session.journal(&workload).await?.record;
@@ -175,7 +175,7 @@ async fn by_workload(
     Ok(SelectedPods::new(targets, pods, description, Vec::new()))
 }
 
-/// [`warnings`] for the workloads that own the selected pods.
+/// [`replacement_warnings`] for the workloads that own the selected pods.
 async fn owner_warnings(session: &Session, pods: &[TargetPod], selected: &[Target]) -> Vec<String> {
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     let workload = |pod: &'_ TargetPod| match &pod.controller {
@@ -186,14 +186,14 @@ async fn owner_warnings(session: &Session, pods: &[TargetPod], selected: &[Targe
     let mut out = Vec::new();
     for workload in workloads.collect::<BTreeSet<_>>() {
         if let Ok(Some(workload)) = session.cluster.workload(&workload).await {
-            out.extend(warnings(session, &workload, selected).await);
+            out.extend(replacement_warnings(session, &workload, selected).await);
         }
     }
     out
 }
 
 /// Warnings about resized values that replacement pods will lack. Best effort: eviction does not require the record.
-async fn warnings(session: &Session, workload: &WorkloadView, selected: &[Target]) -> Vec<String> {
+async fn replacement_warnings(session: &Session, workload: &WorkloadView, selected: &[Target]) -> Vec<String> {
     let owner = RecordOwner::of(workload);
     let (stored, lease, pods) =
         tokio::join!(session.store.read(&owner), session.store.read_lease(&owner), session.cluster.pods(workload));

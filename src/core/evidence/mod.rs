@@ -86,15 +86,16 @@ impl Checks {
     }
 }
 
-/// Whether, in every step that added pods, the last measurement of each evaluator passed or did not apply, and at least
-/// one passed.
+/// Whether the analysis passed in every step. Steps that added no pods and have no measurements are ignored.
 fn metrics_passed(steps: &[StepRecord]) -> bool {
+    // A step passes if each evaluator's last measurement passed or was skipped, and at least one passed.
     let has_passed = |step: &StepRecord| {
         let outcomes = step.measurements.iter().map(|measurement| (&measurement.evaluator, &measurement.outcome));
         let last = outcomes.collect::<BTreeMap<_, _>>();
         last.values().all(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped)))
             && last.values().any(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass)))
     };
+    // `step.pods` is cumulative, so a step added pods if it has more than the previous step.
     let mut previous_pods = 0;
     let mut measured = steps
         .iter()

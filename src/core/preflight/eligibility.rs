@@ -221,7 +221,8 @@ fn container_change<'a>(
     Ok(ContainerChange { name, view, after, patch: desired.changes_from(&view.desired), recovers })
 }
 
-/// Fractional bytes anywhere in the pod prevent any resize from completing.
+/// Rejects a pod that would keep a memory value with fractional bytes, such as `0.1Gi`. The kubelet reports it rounded,
+/// so the status never equals the spec and no resize completes.
 fn check_fractional_bytes(pod: &PodView, changes: &[ContainerChange<'_>]) -> Result<(), IneligibleReason> {
     let mut rounded = ContainerResources::new();
     for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
@@ -342,14 +343,17 @@ fn init_container_warnings(pod: &PodView, changes: &[ContainerChange<'_>]) -> Ve
     }
     let current = |_: &str, view: &ContainerView| view.desired;
     let after = resized(changes);
-    let running = |name: &str, view: &ContainerView| {
+    let after_without_init = |name: &str, view: &ContainerView| {
         if view.role == ContainerRole::Init { Resources::default() } else { after(name, view) }
     };
-    let (before, counted, without_init) = (pod.footprint(current), pod.footprint(&after), pod.footprint(running));
+    // The pod's effective resources, as the scheduler counts them.
+    let effective_before = pod.footprint(current);
+    let effective_after = pod.footprint(&after);
+    let without_init = pod.footprint(after_without_init);
     let warning_for = |key: ResourceKey| {
         let shrinks = changes.iter().any(|change| change.decreases(key));
-        let value = counted.get(key).filter(|value| shrinks && Some(*value) > without_init.get(key))?;
-        Some(PodWarning::InitContainerRequest { key, value, gives_back: before.get(key) > Some(value) })
+        let value = effective_after.get(key).filter(|value| shrinks && Some(*value) > without_init.get(key))?;
+        Some(PodWarning::InitContainerRequest { key, value, gives_back: effective_before.get(key) > Some(value) })
     };
     ResourceKey::REQUESTS.into_iter().filter_map(warning_for).collect()
 }

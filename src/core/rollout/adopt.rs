@@ -28,7 +28,7 @@ pub(super) struct AdoptionProgress {
     pub deferred_stop: Option<StopReason>,
     /// When the template got the values.
     pub adopted_at: Option<ConnectedInstant>,
-    /// The start time and the pods of the resizes that must finish before the workload is held.
+    /// Resizes that must finish before the workload is held: when they started, and their pods.
     resizing: Option<(ConnectedInstant, Vec<PodUid>)>,
     /// Some pods were created during the adoption and lack the values.
     pub has_outdated_pods: bool,
@@ -52,14 +52,14 @@ impl Rollout {
         }
         self.adopting.has_failed |=
             matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if adoption.is_undo);
-        let is_rollback = self.adopting.has_failed;
-        let Some(response) = self.poll_adoption_task(is_rollback, observation, out) else { return false };
+        let is_undoing = self.adopting.has_failed;
+        let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return false };
         let outcome = match response {
             AdoptionOutcome::Planned(adoption) => {
                 self.record(out, Entry::Adopting(adoption));
                 return true;
             }
-            AdoptionOutcome::Stuck(message) if is_rollback => {
+            AdoptionOutcome::Stuck(message) if is_undoing => {
                 self.stop(StopReason::Refused { message }, observation);
                 return false;
             }
@@ -76,13 +76,13 @@ impl Rollout {
                 out.warn(forced_release_warning(&self.workload, &why));
                 RunOutcome::ValidatedWithoutPersistence
             }
-            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { .. } if is_rollback => {
+            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { .. } if is_undoing => {
                 RunOutcome::ValidatedWithoutPersistence
             }
             AdoptionOutcome::NothingToUndo => RunOutcome::ValidatedWithoutPersistence,
             AdoptionOutcome::Done => {
                 self.track_written_values();
-                self.announce_consequences(out);
+                self.report_adoption_caveats(out);
                 self.adopting.adopted_at = Some(observation.connected_now);
                 return true;
             }
@@ -95,8 +95,8 @@ impl Rollout {
         true
     }
 
-    /// Resizes the pods that were created since the run, before the template is changed. Returns whether the state
-    /// changed, or `None` once the adoption may begin.
+    /// Before the template is changed, resizes the pods that were created after the last step. Returns whether the
+    /// state changed, or `None` once the adoption may begin.
     fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let resizing = self.adopting.resizing.clone();
         let (since, uids) = resizing.unwrap_or_else(|| {
@@ -174,7 +174,7 @@ impl Rollout {
     }
 
     /// Reports how an adoption differs from a normal template change.
-    fn announce_consequences(&self, out: &mut PendingOutput) {
+    fn report_adoption_caveats(&self, out: &mut PendingOutput) {
         let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption else { return };
         let undo = self.workload.kind.has_replica_sets().then_some(
             "no revision was created, so `rollout undo` would return to the previous release, not to the old values",
@@ -235,8 +235,8 @@ impl Rollout {
             return Some(true);
         };
         let Some(response) = self.poll_adoption_task(true, observation, out) else { return Some(false) };
-        // A template that another tool applied is never restored.
-        let written = Some(&adoption).filter(|adoption| adoption.manifest_deadline.is_none());
+        // kapr restores only a template that it patched itself, never one that another tool applied.
+        let patched_by_kapr = Some(&adoption).filter(|adoption| adoption.manifest_deadline.is_none());
         match response {
             AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption)),
             AdoptionOutcome::Stuck(message) => {
@@ -247,7 +247,7 @@ impl Rollout {
                 self.track_written_values();
                 self.end_undo(None, out);
                 let workload = &self.workload;
-                let message = if written.is_none() {
+                let message = if patched_by_kapr.is_none() {
                     format!("{workload} is released")
                 } else {
                     self.adopting.is_restored = true;
@@ -266,14 +266,14 @@ impl Rollout {
                 if has_values {
                     self.track_written_values();
                 }
-                self.end_undo(written.filter(|_| !has_values), out);
+                self.end_undo(patched_by_kapr.filter(|_| !has_values), out);
             }
             AdoptionOutcome::NothingToUndo | AdoptionOutcome::ManifestNotApplied => {
                 self.end_undo(None, out);
             }
             AdoptionOutcome::NormalRollout { why, .. } => {
                 out.warn(format!("the template was not restored: {why}"));
-                self.end_undo(written, out);
+                self.end_undo(patched_by_kapr, out);
             }
             AdoptionOutcome::Refused(message) => {
                 out.warn(format!("the template is unchanged: {message}"));
@@ -302,7 +302,7 @@ impl Rollout {
     /// Requests the next adoption task. Returns `None` until its result arrives.
     fn poll_adoption_task(
         &mut self,
-        is_rollback: bool,
+        is_undoing: bool,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Option<AdoptionOutcome> {
@@ -316,7 +316,7 @@ impl Rollout {
                 None => AdoptionTask::Plan { until: None },
                 Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { until },
                 Some(AdoptionState::Finished(adoption)) => AdoptionTask::PlanUndo(adoption),
-                Some(AdoptionState::InProgress(adoption)) if is_rollback && !adoption.is_undo => {
+                Some(AdoptionState::InProgress(adoption)) if is_undoing && !adoption.is_undo => {
                     self.process = ProcessState::Running;
                     return Some(AdoptionOutcome::Planned(Box::new(adoption.reversed())));
                 }
@@ -338,8 +338,11 @@ impl Rollout {
         }
     }
 
-    /// Adds the pods that the adopted template created to the rollback. `undo` is the reversed adoption. A superseding
-    /// run restores only the unready pods, because its steps would never select them.
+    /// Restores pods that were created from the adopted template, which the run has not tracked so far. `undo` is the
+    /// reversed adoption, so `undo.previous` has the adopted values.
+    ///
+    /// A rollback restores all such pods. A superseding run restores only the unready ones, because its steps select
+    /// only ready pods.
     fn roll_back_new_pods(&mut self, undo: &Adoption, observation: &Observation<'_>, out: &mut PendingOutput) {
         let is_rollback = matches!(&self.run.stage, Stage::RollingBack { is_abort: false, .. });
         let ObservedWorkload::Present(workload) = observation.workload else { return };

@@ -328,7 +328,7 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
     }
     let server_rejected = view.preflight.dry_run_rejections().map(|(dry_run, _)| dry_run.pods.len()).sum::<usize>();
     if server_rejected > 0 {
-        let _ = write!(line, "; the API server would refuse {server_rejected} of those to change");
+        let _ = write!(line, "; the API server would reject the resize of {}", text::plural(server_rejected, "pod"));
     } else if !view.preflight.errors(view.spec).is_empty() {
         line.push_str("; the rollout would be refused");
     }

@@ -60,7 +60,7 @@ fn server_rejections_are_shown_and_sanitized() {
     let text =
         render_plan(11, record_fixtures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));
     assert!(text.contains("server     pod payments-0 (and 8 more): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
-    assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would refuse 9 of those to change\n"));
+    assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would reject the resize of 9 pods\n"));
     let json = render_plan(11, record_fixtures::ONE, &[refused], |view| json(view).to_compact_json());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");

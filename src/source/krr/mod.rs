@@ -76,7 +76,8 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
         // A duplicate is an error even if this row has no values: the two rows may belong to different workloads.
         if !seen.insert((workload.clone(), scan.container.clone())) {
             let container = quote(&scan.container);
-            let text = format!("container {container} of {label} is duplicated: use krr's csv-raw, for one cluster");
+            let text =
+                format!("container {container} of {label} is duplicated: rerun krr on one cluster with -f csv-raw");
             return Err(InputError::at_line(line, text));
         }
         match container_values(&workload, &scan.container, &scan.values) {

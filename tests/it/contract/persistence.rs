@@ -27,7 +27,7 @@ fn web(replicas: u32, resources: Value) -> Value {
             "spec": {"terminationGracePeriodSeconds": 0, "containers": [container("log", json!({})), container("app", resources)]}}}})
 }
 
-/// A patch of the resources of container `app`, and of its image.
+/// A patch of the resources of container `app`, and of its image unless `image` is empty.
 #[expect(clippy::needless_pass_by_value, reason = "called with json!")]
 fn app_patch(resources: Value, image: &str) -> Value {
     let mut container = json!({"name": "app", "resources": resources});
@@ -37,8 +37,14 @@ fn app_patch(resources: Value, image: &str) -> Value {
     json!({"spec": {"template": {"spec": {"containers": [container]}}}})
 }
 
-/// The policies that kapr generates for `app=requests.cpu=50m`.
-fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &str) -> Vec<PolicyManifest> {
+/// The policies that kapr generates for `app=requests.cpu=50m`. Without `new_pod`, they mutate the next template
+/// change. With it, they mutate new pods that are owned by `owner_uid`.
+fn generate_policies(
+    cluster: &Cluster,
+    workload: &Value,
+    new_pod: Option<&Value>,
+    owner_uid: &str,
+) -> Vec<PolicyManifest> {
     let target = kapr::source::set::parse_all(&["app=requests.cpu=50m".to_owned()]).unwrap();
     let request = PersistRequest {
         workload: WorkloadRef {
@@ -53,7 +59,7 @@ fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &
         by: "ann@test".to_owned(),
         validated: target.clone(),
         target,
-        owners: [owner.to_owned()].into(),
+        owners: [owner_uid.to_owned()].into(),
     };
     let new_pod = new_pod
         .map(|pod| TemplateResources::of(&json!({"metadata": {"uid": "-"}, "spec": {"template": pod}})).unwrap());
@@ -64,7 +70,7 @@ fn drafts(cluster: &Cluster, workload: &Value, new_pod: Option<&Value>, owner: &
 }
 
 /// Creates a policy and its binding.
-async fn create(cluster: &Cluster, draft: &PolicyManifest) {
+async fn create_policy(cluster: &Cluster, draft: &PolicyManifest) {
     let documents: Vec<Value> = serde_saphyr::from_multiple(&draft.text).unwrap();
     for (path, document) in [POLICIES.to_owned(), POLICIES.replace("policies", "policybindings")].iter().zip(&documents)
     {
@@ -72,7 +78,7 @@ async fn create(cluster: &Cluster, draft: &PolicyManifest) {
     }
 }
 
-async fn remove(cluster: &Cluster, draft: &PolicyManifest) {
+async fn delete_policy(cluster: &Cluster, draft: &PolicyManifest) {
     for path in [POLICIES.to_owned(), POLICIES.replace("policies", "policybindings")] {
         let _ = cluster.send("DELETE", &format!("{path}/{}", draft.name), "application/json", &Value::Null).await;
     }
@@ -88,13 +94,13 @@ fn resources_and_revision(workload: &Value) -> (Value, Option<&str>) {
 
 pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     let created = cluster.create(web(0, base_resources())).await.expect("a Deployment");
-    let draft = drafts(cluster, &created, None, "").remove(0);
+    let draft = generate_policies(cluster, &created, None, "").remove(0);
     if cluster.minor < 36 {
         let refusal = cluster.send("GET", POLICIES, "application/json", &Value::Null).await.expect_err("no such kind");
         assert_eq!((refusal.code, refusal.message()), (404, "the server could not find the requested resource"));
         return;
     }
-    create(cluster, &draft).await;
+    create_policy(cluster, &draft).await;
     let path = format!("/apis/apps/v1/namespaces/{}/deployments/web", cluster.namespace);
     let patch = async |kind: &str, body: &Value| cluster.send("PATCH", &path, kind, body).await.expect("a patch");
     let probe = format!("{path}?dryRun=All");
@@ -143,7 +149,7 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     eventually("the name to be free", async || cluster.create(web(0, base_resources())).await.ok()).await;
     let image = patch(STRATEGIC, &app_patch(json!({}), "kapr.test/busybox:2")).await;
     assert_eq!(resources_and_revision(&image), (base_resources(), None), "the policy ignores a recreated workload");
-    remove(cluster, &draft).await;
+    delete_policy(cluster, &draft).await;
 }
 
 pub async fn new_pods_get_the_values(cluster: &Cluster) {
@@ -151,14 +157,15 @@ pub async fn new_pods_get_the_values(cluster: &Cluster) {
     let path = cluster.pod_path("");
     let path = path.trim_end_matches('/');
     let mut draft = None;
+    // Create the policy once the first pod exists, then delete pods until the policy has mutated a replacement.
     let pod = eventually("a pod that was created with the values", async || {
         let pods = cluster.send("GET", path, "application/json", &Value::Null).await.expect("a list");
         let pod =
             pods["items"].as_array().unwrap().iter().find(|pod| pod["metadata"]["deletionTimestamp"].is_null())?;
         if draft.is_none() {
             let owner = pod["metadata"]["ownerReferences"][0]["uid"].as_str().unwrap();
-            let policy = drafts(cluster, &created, Some(pod), owner).pop().unwrap();
-            create(cluster, &policy).await;
+            let policy = generate_policies(cluster, &created, Some(pod), owner).pop().unwrap();
+            create_policy(cluster, &policy).await;
             draft = Some(policy);
         }
         let containers = pod["spec"]["containers"].as_array().unwrap();
@@ -172,7 +179,7 @@ pub async fn new_pods_get_the_values(cluster: &Cluster) {
     })
     .await;
     assert_eq!(pod["metadata"]["annotations"]["kapr.dev/revision"], "7777777777");
-    remove(cluster, &draft.unwrap()).await;
+    delete_policy(cluster, &draft.unwrap()).await;
 }
 
 /// Requests default to limits in pods, but not in templates.

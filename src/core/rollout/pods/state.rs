@@ -28,8 +28,8 @@ pub(crate) struct TrackedRunPod {
     pub since: ConnectedInstant,
     /// The next deadline, at which the pod must be reconciled again.
     pub deadline: Option<ConnectedInstant>,
-    /// When the current attempt started, excluding time spent Deferred. For an unselected pod that is starting: when
-    /// it became ready.
+    /// For a selected pod: when the current resize attempt started, not counting time spent Deferred.
+    /// For an unselected pod that is starting: when it became ready.
     pub attempt_started: Option<ConnectedInstant>,
     /// The time until which a patch whose response was lost may still be applied.
     pub lost_patch_until: Option<ConnectedInstant>,
@@ -37,11 +37,12 @@ pub(crate) struct TrackedRunPod {
     pub eviction: Option<RequestedEviction>,
     /// This run's resize restarts one of its containers.
     pub restarts: bool,
-    /// A restart caused by the resize makes the pod unavailable, or is about to.
+    /// The pod is unavailable, or soon will be, because the resize restarts a container.
     pub unavailable: bool,
     /// Admission mutated this run's patch, so the unexpected spec is not another client's change.
     pub mutated: bool,
     pub observed: PodFacts,
+    /// The pod's observed transitions from ready to not ready.
     pub losses: ReadinessLosses,
     /// When this process saw the kubelet accept the resize.
     pub accepted: Option<ConnectedInstant>,
@@ -99,22 +100,14 @@ pub(crate) enum PodProgress {
     /// Eligible and not selected.
     Eligible,
     /// Ineligible, possibly only temporarily, such as a pod that is starting.
-    Ineligible {
-        temporary: bool,
-    },
+    Ineligible { temporary: bool },
     /// Needs a patch. `tries` counts the failed attempts, and `retry_at` is the end of the backoff.
-    NeedsPatch {
-        tries: u32,
-        retry_at: Option<ConnectedInstant>,
-    },
+    NeedsPatch { tries: u32, retry_at: Option<ConnectedInstant> },
     /// A patch request is in flight. The goal may have changed since it was sent.
-    PatchSent {
-        tries: u32,
-        goal_changed: bool,
-    },
+    PatchSent { tries: u32, goal_changed: bool },
     /// The spec has the values, but the status does not yet.
     Resizing(ResizeState),
-    /// The status shows the goal's values.
+    /// The status shows the goal's values. With [`PodGoal::Current`], these may differ from the run's target.
     AtTarget {
         /// `None` while the pod is not ready.
         ready_since: Option<ConnectedInstant>,
@@ -134,6 +127,7 @@ pub(crate) enum PodProgress {
         /// Evict it instead of skipping it.
         evict: bool,
     },
+    /// The pod has left the run, for example because it was deleted. Holds the reason.
     Gone(&'static str),
     /// Another client changed its resources.
     Foreign(Box<str>),
@@ -235,7 +229,7 @@ impl TrackedRunPod {
         (is_final || is_kept_in_place) && self.lost_patch_until.is_none()
     }
 
-    /// Marks a pod without a pending resize as final after an abort.
+    /// After an abort, makes the pod's current values its goal. A pod with no patch in flight has reached that goal.
     pub(crate) fn freeze(&mut self) {
         self.goal = PodGoal::Current;
         if let PodProgress::NeedsPatch { .. } | PodProgress::Eligible | PodProgress::Ineligible { .. } = self.progress {

@@ -22,18 +22,20 @@ use crate::store::{LeaseClaim, RecordOwner, Store};
 const SUPERSEDE_TIMEOUT: Duration = Duration::from_mins(2);
 
 impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
+    /// Acquires the workload's lease. `expected_claim` is the lease's likely state, which saves the first read.
+    /// `supersede` is the new run's revision if the current holder should be asked to stop.
     pub(super) async fn acquire_lease<E>(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         mut expected_claim: Option<LeaseClaim<'static>>,
         supersede: Option<&Revision>,
-        decide: &FirstEntriesFn<'_, E>,
+        first_entries: &FirstEntriesFn<'_, E>,
         report: RunEventSink<'_>,
     ) -> Result<HeldLease, RunError<E>> {
         let mut requested_at = Instant::now();
         // Request the takeover before acquiring: a live holder stops sooner, and a dead one is unaffected.
         if let Some(revision) = supersede {
-            self.request_supersede(subject, revision, decide, report).await?;
+            self.request_supersede(owner, revision, first_entries, report).await?;
         }
         let mut reported = None::<WaitReason>;
         loop {
@@ -43,7 +45,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                     AcquireWait::Server(error) => WaitingOn::api_server(error.to_string(), now),
                     AcquireWait::Holder(lease, left) => {
                         let holder = format_holder(lease.holder.as_deref().unwrap_or_default());
-                        let reason = WaitReason::Lease { workload: subject.workload.to_string(), holder };
+                        let reason = WaitReason::Lease { workload: owner.workload.to_string(), holder };
                         WaitingOn { reason, since: now, until: Some(after(now, left)) }
                     }
                 };
@@ -53,7 +55,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                     report(now, &Event::Waiting { on: Some(on) });
                 }
             };
-            match acquire(self.store, subject, self.holder, expected_claim.take(), waiting).await {
+            match acquire(self.store, owner, self.holder, expected_claim.take(), waiting).await {
                 Ok(acquired) => {
                     if reported.is_some() {
                         report(self.clock.now(), &Event::Waiting { on: None });
@@ -63,8 +65,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 Err(error @ LeaseError::Held { .. }) => {
                     let Some(revision) = supersede else { return Err(RunError::Lease(error)) };
                     // Another requester won the lease and cleared all supersede requests, including ours.
-                    if self.store.read(subject).await?.record.supersede_request.is_none() {
-                        self.request_supersede(subject, revision, decide, report).await?;
+                    if self.store.read(owner).await?.record.supersede_request.is_none() {
+                        self.request_supersede(owner, revision, first_entries, report).await?;
                         requested_at = Instant::now();
                     } else if requested_at.elapsed() >= SUPERSEDE_TIMEOUT {
                         return Err(RunError::Lease(error));
@@ -78,17 +80,18 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     /// Records a supersede request if the lease is held. The holder polls the record for it.
     async fn request_supersede<E>(
         &self,
-        subject: &RecordOwner,
+        owner: &RecordOwner,
         revision: &Revision,
-        decide: &FirstEntriesFn<'_, E>,
+        first_entries: &FirstEntriesFn<'_, E>,
         report: RunEventSink<'_>,
     ) -> Result<(), RunError<E>> {
         loop {
-            let mut journal = Journal::open(self.store, subject.clone(), &self.holder.operator).await?;
+            let mut journal = Journal::open(self.store, owner.clone(), &self.holder.operator).await?;
             // Read the lease after the record: any later holder starts with a write that clears the request.
-            let Some(lease) = self.store.read_lease(subject).await? else { return Ok(()) };
+            let Some(lease) = self.store.read_lease(owner).await? else { return Ok(()) };
             let Some(holder) = &lease.holder else { return Ok(()) };
-            decide(&journal.record, Some(holder)).map_err(RunError::Declined)?;
+            // Check that the new run could start before stopping the current one. The entries are not written yet.
+            first_entries(&journal.record, Some(holder)).map_err(RunError::Declined)?;
             let entry = Entry::SupersedeRequested { revision: revision.clone() };
             let now = self.clock.now();
             // The holder writes too, so retry on a conflict.
