@@ -208,7 +208,9 @@ impl Checker {
         }
         if is_preempted(object) && !before.is_some_and(is_preempted) {
             self.log(format!("{} is preempted by a resize", pod.name));
-            if !pod.owned && self.run.as_ref().is_some_and(|run| !run.rolls_back) {
+            // A run that changes no request cannot preempt, so another client's resize did.
+            let can_preempt = |run: &Run| !run.rolls_back && !run.target["requests"].is_null();
+            if !pod.owned && self.run.as_ref().is_some_and(can_preempt) {
                 self.preempted_at.get_or_insert(now);
                 // Preflight only covers the pods of the steps. It cannot foresee later events, or the substitutes for
                 // skipped pods.
