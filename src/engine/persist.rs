@@ -25,16 +25,23 @@ const REQUIRED_MATCHES: u32 = 3;
 /// Delay before retrying a request with an unknown outcome.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
+/// How long such requests are retried. It counts from the first failure, because one hung request takes this long.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Installs the policies for a persistence request.
 pub(crate) async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
-    let until = Instant::now() + ACTIVATION_TIMEOUT;
+    let mut first_failure = None;
     loop {
-        match try_install(policies, request).await {
+        let error = match try_install(policies, request).await {
             Ok(outcome) => return outcome,
-            // Every write is idempotent.
-            Err(ClusterError::Unknown { .. }) if Instant::now() < until => tokio::time::sleep(RETRY_DELAY).await,
-            Err(error) => return fail(policies, request, error.to_string()).await,
+            Err(error) => error,
+        };
+        let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
+        if !matches!(error, ClusterError::Unknown { .. }) || failing_for >= RETRY_TIMEOUT {
+            return fail(policies, request, error.to_string()).await;
         }
+        // Every write is idempotent.
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
