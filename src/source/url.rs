@@ -54,7 +54,11 @@ pub(crate) fn redacted(url: &Url) -> String {
 /// A `-f` argument for display. Anything after `//` is redacted as a URL, because the scheme may be mistyped.
 pub(crate) fn display_name(argument: &str) -> String {
     match argument.split_once("//") {
-        Some((scheme, rest)) => clean(&format!("{scheme}//{}", without_credentials(rest))),
+        Some((scheme, rest)) => {
+            let address = without_credentials(rest);
+            let marker = if rest.contains('@') && address != "..." { "...@" } else { "" };
+            clean(&format!("{scheme}//{marker}{address}"))
+        }
         None => clean(argument),
     }
 }
@@ -140,7 +144,7 @@ mod tests {
     use rstest::rstest;
 
     #[rstest]
-    #[case::password("https://ann:SECRET@host:bad/x", "https://host:bad/x")]
+    #[case::password("https://ann:SECRET@host:bad/x", "https://...@host:bad/x")]
     #[case::query("https://host:bad/x?token=SECRET", "https://host:bad/x")]
     #[case::fragment("https://host:bad/x#token=SECRET", "https://host:bad/x")]
     #[case::at_sign_in_the_query("https://host:bad/x?user=a@b&token=SECRET", "https://...")]

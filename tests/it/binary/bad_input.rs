@@ -74,7 +74,7 @@ fn invalid_files_are_rejected(#[case] content: &[u8], #[case] expected: &[&str])
     "cannot get https://127.0.0.1:1/x.yaml?..."
 )]
 #[case::no_host("http://ann:hunter2@:x/", "is not a valid URL")]
-#[case::missing_colon("https//ann:hunter2@example.com/x", "https//example.com/x does not exist")]
+#[case::missing_colon("https//ann:hunter2@example.com/x", "https//...@example.com/x does not exist")]
 #[case::plain_http("http://ann:hunter2@example.com/x", "http://example.com/x is not allowed: use https")]
 #[case::another_scheme("ftp://ann:hunter2@example.com/x", "ftp://example.com/x is not allowed: use https")]
 #[case::endless("/dev/zero", "/dev/zero is more than 256.0 MiB")]
