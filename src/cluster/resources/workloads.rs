@@ -262,9 +262,10 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
     }
 }
 
-/// Formats a selector as a `labelSelector` query parameter.
+/// Formats a selector as a `labelSelector` query parameter. If its expressions are invalid, only its labels are used.
 fn selector_text(selector: &LabelSelector) -> String {
-    Selector::try_from(selector.clone()).map(|selector| selector.to_string()).unwrap_or_default()
+    let labels_only = |_| selector.match_labels.clone().unwrap_or_default().into_iter().collect();
+    Selector::try_from(selector.clone()).unwrap_or_else(labels_only).to_string()
 }
 
 /// Whether a selector matches these labels. An invalid selector matches nothing; an empty one matches everything.
