@@ -43,6 +43,10 @@ impl DeployMethod {
                 live.owners.iter().chain(declared).map(|owner| lookup.catalog.sources.synced_revisions(owner));
             return Self::Sync(revisions.find(|found| !found.is_empty()).unwrap_or_else(|| [HEAD.to_owned()].into()));
         }
+        // kubectl and helm would omit the patches and substitutions of a declared owner.
+        if !selected.resolved.parents.is_empty() {
+            return Self::Unknown;
+        }
         match (leaf, live.release_name()) {
             (Build::Manifests(manifests), None) if manifests.entries.len() == 1 => {
                 let entry = manifests.entries[0].as_str();

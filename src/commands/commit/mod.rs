@@ -294,7 +294,8 @@ fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandRe
         return Ok(());
     }
     let files = dirty.iter().copied().map(shell_quote).collect::<Vec<_>>().join(" ");
-    let stash = format!("git -C {} stash push -- {files}", shell_quote(&git.root.to_string_lossy()));
+    let stash =
+        format!("git -C {} stash push --include-untracked -- {files}", shell_quote(&git.root.to_string_lossy()));
     let message = format!("{} has uncommitted changes", dirty.join(", "));
     Err(CommandError::refused(message).hint(format!("commit or stash them first: {stash}")))
 }

@@ -171,7 +171,7 @@ impl Renderer {
 /// Whether `text` starts with `NAME-VERSION`, like a chart's label and archive. The version may have a `v` prefix.
 pub(crate) fn is_name_with_version(text: &str, name: &str) -> bool {
     let version = text.strip_prefix(name).and_then(|rest| rest.strip_prefix('-')).unwrap_or_default();
-    version.trim_start_matches('v').split('.').next().is_some_and(|major| major.parse::<u64>().is_ok())
+    version.trim_start_matches('v').split(['.', '_', '+']).next().is_some_and(|major| major.parse::<u64>().is_ok())
 }
 
 /// The lowest version that a dependency allows. Helm drops an aliased dependency whose version does not match.

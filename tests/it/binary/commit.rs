@@ -196,7 +196,7 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     let tree = Tree::new(&workdir, "dirty", &[("web.yaml", &old)]);
     tree.put("web.yaml", &format!("{old}# mine\n"));
     commit(&workdir, &tree.root, &["deploy/web", "--yes"])
-        .assert_error(7, &["web.yaml has uncommitted changes", "/dirty stash push -- web.yaml"]);
+        .assert_error(7, &["web.yaml has uncommitted changes", "/dirty stash push --include-untracked -- web.yaml"]);
     assert_eq!((tree.text("web.yaml"), tree.commits()), (format!("{old}# mine\n"), 1));
 
     // A killed `commit` left its edit in the work tree, uncommitted.
