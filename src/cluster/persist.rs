@@ -291,7 +291,7 @@ async fn workload_policies(client: &Client, workload: &WorkloadRef) -> kube::Res
     Ok(policies)
 }
 
-/// The list for the template policies also has the pod policies, which are of the same kind.
+/// Lists the policies of all workloads. Template and pod policies have the same kind, so one list returns both.
 async fn all_policies(client: &Client) -> kube::Result<Vec<InstalledPolicy>> {
     let lists = [PolicyType::Template, PolicyType::Warning].map(|policy_type| list_policies(client, policy_type));
     Ok(try_join_all(lists).await?.concat())

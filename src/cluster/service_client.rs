@@ -111,21 +111,20 @@ impl ServiceClient {
     ) -> Result<(String, u16), ServiceError> {
         let api = Api::<Service>::namespaced(self.client.clone(), namespace);
         let service = api.get_opt(name).await.map_err(|error| service_error(&error))?;
-        let not_found = ServiceError::NotFound;
         let spec = service.and_then(|service| service.spec);
-        let spec = spec.ok_or_else(|| not_found(format!("there is no service {namespace}/{name}")))?;
+        let spec = spec.ok_or_else(|| ServiceError::NotFound(format!("there is no service {namespace}/{name}")))?;
         let ports = spec.ports.unwrap_or_default();
         let is_requested_port = |candidate: &&ServicePort| match port {
             None => ports.len() == 1,
             Some(port) => candidate.name.as_deref() == Some(port) || candidate.port.to_string() == port,
         };
         let matching_port = ports.iter().find(is_requested_port);
-        let matching_port =
-            matching_port.ok_or_else(|| not_found(format!("service {namespace}/{name} has no such port")))?;
+        let matching_port = matching_port
+            .ok_or_else(|| ServiceError::NotFound(format!("service {namespace}/{name} has no such port")))?;
         let selector = spec.selector.unwrap_or_default();
         let labels = selector.iter().map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
         if labels.is_empty() {
-            return Err(not_found(format!("service {namespace}/{name} selects no pods")));
+            return Err(ServiceError::NotFound(format!("service {namespace}/{name} selects no pods")));
         }
         let pods = ApiResource::erase::<Pod>(&());
         let pods = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &pods);
@@ -134,10 +133,12 @@ impl ServiceClient {
             .items
             .into_iter()
             .find(|pod| pod.metadata.deletion_timestamp.is_none() && pod.data["status"]["phase"] == "Running");
-        let pod = running.ok_or_else(|| not_found(format!("no running pod behind service {namespace}/{name}")))?;
+        let pod = running
+            .ok_or_else(|| ServiceError::NotFound(format!("no running pod behind service {namespace}/{name}")))?;
         let number = target_port(&pod, matching_port);
-        let number =
-            number.ok_or_else(|| not_found(format!("cannot resolve the targetPort of service {namespace}/{name}")))?;
+        let number = number.ok_or_else(|| {
+            ServiceError::NotFound(format!("cannot resolve the targetPort of service {namespace}/{name}"))
+        })?;
         Ok((pod.metadata.name.unwrap_or_default(), number))
     }
 }

@@ -10,7 +10,7 @@ use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
 
-/// Reaches a Service as `source.via` says. A port-forward is opened for each query.
+/// Connects to a Service with the transport in `source.via`. A port-forward is opened for each query.
 pub(super) struct InClusterTransport {
     client: ServiceClient,
     service: ServiceRef,

@@ -96,13 +96,14 @@ fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) 
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
     };
     let action = format!("{name} in namespace {namespace}");
-    vec![if !required.is_empty() {
+    let check = if !required.is_empty() {
         Check::warn(id, format!("you may not {action}: no permission to {}", describe(&required)), hint)
     } else if !denied.is_empty() {
         Check::warn(id, format!("you may {action}, but with limitations: no permission to {}", describe(denied)), hint)
     } else {
         Check::pass(id, format!("you may {action}"))
-    }]
+    };
+    vec![check]
 }
 
 fn missing_check(text: &str, permission: Permission) -> Check {

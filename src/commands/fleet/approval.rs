@@ -23,8 +23,10 @@ pub(super) async fn check(workloads: &mut [Surveyed<'_>]) -> bool {
         iter(&*workloads).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
     let mut is_rolling_back = false;
     for (surveyed, assessment) in workloads.iter_mut().zip(assessments) {
+        if surveyed.refusal().is_some() {
+            continue;
+        }
         match assessment {
-            _ if surveyed.refusal().is_some() => {}
             Err(error) => surveyed.outcome = Some(failed(&error)),
             Ok(None) => {}
             Ok(Some(Incomplete::RollingBack)) => is_rolling_back = true,

@@ -47,11 +47,8 @@ async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandR
             failed.push(error);
         }
     }
-    Ok(combined_exit(failed, &clusters.sessions)?.max(if clusters.is_partial {
-        Exit::PartiallyDone
-    } else {
-        Exit::Done
-    }))
+    let minimum = if clusters.is_partial { Exit::PartiallyDone } else { Exit::Done };
+    Ok(combined_exit(failed, &clusters.sessions)?.max(minimum))
 }
 
 pub(crate) fn warn_failed(session: &Session, error: &CommandError) {

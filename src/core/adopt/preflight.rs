@@ -149,8 +149,8 @@ pub(crate) fn check_workload(
         return Some(error);
     }
     let workload = workload.clone();
-    let error = if let Some(managed_by) = template.and_then(|template| template.managed_by).filter(|_| until.is_none())
-    {
+    let managed_by = template.and_then(|template| template.managed_by).filter(|_| until.is_none());
+    let error = if let Some(managed_by) = managed_by {
         AdoptionError::ManagedByTool { workload, managed_by }
     } else if let Some(field) = until.and_then(|_| snapshot.hold_field_in_manifest()) {
         AdoptionError::ManifestSetsHoldField { workload, field }

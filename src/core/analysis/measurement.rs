@@ -160,8 +160,8 @@ impl Measurement {
             read_samples(evaluator, expected, result, &Window { end: at, ..window })
         });
         let [signed_current, signed_baseline] = [&current, &baseline]
-            .map(|samples| samples.iter().map(|sample| signed_sample(sample, &rules)).collect::<Vec<_>>());
-        let comparison_rules = EvaluatorRules { threshold: signed(rules.threshold, &rules), ..rules };
+            .map(|samples| samples.iter().map(|sample| negate_sample_if_below(sample, &rules)).collect::<Vec<_>>());
+        let comparison_rules = EvaluatorRules { threshold: negate_if_below(rules.threshold, &rules), ..rules };
         let samples = ComparisonSamples { current: &signed_current, baseline: &signed_baseline };
         let comparison = Comparison::new(&comparison_rules, samples);
         let baseline_warnings = results.baseline.iter().flat_map(|(_, baseline)| &baseline.warnings);
@@ -231,14 +231,14 @@ impl Measurement {
 }
 
 /// Negates the values of a `below` rule so that it can be judged as an `above` rule. Applying it twice restores them.
-fn signed(value: Decimal, rules: &EvaluatorRules) -> Decimal {
+fn negate_if_below(value: Decimal, rules: &EvaluatorRules) -> Decimal {
     if rules.below { Decimal::ZERO.minus(value) } else { value }
 }
 
-fn signed_sample(sample: &PodSample, rules: &EvaluatorRules) -> PodSample {
+fn negate_sample_if_below(sample: &PodSample, rules: &EvaluatorRules) -> PodSample {
     let mut sample = sample.clone();
     if let SampleState::Measured(measured) = &mut sample.state {
-        measured.value = signed(measured.value, rules);
+        measured.value = negate_if_below(measured.value, rules);
     }
     sample
 }
@@ -246,9 +246,9 @@ fn signed_sample(sample: &PodSample, rules: &EvaluatorRules) -> PodSample {
 /// The results of the canary pods, with their original sign.
 fn pod_measurements(comparison: &Comparison<'_>, current: &[PodSample], rules: &EvaluatorRules) -> Vec<PodMeasurement> {
     let judged = comparison.judged.iter().map(|pod| PodMeasurement {
-        sample: signed_sample(pod.sample, rules),
-        baseline: pod.baseline.map(|baseline| signed(baseline.value, rules)),
-        cutoff: Some(signed(pod.cutoff, rules)),
+        sample: negate_sample_if_below(pod.sample, rules),
+        baseline: pod.baseline.map(|baseline| negate_if_below(baseline.value, rules)),
+        cutoff: Some(negate_if_below(pod.cutoff, rules)),
         fails: pod.fails,
         capped: pod.capped,
         oom_kills: pod.oom_kills.clone(),
@@ -266,7 +266,8 @@ fn pod_measurements(comparison: &Comparison<'_>, current: &[PodSample], rules: &
         });
     let mut pods = judged.chain(excluded).collect::<Vec<_>>();
     // Worst first: failing, then unknown, then by value and name.
-    let severity = |pod: &PodMeasurement| (pod.fails, pod.sample.state.value().map(|value| signed(value, rules)));
+    let severity =
+        |pod: &PodMeasurement| (pod.fails, pod.sample.state.value().map(|value| negate_if_below(value, rules)));
     pods.sort_by(|a, b| severity(b).cmp(&severity(a)).then_with(|| a.sample.name.cmp(&b.sample.name)));
     pods
 }

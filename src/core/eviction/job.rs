@@ -19,7 +19,7 @@ impl JobView {
     /// Whether evicting this many pods fails the Job. Each evicted pod counts as a failure.
     pub(crate) const fn fails_if_evicting(&self, pods: i64) -> bool {
         let pods = if self.per_index && pods > 1 { 1 } else { pods };
-        self.fails_on_disruption || !self.ignores_disruptions && self.failed + pods > self.backoff_limit
+        self.fails_on_disruption || (!self.ignores_disruptions && self.failed + pods > self.backoff_limit)
     }
 }
 

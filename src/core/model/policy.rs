@@ -171,7 +171,8 @@ impl Policy {
     pub(crate) fn min_step_duration(&self) -> Duration {
         let (analysis, pause) = (&self.analysis, self.pause.duration());
         let window = analysis.lookback.saturating_add(analysis.collection_lag);
-        self.min_ready + if analysis.is_enabled() { pause.max(window) } else { pause }
+        let wait = if analysis.is_enabled() { pause.max(window) } else { pause };
+        self.min_ready + wait
     }
 
     /// The recorded form: without passwords, tokens or preflight-only settings.

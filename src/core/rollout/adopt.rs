@@ -145,7 +145,7 @@ impl Rollout {
             has_failed && pod.observed.resize_outstanding
                 || timed_out && matches!(pod.progress, PodProgress::NeedsPatch { .. })
         };
-        let stuck = self.pods.iter().filter(|(_, pod)| pod.is_selected() && is_stuck(pod));
+        let stuck = self.pods.iter().filter(|(_, pod)| pod.is_selected_and_present() && is_stuck(pod));
         let pods = stuck.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
         if !pods.is_empty() {
             self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: pods.clone() });

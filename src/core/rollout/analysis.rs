@@ -218,7 +218,7 @@ fn next_action(
 
 /// The run's selected pods that still exist.
 fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
-    rollout.pods.iter().filter(|(_, pod)| pod.is_selected())
+    rollout.pods.iter().filter(|(_, pod)| pod.is_selected_and_present())
 }
 
 /// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.

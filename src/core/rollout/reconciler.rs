@@ -305,13 +305,11 @@ impl Rollout {
 
     fn handle_command(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let Some(command) = &observation.command else { return };
-        if let Command::Abort { by } = command {
-            return self.abort(by, observation, out);
-        }
-        if let Command::RollBack { by } = command
-            && !matches!(self.run.stage, Stage::RollingBack { is_abort: false, .. })
-        {
-            return self.roll_back(Cause::Requested { by: by.clone() }, observation, out);
+        match command {
+            Command::Abort { by } => return self.abort(by, observation, out),
+            Command::RollBack { .. } if matches!(self.run.stage, Stage::RollingBack { is_abort: false, .. }) => return,
+            Command::RollBack { by } => return self.roll_back(Cause::Requested { by: by.clone() }, observation, out),
+            Command::Interrupt { .. } | Command::TimedOut | Command::Refused { .. } | Command::Supersede { .. } => {}
         }
         let Some(stop) = command.stop_reason() else { return };
         // Do not stop while the workload may be paused for adoption.
@@ -414,7 +412,7 @@ impl Rollout {
         batch.blockers
     }
 
-    /// Records the restart counts of pods that restarted before their resize, so that the resize is not blamed.
+    /// Records the restart counts of pods that restarted before their resize, which did not cause those restarts.
     fn record_early_restarts(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let Stage::Stepping { step } = self.run.stage else { return };
         if self.counts.restarted == 0 {

@@ -140,7 +140,7 @@ impl Rollout {
 
     /// The generations that let a resumed run verify that these pods are unchanged.
     fn generations(&self, observation: &Observation<'_>) -> Generations {
-        let selected = self.pods.iter().filter(|(_, pod)| pod.is_selected());
+        let selected = self.pods.iter().filter(|(_, pod)| pod.is_selected_and_present());
         let generation_of =
             |(uid, _): (&PodUid, &TrackedRunPod)| Some((uid.clone(), observation.pods.get(uid)?.generation));
         Generations::of(&selected.filter_map(generation_of).collect::<Vec<_>>())

@@ -98,9 +98,9 @@ pub(crate) async fn send_probe(store: &impl Store, subject: &RecordOwner) -> Res
 /// What a record write does when an admission webhook does not respond.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum OnWebhookOutage {
-    /// Before the run starts, when the user can simply try again.
+    /// Return the error. Used before the run starts.
     Fail,
-    /// An active run waits it out like an API server outage.
+    /// Retry, as during an API server outage. Used by an active run.
     Wait,
 }
 

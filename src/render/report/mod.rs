@@ -22,7 +22,7 @@ pub(crate) use markdown::markdown;
 
 use self::figures::{Figure, money};
 use self::section::Section;
-use self::wording::{Format, minute, no_change_reason, plain, prices_note, subject};
+use self::wording::{Format, count_with_verb, minute, no_change_reason, plain, prices_note};
 use crate::core::report::{Report, ReportScope, RunEffect, Totals};
 use crate::render::term::text::plural;
 
@@ -118,7 +118,7 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
         notes.push("Only the last run of each workload is counted. Earlier runs are in its details.".to_owned());
     }
     if report.scope != ReportScope::Workload && totals.unknown > 0 {
-        let workloads_are = subject(totals.unknown, "workload", "is", "are");
+        let workloads_are = count_with_verb(totals.unknown, "workload", "is", "are");
         notes.push(format!("{workloads_are} left out of the totals; the table gives the reason."));
     }
     notes.extend(report.prices.as_ref().map(prices_note));

@@ -151,7 +151,8 @@ impl Format {
         }
         let totals = report.totals();
         let workloads = report.runs.len() + report.unread.len();
-        let mut out = format!("{} of {} new values.", totals.changed, subject(workloads, "workload", "has", "have"));
+        let mut out =
+            format!("{} of {} new values.", totals.changed, count_with_verb(workloads, "workload", "has", "have"));
         if let Some(requests) = requests_text(&totals.change) {
             out = format!("{out} The cluster now reserves {requests} for their {}.", plural(totals.change.pods, "pod"));
         }
@@ -194,7 +195,7 @@ impl Format {
             ObservationGap::Excluded(pods) => {
                 format!(
                     "{} left out: {}.",
-                    subject(pods.len(), "pod", "was", "were"),
+                    count_with_verb(pods.len(), "pod", "was", "were"),
                     self.name_list(pods.iter().map(AsRef::as_ref))
                 )
             }
@@ -325,7 +326,7 @@ pub(crate) fn before(target: &TargetValue) -> String {
 }
 
 /// A counted noun with the matching form of its verb: `1 pod was`, `2 pods were`.
-pub(crate) fn subject(count: usize, noun: &str, one: &str, many: &str) -> String {
+pub(crate) fn count_with_verb(count: usize, noun: &str, one: &str, many: &str) -> String {
     format!("{} {}", plural(count, noun), if count == 1 { one } else { many })
 }
 

@@ -15,7 +15,7 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, default_values, is_kustomization};
 use crate::repository::json::{self, leaves, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
-use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::helm::{is_name_with_version, user_values};
 use crate::repository::render::objects;
 
@@ -103,10 +103,10 @@ impl<'a> Lookup<'a> {
     /// The `.argocd-source*.yaml` files that apply to a pipeline.
     pub(crate) fn override_files(&self, resolved: &ResolvedPipeline) -> Vec<String> {
         let owner = resolved.parents.last().map(|stage| &stage.owner).or_else(|| self.live.owners.first());
-        let (Build::Manifests(Manifests { path, .. }) | Build::Helm(HelmBuild { chart: ChartSource::Local(path), .. })) =
-            &resolved.leaf
-        else {
-            return Vec::new();
+        let path = match &resolved.leaf {
+            Build::Manifests(manifests) => &manifests.path,
+            Build::Helm(HelmBuild { chart: ChartSource::Local(path), .. }) => path,
+            _ => return Vec::new(),
         };
         let application = owner.filter(|owner| OwnerKind::of(owner) == Some(OwnerKind::Application));
         application.map(|application| override_files(self.snapshot.files, application, path)).unwrap_or_default()

@@ -135,8 +135,8 @@ fn container_values(
 ) -> Result<Resources, String> {
     let mut values = Resources::default();
     for (key, text) in given {
-        values
-            .set(*key, parse_value(*key, text).map_err(|why| format!("container {}: {key}: {why}", quote(container)))?);
+        let value = parse_value(*key, text).map_err(|why| format!("container {}: {key}: {why}", quote(container)))?;
+        values.set(*key, value);
     }
     if values.is_empty() {
         return Err("KRR has no values for a container".to_owned());

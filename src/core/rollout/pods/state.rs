@@ -179,7 +179,7 @@ impl TrackedRunPod {
     }
 
     /// Whether a step has selected the pod, and it still exists.
-    pub(crate) const fn is_selected(&self) -> bool {
+    pub(crate) const fn is_selected_and_present(&self) -> bool {
         matches!(self.disposition, Some(PodDisposition::Selected { .. })) && !self.is_gone()
     }
 

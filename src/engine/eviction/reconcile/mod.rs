@@ -239,7 +239,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             if self.spec.mode != Mode::Request {
                 slot.eviction.drive(&observation);
             }
-            (slot.eviction.desired, slot.dirty, has_started) = (DesiredEviction::Evict, true, true);
+            slot.eviction.desired = DesiredEviction::Evict;
+            slot.dirty = true;
+            has_started = true;
         }
         has_started
     }

@@ -177,7 +177,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             return Ok(());
         }
         journal.recreate_on_next_append();
-        // This process has the only copy of the baselines, so it waits out an outage as for any other write.
+        // This process has the only copy of the baselines, so the write is retried without a time limit.
         let written = self.write(entries, journal, report).await;
         let now = self.runner.clock.now();
         let mut warn =

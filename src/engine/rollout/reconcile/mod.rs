@@ -176,7 +176,7 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
         }
         if state.record_needs_restore {
             state.restore_record(journal, Vec::new(), report).await?;
-            // Observe again first: the write may have taken long, or stopped this process.
+            // Restart the loop: the cached state may be stale, or the write may have set `stop`.
             continue;
         }
         let (command, responses) = (state.command.take(), std::mem::take(&mut state.responses));
