@@ -106,7 +106,7 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
         page.field("repair", &text::sanitize(&repair_command(&status.workload, count)));
     }
-    page.field("held by", &holder(&status.holder, view.now));
+    page.field("locked by", &holder(&status.holder, view.now));
 }
 
 /// The lease holder, how long it has held the lease, and whether the lease has expired.
