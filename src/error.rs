@@ -14,7 +14,7 @@ use crate::core::status::command;
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{EngineError, LeaseError, RunError};
 use crate::render::preflight;
-use crate::render::term::text::{sanitize, wrap_paragraphs};
+use crate::render::term::text::{sanitize, with_context, wrap_paragraphs};
 use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
 use crate::source::SourceError;
@@ -68,8 +68,9 @@ impl CommandError {
         format!("{event}\n")
     }
 
-    /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters.
-    pub fn render(&self, columns: usize) -> String {
+    /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters. Suggested
+    /// commands get the explicit `context`.
+    pub fn render(&self, columns: usize, context: Option<&str>) -> String {
         let has_snippet = self.error.is::<SourceError>();
         let mut text = String::from("error: ");
         let mut printed = String::new();
@@ -81,13 +82,13 @@ impl CommandError {
             }
             let separator = if depth == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
-            let cleaned = if has_snippet { sanitize_lines(&cause) } else { sanitize(&cause).into_owned() };
+            let cleaned = if has_snippet { sanitize_lines(&cause) } else { with_context(&sanitize(&cause), context) };
             let _ = write!(text, "{separator}{cleaned}");
             printed.push_str(&cause);
         }
         text.push('\n');
         for hint in &self.hints {
-            let _ = writeln!(text, "hint: {}", sanitize(hint));
+            let _ = writeln!(text, "hint: {}", with_context(&sanitize(hint), context));
         }
         // Wrapping would misalign a source snippet.
         if !has_snippet {
@@ -314,19 +315,19 @@ mod tests {
     proptest! {
         #[test]
         fn server_text_cannot_add_lines_to_an_error(bad in "([\\x00-\\x1f\\x7f-\\x9f\u{200b}-\u{200f}\u{2028}-\u{202e}]|\nerror: |\x1b\\[2J|[a-z ]){0,20}") {
-            let shown = CommandError::refused(format!("pod {bad} is not there")).hint(bad.clone()).render(usize::MAX);
+            let shown = CommandError::refused(format!("pod {bad} is not there")).hint(bad.clone()).render(usize::MAX, None);
             let lines = shown.split('\n').collect::<Vec<_>>();
             prop_assert_eq!(lines.len(), 3);
             prop_assert!(lines[0].starts_with("error: pod ") && lines[1].starts_with("hint: ") && lines[2].is_empty());
             prop_assert!(lines.iter().all(|line| sanitize(line) == *line), "{shown:?}");
             let store = StoreError::Unreadable { what: bad.clone(), reason: bad };
-            prop_assert_eq!(CommandError::from(store).render(usize::MAX).lines().count(), 2);
+            prop_assert_eq!(CommandError::from(store).render(usize::MAX, None).lines().count(), 2);
         }
     }
 
     #[test]
     fn a_block_is_not_wrapped() {
-        let error = CommandError::refused("no").hint("apply:").block("a: 1\nb: \u{1b}[2J\n").render(12);
+        let error = CommandError::refused("no").hint("apply:").block("a: 1\nb: \u{1b}[2J\n").render(12, None);
         assert_eq!(error, "error: no\nhint: apply:\na: 1\nb: \\x1b[2J\n");
     }
 }

@@ -46,11 +46,12 @@ pub fn main() -> ExitCode {
             return ExitCode::from(Exit::Unexpected.code());
         }
     };
-    let streams_events = cli.streams_events();
+    let (streams_events, context) = (cli.streams_events(), cli.explicit_context());
     let exit = match runtime.block_on(commands::run(cli)) {
         Ok(exit) => exit,
         Err(error) => {
-            commands::session::write_stderr_verbatim(&error.render(commands::session::stderr_columns()));
+            let text = error.render(commands::session::stderr_columns(), context.as_deref());
+            commands::session::write_stderr_verbatim(&text);
             if streams_events {
                 let _ = commands::session::print(&error.event(clock::Clock::now(&clock::SystemClock::default())));
             }

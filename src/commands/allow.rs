@@ -85,7 +85,8 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
     };
     print(&session.output.list(history::denied_table(&record, false, columns(), session.clock.now())))?;
     let shown = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
-    write_stderr(&format!("\nto allow one: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace));
+    let hint = format!("\nto allow one: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace);
+    write_stderr(&session.with_context(&[hint]).concat());
     Ok(Exit::Usage)
 }
 

@@ -96,6 +96,28 @@ pub enum Command {
 }
 
 impl Cli {
+    /// The context that the user named, for the commands that an error suggests. An error does not identify its
+    /// cluster, so several contexts give a placeholder.
+    pub(crate) fn explicit_context(&self) -> Option<String> {
+        let of_fleet = |fleet: &fleet::FleetArgs| fleet.contexts().into_iter().flatten().collect();
+        let contexts = match &self.command {
+            Command::Rollout(args) => of_fleet(&args.fleet),
+            Command::Plan(args) => of_fleet(&args.fleet),
+            Command::Resume(args) => of_fleet(&args.common.fleet),
+            Command::Rollback(args) => of_fleet(&args.common.fleet),
+            Command::Abort(args) => of_fleet(&args.common.fleet),
+            Command::Adopt(args) => args.clusters.contexts.clone(),
+            Command::Status(args) => args.clusters.contexts.clone(),
+            Command::History(args) => args.clusters.contexts.clone(),
+            _ => Vec::new(),
+        };
+        match &contexts[..] {
+            [] => self.kube.connect_options().context,
+            [only] => Some(only.clone()),
+            _ => Some("CONTEXT".to_owned()),
+        }
+    }
+
     /// Whether the command prints a JSON event stream, which must end with an event even on error.
     pub(crate) fn streams_events(&self) -> bool {
         let is_streaming = matches!(

@@ -129,7 +129,7 @@ pub(crate) async fn inspect(
     }
     if args.dry_run != DryRun::None {
         inform(&report.notices);
-        warn(&report.warnings);
+        warn(&session.with_context(&report.warnings));
     }
     Ok(report)
 }
@@ -147,7 +147,12 @@ pub(crate) async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSumm
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;
         }
-        let view = plan::PlanView { context: session.connection.context.as_deref(), spec, preflight: &report };
+        let view = plan::PlanView {
+            context: session.connection.context.as_deref(),
+            explicit_context: session.explicit_context.as_deref(),
+            spec,
+            preflight: &report,
+        };
         show(session, || plan::json(&view), |wide, columns| plan::table(&view, wide, columns))?;
     }
     Ok(summary)

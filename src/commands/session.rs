@@ -25,7 +25,7 @@ use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::live;
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
-use crate::render::term::text::{sanitize, wrap_paragraphs};
+use crate::render::term::text::{sanitize, with_context, wrap_paragraphs};
 use crate::render::{Reporter, Streams};
 use crate::source::SourceScope;
 use crate::store::{KubeStore, RecordOwner, StoreError};
@@ -38,6 +38,8 @@ pub struct Session {
     pub holder: ProcessIdentity,
     pub version: ServerVersion,
     pub output: OutputFlags,
+    /// The context if the user named it, as with `--context` or `--contexts`. Suggested commands repeat it.
+    pub explicit_context: Option<String>,
     /// The namespace was named with `-n`.
     is_namespace_given: bool,
     /// The command must write nothing, not even to a record.
@@ -97,6 +99,7 @@ impl Session {
             holder,
             version,
             output: output.clone(),
+            explicit_context: kube.connect_options().context,
             is_namespace_given: kube.namespace.is_some(),
             is_read_only: kube.is_read_only,
             field_manager: kube.field_manager.clone(),
@@ -188,6 +191,11 @@ impl Session {
         Err(CommandError::refused(message))
     }
 
+    /// Adds the explicit context to the commands that the messages suggest.
+    pub(crate) fn with_context(&self, messages: &[String]) -> Vec<String> {
+        messages.iter().map(|message| with_context(message, self.explicit_context.as_deref())).collect()
+    }
+
     /// The output mode, from the flags and the environment.
     pub fn mode(&self) -> Mode {
         Self::mode_of(&self.output)
@@ -221,6 +229,7 @@ impl Session {
             },
             size: Box::new(live::stderr_size),
             watching: false,
+            explicit_context: self.explicit_context.clone(),
         }
     }
 }

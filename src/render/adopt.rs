@@ -20,6 +20,7 @@ pub(crate) struct AdoptReporter {
     stderr: Sink,
     /// The width of stderr.
     columns: usize,
+    explicit_context: Option<String>,
     /// The hold is reported only once.
     has_reported_hold: bool,
 }
@@ -27,12 +28,18 @@ pub(crate) struct AdoptReporter {
 impl AdoptReporter {
     pub(crate) fn new(workload: String, streams: Streams, columns: usize) -> Self {
         let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
-        Self { workload, stdout, stderr, columns, has_reported_hold: false }
+        Self { workload, stdout, stderr, columns, explicit_context: streams.explicit_context, has_reported_hold: false }
     }
 
     fn log(&mut self, message: &str) {
         let line = format!("{}: {}\n", self.workload, text::sanitize(message));
+        let line = text::with_context(&line, self.explicit_context.as_deref());
         self.stderr.write(&text::wrap_paragraphs(&line, self.columns));
+    }
+
+    fn suggest(&mut self, command: &str) {
+        let command = text::with_context(&text::sanitize(command), self.explicit_context.as_deref());
+        self.stderr.write(&format!("    {command}\n"));
     }
 }
 
@@ -58,7 +65,7 @@ impl Reporter for AdoptReporter {
                 if matches!(result.conclusion, Conclusion::Stopped(_)) {
                     self.log("the template may already have the values. To finish or undo the adoption:");
                     for verb in ["resume", "rollback"] {
-                        self.stderr.write(&format!("    {}\n", text::sanitize(&command(verb, &result.workload))));
+                        self.suggest(&command(verb, &result.workload));
                     }
                 }
                 // `commit` is suggested only if the values did not come from a manifest.
@@ -66,7 +73,7 @@ impl Reporter for AdoptReporter {
                     self.log(
                         "applying a manifest with the old values would replace the pods. If git does not have the new values yet:",
                     );
-                    self.stderr.write(&format!("    {}\n", text::sanitize(commit)));
+                    self.suggest(commit);
                 }
             }
             _ => {}

@@ -67,19 +67,22 @@ pub struct Streams {
     pub size: Size,
     /// Another process drives the run.
     pub watching: bool,
+    /// The context that the user named, which suggested commands repeat.
+    pub explicit_context: Option<String>,
 }
 
 /// The reporter for a mode.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
+    let context = streams.explicit_context.as_deref();
     let stdout = Sink::new(streams.stdout);
     let output: Box<dyn Reporter> = match mode.output {
-        OutputFlag::Text => Box::new(Summary::new(stdout, mode.color_stdout)),
+        OutputFlag::Text => Box::new(Summary::new(stdout.with_context(context), mode.color_stdout)),
         OutputFlag::Json => Box::new(Json::new(stdout)),
     };
     let stderr = Sink::new(streams.stderr);
     let progress: Box<dyn Reporter> = match mode.progress {
         Progress::Live => Box::new(Live::new(stderr, streams.size, mode.color_stderr).watching(streams.watching)),
-        Progress::Plain => Box::new(Plain::new(stderr)),
+        Progress::Plain => Box::new(Plain::new(stderr.with_context(context))),
         Progress::Json => Box::new(Json::new(stderr)),
         Progress::Quiet => return output,
     };
@@ -189,6 +192,7 @@ mod tests {
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),
             watching: false,
+            explicit_context: None,
         };
         event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
         assert!(
@@ -205,6 +209,7 @@ mod tests {
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),
             watching: false,
+            explicit_context: None,
         };
         event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
         let last: serde_json::Value = serde_json::from_str(stdout.text().lines().last().unwrap()).unwrap();

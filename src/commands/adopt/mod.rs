@@ -190,6 +190,7 @@ async fn preflight<'a>(
     let (mut ready, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(target) = checks.next().await.transpose()? {
         let Adoptable { workload, validated, new_pods, warnings } = &target.checked;
+        let warnings = target.session.with_context(warnings);
         warn(&warnings.iter().map(|warning| format!("{}: {warning}", workload.reference)).collect::<Vec<_>>());
         warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
         let is_adopted =

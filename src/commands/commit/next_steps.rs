@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::output::CommitItem;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::render::term::text::{sanitize, shell_quote};
+use crate::render::term::text::{sanitize, shell_quote, with_context};
 use crate::repository::deploy::{DeployMethod, HEAD};
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
@@ -16,6 +16,8 @@ pub(super) struct Checkout {
     /// `None` for a detached HEAD.
     pub branch: Option<String>,
     pub default_branch: Option<String>,
+    /// The context that the user named, which the commands repeat.
+    pub explicit_context: Option<String>,
 }
 
 /// A workload whose values were committed.
@@ -89,22 +91,28 @@ impl Checkout {
             }
         }
         let manual = by_command.iter().flat_map(|(command, workloads)| adopt_steps(workloads, command.as_deref()));
-        adopt_steps(&synced, Some(publish)).into_iter().chain(manual).collect()
+        let steps = adopt_steps(&synced, Some(publish)).into_iter().chain(manual);
+        steps.map(|step| with_context(&step, self.explicit_context.as_deref())).collect()
     }
 
     fn deploy_command(&self, item: &Committed<'_>) -> Option<String> {
+        let context_flag = |flag: &str| {
+            self.explicit_context.as_ref().map_or_else(String::new, |name| format!(" {flag} {}", shell_quote(name)))
+        };
         match item.deploy {
             DeployMethod::KubectlApply { path, is_kustomization, needs_namespace } => {
                 let flag = if *is_kustomization { "-k" } else { "-f" };
                 let namespace = needs_namespace.then(|| format!(" -n {}", item.workload.namespace));
-                Some(format!("kubectl apply {flag} {}{}", self.path(path), namespace.unwrap_or_default()))
+                let context = context_flag("--context");
+                Some(format!("kubectl apply{context} {flag} {}{}", self.path(path), namespace.unwrap_or_default()))
             }
             DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
                 let (release, namespace, chart) = (shell_quote(release), shell_quote(namespace), self.path(chart));
                 let files = values_files.iter().map(|file| format!(" -f {}", self.path(file))).collect::<Vec<_>>();
+                let context = context_flag("--kube-context");
                 // The edit was verified with these layers: the chart's defaults, the installed values, then the files.
                 Some(format!(
-                    "helm upgrade {release} {chart} -n {namespace} --reset-then-reuse-values{}",
+                    "helm upgrade{context} {release} {chart} -n {namespace} --reset-then-reuse-values{}",
                     files.concat()
                 ))
             }
@@ -150,6 +158,20 @@ mod tests {
 
     /// The steps for `deployment/web` in each of the namespaces, in the work tree `/src/shop`.
     fn steps(current_dir: &str, branch: Option<&str>, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
+        steps_in(&checkout(current_dir, branch), deploy, namespaces)
+    }
+
+    fn checkout(current_dir: &str, branch: Option<&str>) -> Checkout {
+        Checkout {
+            root: "/src/shop".into(),
+            current_dir: current_dir.into(),
+            branch: branch.map(str::to_owned),
+            default_branch: Some("main".to_owned()),
+            explicit_context: None,
+        }
+    }
+
+    fn steps_in(checkout: &Checkout, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {
         let workload = |namespace: &&str| WorkloadRef {
             kind: WorkloadKind::Deployment,
             namespace: (*namespace).into(),
@@ -157,12 +179,6 @@ mod tests {
         };
         let workloads = namespaces.iter().map(workload).collect::<Vec<_>>();
         let items = workloads.iter().map(|workload| Committed { workload, commit: "0a1b", deploy, needs_adopt: true });
-        let checkout = Checkout {
-            root: "/src/shop".into(),
-            current_dir: current_dir.into(),
-            branch: branch.map(str::to_owned),
-            default_branch: Some("main".to_owned()),
-        };
         checkout.next_steps(&items.collect::<Vec<_>>()).lines().map(|line| line["next  ".len()..].to_owned()).collect()
     }
 
@@ -211,6 +227,21 @@ mod tests {
     fn a_deploy_command_has_no_placeholder(#[case] deploy: DeployMethod, #[case] want: &str) {
         let want = ["git push".to_owned(), format!("kubectl kapr adopt deployment/web -n shop {want}")];
         assert_eq!(steps("/src/shop", Some("main"), &deploy, &["shop"])[..2], want);
+    }
+
+    #[rstest]
+    #[case::kubectl(
+        DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false },
+        "kubectl apply --context 'a b' -k ."
+    )]
+    #[case::helm(
+        DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec![] },
+        "helm upgrade --kube-context 'a b' web ./chart -n ops --reset-then-reuse-values"
+    )]
+    fn a_deploy_command_repeats_an_explicit_context(#[case] deploy: DeployMethod, #[case] want: &str) {
+        let checkout = Checkout { explicit_context: Some("a b".to_owned()), ..checkout("/src/shop", Some("main")) };
+        let want = format!("kubectl kapr --context 'a b' adopt deployment/web -n shop -- {want}");
+        assert_eq!(steps_in(&checkout, &deploy, &["shop"])[1], want);
     }
 
     #[test]

@@ -187,6 +187,7 @@ impl Target<'_> {
     /// Returns `None` if the user declined.
     async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Exit>> {
         let (session, consent) = (self.session, self.consent());
+        let warn = |warnings: &[String]| warn(&session.with_context(warnings));
         let preflight = progress::during(session.mode(), "planning", None, self.preflight(&warn)).await?;
         let Prepared { task, prompt, warnings } = match preflight {
             Preflight::Ready(prepared) => *prepared,
@@ -200,7 +201,9 @@ impl Target<'_> {
         if consent.yes {
             warn(&warnings);
         }
-        match confirm_takeover(session, &task.workload, prompt.warnings(warnings), consent).await? {
+        match confirm_takeover(session, &task.workload, prompt.warnings(session.with_context(&warnings)), consent)
+            .await?
+        {
             ConsentDecision::No => Ok(None),
             confirmation => execute_run(session, RunTask { confirmation, background, ..task }).await.map(Some),
         }

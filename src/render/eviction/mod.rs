@@ -23,15 +23,16 @@ use crate::core::eviction::event::Event;
 
 /// The reporter for a mode.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
+    let context = streams.explicit_context.as_deref();
     let stdout = Sink::new(streams.stdout);
     let output: Box<dyn Reporter<Event>> = match mode.output {
-        OutputFlag::Text => Box::new(Summary::new(stdout, mode.color_stdout)),
+        OutputFlag::Text => Box::new(Summary::new(stdout.with_context(context), mode.color_stdout)),
         OutputFlag::Json => Box::new(Json::new(stdout)),
     };
     let stderr = Sink::new(streams.stderr);
     let progress: Box<dyn Reporter<Event>> = match mode.progress {
         Progress::Live => Box::new(Live::of(Tree::default(), stderr, streams.size, mode.color_stderr)),
-        Progress::Plain => Box::new(Plain::new(stderr)),
+        Progress::Plain => Box::new(Plain::new(stderr.with_context(context))),
         Progress::Json => Box::new(Json::new(stderr)),
         Progress::Quiet => return output,
     };

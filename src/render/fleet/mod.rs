@@ -27,7 +27,9 @@ pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEv
     let columns = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
     let stdout = Sink::new(streams.stdout);
     let output: Box<dyn Reporter<FleetEvent>> = match mode.output {
-        OutputFlag::Text => Box::new(Summary::new(stdout, columns, mode.color_stdout)),
+        OutputFlag::Text => {
+            Box::new(Summary::new(stdout, columns, mode.color_stdout, streams.explicit_context.is_some()))
+        }
         OutputFlag::Json => Box::new(Json::new(stdout)),
     };
     let stderr = Sink::new(streams.stderr);

@@ -44,11 +44,13 @@ pub(crate) struct Summary {
     sink: Sink,
     columns: usize,
     colored: bool,
+    /// The user named the contexts, so suggested commands repeat them.
+    is_context_explicit: bool,
 }
 
 impl Summary {
-    pub(crate) fn new(sink: Sink, columns: usize, colored: bool) -> Self {
-        Self { sink, columns, colored }
+    pub(crate) fn new(sink: Sink, columns: usize, colored: bool, is_context_explicit: bool) -> Self {
+        Self { sink, columns, colored, is_context_explicit }
     }
 
     fn text(&self, total: &FleetTotals) -> String {
@@ -63,7 +65,9 @@ impl Summary {
         let reasons = total.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = format!("{table}\n");
         for item in reasons.clone().take(MAX_REASONS) {
-            let _ = writeln!(text, "{}: {}", name(&item.member, has_contexts), outcome_text(&item.outcome));
+            let context = item.member.context.as_deref().filter(|_| self.is_context_explicit);
+            let outcome = text::with_context(&outcome_text(&item.outcome), context);
+            let _ = writeln!(text, "{}: {outcome}", name(&item.member, has_contexts));
         }
         let more = reasons.count().saturating_sub(MAX_REASONS);
         if more > 0 {
@@ -77,7 +81,7 @@ impl Summary {
         for warning in fleet_warnings(total.items.iter().filter(still_applies).map(|item| &item.member)) {
             let _ = writeln!(text, "Warning: {warning}");
         }
-        text + &self.totals_line(total) + "\n" + &next_commands(total, has_contexts)
+        text + &self.totals_line(total) + "\n" + &next_commands(total, self.is_context_explicit)
     }
 
     fn totals_line(&self, total: &FleetTotals) -> String {
@@ -111,11 +115,10 @@ impl Summary {
 }
 
 /// Suggested next commands.
-fn next_commands(total: &FleetTotals, has_contexts: bool) -> String {
+fn next_commands(total: &FleetTotals, is_context_explicit: bool) -> String {
     let first = |outcomes: &[&str]| total.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
-    let context_flag = |item: &FleetItem| {
-        let context = item.member.context.as_deref().filter(|_| has_contexts);
-        context.map_or(String::new(), |context| format!(" --context {context}"))
+    let with_context = |suggestion: &str, item: &FleetItem| {
+        text::with_context(suggestion, item.member.context.as_deref().filter(|_| is_context_explicit))
     };
     let mut text = String::new();
     let mut add = |label: &str, suggestion: &str| {
@@ -129,18 +132,18 @@ fn next_commands(total: &FleetTotals, has_contexts: bool) -> String {
             // Merge the commands that accept several workloads; print any other command on its own.
             match [verb, "commit"].into_iter().find(|verb| command(verb, workload) == next) {
                 Some(verb) => groups.entry((context, &workload.namespace, verb)).or_default().push(item),
-                None => add(label, &(next + &context_flag(item))),
+                None => add(label, &with_context(&next, item)),
             }
         }
         for ((.., verb), items) in groups {
             let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
-            let first = command(verb, &items[0].member.workload) + &context_flag(items[0]);
-            add(label, &first.replacen(&names[0], &names.join(" "), 1));
+            let first = command(verb, &items[0].member.workload);
+            add(label, &with_context(&first.replacen(&names[0], &names.join(" "), 1), items[0]));
         }
     }
     let failure = first(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
     if let Some(item) = failure.filter(|item| item.outcome.exit_code != 0) {
-        add("to see why", &(command("history", &item.member.workload) + &context_flag(item)));
+        add("to see why", &with_context(&command("history", &item.member.workload), item));
     }
     if first(&["not tried", "interrupted", "out of time"]).is_some() {
         let label = if first(&["paused"]).is_some() { "for later waves" } else { "to resume" };

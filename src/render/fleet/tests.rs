@@ -128,7 +128,7 @@ fn a_log_has_a_line_for_each_change_of_a_workload() {
 #[test]
 fn the_summary_lists_failures_last() {
     let buffer = SharedBuffer::default();
-    replay(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false), &[total(5)]);
+    replay(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false, false), &[total(5)]);
     insta::assert_snapshot!(buffer.text());
 }
 

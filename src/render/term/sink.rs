@@ -2,17 +2,25 @@
 
 use std::io::{self, Write};
 
+use super::text::with_context;
+
 /// A reporter's output. Write errors must not interrupt a run that has resizes in flight.
 pub(crate) struct Sink {
     writer: Box<dyn Write + Send>,
     /// Further writes are dropped.
     closed: bool,
     error: Option<io::Error>,
+    context: Option<String>,
 }
 
 impl Sink {
     pub(crate) fn new(writer: Box<dyn Write + Send>) -> Self {
-        Self { writer, closed: false, error: None }
+        Self { writer, closed: false, error: None, context: None }
+    }
+
+    /// Adds `--context` to every command that is suggested in the output. Not for JSON, or text that is already wrapped.
+    pub(crate) fn with_context(self, context: Option<&str>) -> Self {
+        Self { context: context.map(str::to_owned), ..self }
     }
 
     /// Writes and flushes `text`, so that progress is visible immediately.
@@ -20,6 +28,7 @@ impl Sink {
         if self.closed || text.is_empty() {
             return;
         }
+        let text = with_context(text, self.context.as_deref());
         if let Err(error) = self.writer.write_all(text.as_bytes()).and_then(|()| self.writer.flush()) {
             self.closed = true;
             if error.kind() != io::ErrorKind::BrokenPipe {

@@ -436,3 +436,12 @@ async fn an_argo_rollout_is_deployed_through_adopt() {
     let committed = commit(&workdir, &tree.root, &["rollout/web", "--yes"]);
     assert!(committed.stderr.contains("kubectl kapr adopt rollout/web -n shop -- kubectl apply -f "), "{committed:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_next_steps_repeat_an_explicit_context() {
+    let workdir = TestDir::new();
+    let _cluster = validated(&workdir, &["api".to_owned()]).await;
+    let tree = Tree::new(&workdir, "repo", &[("api.yaml", &manifest("api"))]);
+    let output = commit(&workdir, &tree.root, &["--yes", "--context=kapr-sandbox"]);
+    assert!(output.stderr.contains("kubectl kapr --context kapr-sandbox adopt deployment/api -n shop"), "{output:?}");
+}

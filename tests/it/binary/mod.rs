@@ -12,6 +12,7 @@ mod credential_trust;
 mod eviction;
 #[cfg(unix)]
 mod exec_plugin;
+mod explicit_context;
 mod fleet;
 #[cfg(unix)]
 mod manual;

@@ -1,0 +1,71 @@
+//! Suggested commands repeat an explicit `--context`, so that they act on the same cluster when pasted.
+
+use super::process::{Cluster, CommandOutput, TestDir};
+
+const ROLLOUT: &str = "rollout deploy/web --requests=cpu=150m --steps=100% --pause=0s --min-ready=0s --yes";
+const CONTEXT: &str = "--context=my staging";
+
+/// A cluster whose context has a name that needs shell quoting.
+async fn staging(workdir: &TestDir) -> Cluster {
+    let cluster = Cluster::start(workdir).await;
+    workdir.put("config", cluster.served.kubeconfig().replace("kapr-sandbox", "my staging"));
+    cluster
+}
+
+fn run(workdir: &TestDir, line: &str, flag: &str) -> CommandOutput {
+    workdir.run(&line.split(' ').chain(["-n", "shop", flag]).collect::<Vec<_>>())
+}
+
+/// Asserts that `verb` is suggested, and that every suggested kapr command has the context exactly once.
+#[track_caller]
+fn assert_suggests(text: &str, verb: &str) {
+    let prefix = "kubectl kapr --context 'my staging' ";
+    assert!(text.contains(&format!("{prefix}{verb} deployment/web")), "{text}");
+    assert_eq!(text.matches("kubectl kapr ").count(), text.matches(prefix).count(), "{text}");
+    assert!(text.lines().all(|line| line.matches("--context").count() <= line.matches("kubectl ").count()), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_summary_status_and_adopt_repeat_the_context() {
+    let workdir = TestDir::new();
+    let _cluster = staging(&workdir).await;
+    let summary = run(&workdir, ROLLOUT, CONTEXT).stdout;
+    assert_suggests(&summary, "adopt");
+    assert!(summary.contains("to keep it"), "{summary}");
+
+    for flag in [CONTEXT, "--contexts=my staging"] {
+        assert_suggests(&run(&workdir, "status deploy/web", flag).stdout, "adopt");
+    }
+    for (line, flag) in [("status deploy/web", "--context="), ("status deploy/web -o json", CONTEXT)] {
+        let status = run(&workdir, line, flag).stdout;
+        assert!(status.contains("kubectl kapr adopt ") && !status.contains("--context"), "{status}");
+    }
+
+    assert_suggests(&run(&workdir, "adopt deploy/web --yes", CONTEXT).stderr, "commit");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_summary_of_a_fleet_in_one_context_repeats_it() {
+    let workdir = TestDir::new();
+    let _cluster = staging(&workdir).await;
+    assert_suggests(&run(&workdir, ROLLOUT, "--contexts=my staging").stdout, "adopt");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_events_do_not_repeat_the_context() {
+    let workdir = TestDir::new();
+    let _cluster = staging(&workdir).await;
+    let events = run(&workdir, &format!("{ROLLOUT} -o json"), CONTEXT).stdout;
+    assert!(events.contains("kubectl kapr adopt ") && !events.contains("--context"), "{events}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn error_hints_repeat_the_context() {
+    let workdir = TestDir::new();
+    let _cluster = staging(&workdir).await;
+    assert_suggests(&run(&workdir, "report deploy/web", CONTEXT).stderr, "rollout");
+    for (flag, context) in [("--contexts=my staging", "'my staging'"), ("--contexts=my staging,other", "CONTEXT")] {
+        let error = run(&workdir, "status deploy/missing", flag).stderr;
+        assert!(error.contains(&format!("hint: kubectl get --context {context} deployments -n shop")), "{error}");
+    }
+}
