@@ -73,6 +73,14 @@ impl Git {
         Some(name.trim().strip_prefix("origin/")?.to_owned())
     }
 
+    /// The names of the local branches and of those on `origin`.
+    pub(crate) async fn branches(&self) -> Vec<String> {
+        let prefixes = ["refs/heads/", "refs/remotes/origin/"];
+        let refs = self.query("for-each-ref", &["--format=%(refname)", prefixes[0], prefixes[1]]).await;
+        let name = |full: &str| prefixes.iter().find_map(|prefix| full.strip_prefix(prefix)).map(str::to_owned);
+        refs.unwrap_or_default().lines().filter_map(name).collect()
+    }
+
     /// The URLs of the remotes. They may contain credentials.
     pub(crate) async fn remotes(&self) -> Vec<String> {
         let listed = self.query("config", &["--get-regexp", r"^remote\..*\.url$"]).await.unwrap_or_default();

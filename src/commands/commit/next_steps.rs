@@ -16,6 +16,8 @@ pub(super) struct Checkout {
     /// `None` for a detached HEAD.
     pub branch: Option<String>,
     pub default_branch: Option<String>,
+    /// All known branches. Any other synced revision may be a tag or a commit, which no push or merge changes.
+    pub branches: Vec<String>,
     /// The context that the user named, which the commands repeat.
     pub explicit_context: Option<String>,
 }
@@ -37,6 +39,14 @@ impl<'a> Committed<'a> {
     }
 }
 
+/// What the user must do to deploy a commit.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Deploy {
+    Command(String),
+    /// A description, if the command is not known.
+    Instruction(String),
+}
+
 impl Checkout {
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
         let root = (self.current_dir != self.root).then(|| self.path(""));
@@ -47,23 +57,24 @@ impl Checkout {
                 synced.extend(revisions.iter().map(String::as_str));
             }
         }
-        if self.is_on_deployed_branch(&synced) {
-            return format_steps(&self.deploy_steps(items, &push));
+        synced.retain(|revision| *revision == HEAD || self.branches.iter().any(|branch| branch == revision));
+        if let Some(branch) = self.branch.as_deref().filter(|branch| self.is_deployed(branch, &synced)) {
+            return format_steps(&self.deploy_steps(items, &push, branch));
         }
 
         let new_branch = || format!("kapr-{}", items.last().map(|item| item.commit).unwrap_or_default());
         let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
         let target = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
-        let base = synced.iter().find(|revision| **revision != HEAD);
-        let base = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
+        let base = synced.iter().copied().find(|revision| *revision != HEAD);
+        let against = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
         let mut merge = format!("gh pr merge {branch} --merge");
         if let Some(root) = root {
             // gh has no flag for the directory.
             merge = format!("sh -c {}", shell_quote(&format!("cd {root} && {merge}")));
         }
         let mut steps =
-            vec![format!("{push} {target}{branch}"), format!("open a pull request{base}; once it is approved:")];
-        steps.extend(self.deploy_steps(items, &merge));
+            vec![format!("{push} {target}{branch}"), format!("open a pull request{against}; once it is approved:")];
+        steps.extend(self.deploy_steps(items, &merge, base.or(self.default_branch.as_deref()).unwrap_or(HEAD)));
         steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
         if items.iter().any(|item| item.needs_adopt) {
             steps.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());
@@ -71,31 +82,35 @@ impl Checkout {
         format_steps(&steps)
     }
 
-    /// Whether a push of the current branch is deployed. The default branch counts unless only others are `synced`.
-    fn is_on_deployed_branch(&self, synced: &BTreeSet<&str>) -> bool {
-        let Some(branch) = self.branch.as_deref() else { return false };
-        let is_default = match &self.default_branch {
+    fn is_default(&self, branch: &str) -> bool {
+        match &self.default_branch {
             Some(default) => default == branch,
             None => ["main", "master", "trunk"].contains(&branch),
-        };
-        synced.contains(branch) || is_default && (synced.is_empty() || synced.contains(HEAD))
+        }
     }
 
-    /// First `publish`, the push or merge that triggers the syncs, then the commands for all other workloads.
-    fn deploy_steps(&self, items: &[Committed<'_>], publish: &str) -> Vec<String> {
-        let (mut synced, mut by_command) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    /// Whether a push of `branch` is deployed. The default branch counts unless only others are `synced`.
+    fn is_deployed(&self, branch: &str, synced: &BTreeSet<&str>) -> bool {
+        synced.contains(branch) || (self.is_default(branch) && (synced.is_empty() || synced.contains(HEAD)))
+    }
+
+    /// First `publish`, the push or merge that updates `branch`, then the commands for the workloads that do not sync
+    /// that branch.
+    fn deploy_steps(&self, items: &[Committed<'_>], publish: &str, branch: &str) -> Vec<String> {
+        let is_published = |revision: &String| revision == branch || (revision == HEAD && self.is_default(branch));
+        let (mut synced, mut by_deploy) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for item in items.iter().filter(|item| item.needs_adopt) {
             match item.deploy {
-                DeployMethod::Sync(_) => synced.push(item.workload),
-                _ => by_command.entry(self.deploy_command(item)).or_default().push(item.workload),
+                DeployMethod::Sync(revisions) if revisions.iter().any(is_published) => synced.push(item.workload),
+                _ => by_deploy.entry(self.deploy(item)).or_default().push(item.workload),
             }
         }
-        let manual = by_command.iter().flat_map(|(command, workloads)| adopt_steps(workloads, command.as_deref()));
-        let steps = adopt_steps(&synced, Some(publish)).into_iter().chain(manual);
+        let others = by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy));
+        let steps = adopt_steps(&synced, &Deploy::Command(publish.to_owned())).into_iter().chain(others);
         steps.map(|step| with_context(&step, self.explicit_context.as_deref())).collect()
     }
 
-    fn deploy_command(&self, item: &Committed<'_>) -> Option<String> {
+    fn deploy(&self, item: &Committed<'_>) -> Deploy {
         let context_flag = |flag: &str| {
             self.explicit_context.as_ref().map_or_else(String::new, |name| format!(" {flag} {}", shell_quote(name)))
         };
@@ -104,19 +119,27 @@ impl Checkout {
                 let flag = if *is_kustomization { "-k" } else { "-f" };
                 let namespace = needs_namespace.then(|| format!(" -n {}", item.workload.namespace));
                 let context = context_flag("--context");
-                Some(format!("kubectl apply{context} {flag} {}{}", self.path(path), namespace.unwrap_or_default()))
+                Deploy::Command(format!(
+                    "kubectl apply{context} {flag} {}{}",
+                    self.path(path),
+                    namespace.unwrap_or_default()
+                ))
             }
             DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
                 let (release, namespace, chart) = (shell_quote(release), shell_quote(namespace), self.path(chart));
                 let files = values_files.iter().map(|file| format!(" -f {}", self.path(file))).collect::<Vec<_>>();
                 let context = context_flag("--kube-context");
                 // The edit was verified with these layers: the chart's defaults, the installed values, then the files.
-                Some(format!(
+                Deploy::Command(format!(
                     "helm upgrade{context} {release} {chart} -n {namespace} --reset-then-reuse-values{}",
                     files.concat()
                 ))
             }
-            DeployMethod::Sync(_) | DeployMethod::Unknown => None,
+            DeployMethod::Sync(revisions) => {
+                let revisions = revisions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+                Deploy::Instruction(format!("make the cluster sync the commit; it syncs {revisions}"))
+            }
+            DeployMethod::Unknown => Deploy::Instruction("deploy the commit with your usual command".to_owned()),
         }
     }
 
@@ -131,19 +154,26 @@ impl Checkout {
     }
 }
 
-/// The steps that run `command` while the workloads are held. One `adopt` command covers only one namespace.
-fn adopt_steps(workloads: &[&WorkloadRef], command: Option<&str>) -> Vec<String> {
+/// The steps that deploy while the workloads are held. One `adopt` command covers only one namespace.
+fn adopt_steps(workloads: &[&WorkloadRef], deploy: &Deploy) -> Vec<String> {
     let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
     for workload in workloads {
         by_namespace.entry(&workload.namespace).or_default().push(workload.to_string());
     }
     let adopts =
         by_namespace.iter().map(|(namespace, names)| format!("kubectl kapr adopt {} -n {namespace}", names.join(" ")));
-    if let (Some(command), 1) = (command, by_namespace.len()) {
-        return adopts.map(|adopt| format!("{adopt} -- {command}")).collect();
+    let (Deploy::Command(text) | Deploy::Instruction(text)) = deploy;
+    match (deploy, by_namespace.len()) {
+        (_, 0) => vec![text.clone()],
+        (Deploy::Command(_), 1) => adopts.map(|adopt| format!("{adopt} -- {text}")).collect(),
+        // `--hold` blocks, so a deploy that is pasted after it would run when nothing is held anymore.
+        _ => {
+            let holds = adopts.map(|adopt| format!("  {adopt} --hold"));
+            let first = "in a separate terminal for each line:".to_owned();
+            let last = ["while the workloads are held:".to_owned(), format!("  {text}")];
+            [first].into_iter().chain(holds).chain(last).collect()
+        }
     }
-    let command = command.unwrap_or("while the workloads are held, deploy the commit with your usual command");
-    adopts.map(|adopt| format!("{adopt} --hold")).chain([command.to_owned()]).collect()
 }
 
 fn format_steps(steps: &[String]) -> String {
@@ -167,6 +197,7 @@ mod tests {
             current_dir: current_dir.into(),
             branch: branch.map(str::to_owned),
             default_branch: Some("main".to_owned()),
+            branches: vec!["main".to_owned(), "prod".to_owned()],
             explicit_context: None,
         }
     }
@@ -223,7 +254,6 @@ mod tests {
         DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec!["prod.yaml".into()] },
         "-- helm upgrade web ./chart -n ops --reset-then-reuse-values -f ./prod.yaml"
     )]
-    #[case::unknown(DeployMethod::Unknown, "--hold")]
     fn a_deploy_command_has_no_placeholder(#[case] deploy: DeployMethod, #[case] want: &str) {
         let want = ["git push".to_owned(), format!("kubectl kapr adopt deployment/web -n shop {want}")];
         assert_eq!(steps("/src/shop", Some("main"), &deploy, &["shop"])[..2], want);
@@ -250,10 +280,42 @@ mod tests {
             DeployMethod::KubectlApply { path: "all.yaml".into(), is_kustomization: false, needs_namespace: false };
         let want = [
             "git -C /src/shop push",
-            "kubectl kapr adopt deployment/web -n a --hold",
-            "kubectl kapr adopt deployment/web -n b --hold",
-            "kubectl apply -f /src/shop/all.yaml",
+            "in a separate terminal for each line:",
+            "  kubectl kapr adopt deployment/web -n a --hold",
+            "  kubectl kapr adopt deployment/web -n b --hold",
+            "while the workloads are held:",
+            "  kubectl apply -f /src/shop/all.yaml",
         ];
         assert_eq!(steps("/src/shop/docs", Some("main"), &deploy, &["a", "b"]), want);
+    }
+
+    #[rstest]
+    #[case::unknown(DeployMethod::Unknown, "  deploy the commit with your usual command")]
+    #[case::tag(sync("v1.4.0"), "  make the cluster sync the commit; it syncs v1.4.0")]
+    fn a_workload_that_the_push_does_not_deploy_is_held(#[case] deploy: DeployMethod, #[case] want: &str) {
+        let steps = steps("/src/shop", Some("main"), &deploy, &["shop"]);
+        assert_eq!(
+            [&steps[0], &steps[2], &steps[4]],
+            ["git push", "  kubectl kapr adopt deployment/web -n shop --hold", want]
+        );
+    }
+
+    #[test]
+    fn a_push_deploys_only_the_workloads_that_sync_its_branch() {
+        let workload =
+            |name: &str| WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: name.into() };
+        let (web, api, main, prod) = (workload("web"), workload("api"), sync("main"), sync("prod"));
+        let items = [(&web, &main), (&api, &prod)].map(|(workload, deploy)| Committed {
+            workload,
+            commit: "0a1b",
+            deploy,
+            needs_adopt: true,
+        });
+        let steps = checkout("/src/shop", Some("main")).next_steps(&items);
+        assert!(steps.starts_with("next  kubectl kapr adopt deployment/web -n shop -- git push\n"), "{steps}");
+        assert!(
+            steps.contains("adopt deployment/api -n shop --hold\n") && steps.ends_with("it syncs prod\n"),
+            "{steps}"
+        );
     }
 }
