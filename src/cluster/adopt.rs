@@ -102,20 +102,20 @@ impl AdoptionApi for KubeCluster {
         async move {
             let field_manager = Some(self.workload_manager.clone());
             let params = PatchParams { dry_run, field_manager, ..PatchParams::default() };
-            let patch = |requests: RequestBuilder, name: &str, patch: &Value| {
+            let json_patch = |requests: RequestBuilder, name: &str, patch: &Value| {
                 as_json_patch(requests.patch(name, &params, &Patch::Merge(patch)))
             };
             let (target, request) = match write {
-                AdoptionWrite::Workload(body) => {
-                    ("the template", patch(workload_requests(workload), &workload.name, body))
+                AdoptionWrite::Workload(patch) => {
+                    ("the template", json_patch(workload_requests(workload), &workload.name, patch))
                 }
-                AdoptionWrite::Status(body) => {
+                AdoptionWrite::Status(patch) => {
                     let requests = workload_requests(workload);
-                    let request = requests.patch_subresource("status", &workload.name, &params, &Patch::Merge(body));
+                    let request = requests.patch_subresource("status", &workload.name, &params, &Patch::Merge(patch));
                     ("the status", as_json_patch(request))
                 }
-                AdoptionWrite::ReplicaSet { name, patch: body } => {
-                    ("a ReplicaSet", patch(replica_set_requests(workload), name, body))
+                AdoptionWrite::ReplicaSet { name, patch } => {
+                    ("a ReplicaSet", json_patch(replica_set_requests(workload), name, patch))
                 }
                 AdoptionWrite::DeleteReplicaSet { name, uid, version } => {
                     let preconditions =
@@ -123,7 +123,7 @@ impl AdoptionApi for KubeCluster {
                     let params = DeleteParams { dry_run, preconditions, ..DeleteParams::default() };
                     ("a ReplicaSet", replica_set_requests(workload).delete(name, &params))
                 }
-                AdoptionWrite::Pod { name, patch: body } => ("a pod", patch(core_api(workload, "pods"), name, body)),
+                AdoptionWrite::Pod { name, patch } => ("a pod", json_patch(core_api(workload, "pods"), name, patch)),
             };
             let operation = format!("cannot write {target} of {workload}");
             match send_json(&self.write, request).await {

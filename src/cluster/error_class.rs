@@ -35,11 +35,11 @@ impl ApiErrorClass {
         let has_cause =
             |reason: &str| details.is_some_and(|details| details.causes.iter().any(|cause| cause.reason == reason));
         let is_about = |kind: &str| details.is_some_and(|details| details.kind == kind);
-        if message.starts_with("admission webhook ") && message.contains(" denied the request")
-            || message.contains("AdmissionPolicy '") && message.contains(" denied request")
-            || message.contains("is forbidden: exceeded quota: ")
-            || message.contains("is forbidden: failed quota: ")
-        {
+        let is_webhook_denial = message.starts_with("admission webhook ") && message.contains(" denied the request");
+        let is_policy_denial = message.contains("AdmissionPolicy '") && message.contains(" denied request");
+        let is_quota_denial =
+            message.contains("is forbidden: exceeded quota: ") || message.contains("is forbidden: failed quota: ");
+        if is_webhook_denial || is_policy_denial || is_quota_denial {
             return Self::Denied;
         }
         if message.contains("failed calling webhook ") {

@@ -89,7 +89,7 @@ pub fn explain(error: &kube::Error) -> String {
             format!("cannot decode the API server's response ({})", one_line(&inner.to_string()))
         }
         kube::Error::FromUtf8(_) => "the API server's response is not valid UTF-8".to_owned(),
-        kube::Error::Auth(inner) => credentials(inner),
+        kube::Error::Auth(inner) => explain_auth(inner),
         other => other.source().map_or_else(|| one_line(&other.to_string()), chain),
     }
 }
@@ -107,7 +107,7 @@ fn status_message(status: &kube::core::Status) -> String {
 }
 
 /// Formats an error from a credential plugin or token source.
-pub fn credentials(error: &AuthError) -> String {
+pub fn explain_auth(error: &AuthError) -> String {
     match error {
         AuthError::AuthExecRun { cmd, out } => {
             let detail = String::from_utf8_lossy(&out.stderr);

@@ -45,7 +45,9 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
     let deployed = ListParams::default().labels(&format!("owner=helm,name={name},status=deployed"));
     let secrets = Api::<Secret>::namespaced(connection.read.clone(), namespace).list(&deployed).await.ok()?;
     let revision = |secret: &Secret| secret.metadata.labels.as_ref()?.get("version")?.parse::<u64>().ok();
-    let compressed = STANDARD.decode(&secrets.items.into_iter().max_by_key(revision)?.data?.get("release")?.0).ok()?;
+    let latest = secrets.items.into_iter().max_by_key(revision)?;
+    // Helm adds its own base64 layer inside the Secret's data.
+    let compressed = STANDARD.decode(&latest.data?.get("release")?.0).ok()?;
     let mut text = String::new();
     GzDecoder::new(compressed.as_slice()).take(MAX_RELEASE_BYTES).read_to_string(&mut text).ok()?;
     let mut release = serde_json::from_str::<Value>(&text).ok()?;

@@ -235,8 +235,8 @@ impl Cluster for KubeCluster {
         by: &[PodUid],
         since: Timestamp,
     ) -> Result<BTreeMap<PodUid, String>, ClusterError> {
-        let cache =
-            self.capacity.informer.get().map(|_| self.preemptions.get_or_init(|| preemptions::watch(&self.watch)));
+        let has_node_informer = self.capacity.informer.get().is_some();
+        let cache = has_node_informer.then(|| self.preemptions.get_or_init(|| preemptions::watch(&self.watch)));
         preemptions::preempted(&self.read, cache, namespace, by, since).await
     }
 
@@ -266,6 +266,7 @@ impl Cluster for KubeCluster {
             let allowed = usize::try_from(status.disruptions_allowed.unwrap_or_default()).unwrap_or_default();
             (allowed, DisruptionBudget::Limited { name, allowed })
         });
+        // On a tie, `NeverAllows` wins, because `false` sorts first.
         let strictest =
             budgets.min_by_key(|(allowed, budget)| (*allowed, !matches!(budget, DisruptionBudget::NeverAllows { .. })));
         Ok(strictest.map_or(DisruptionBudget::Unlimited, |(_, budget)| budget))
@@ -284,6 +285,7 @@ fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
             ResizePatchResult::NamespaceLimit { message }
         }
         ApiErrorClass::NotFound | ApiErrorClass::NamespaceTerminating => ResizePatchResult::Gone,
+        // The pod was replaced by one with the same name.
         ApiErrorClass::Invalid if message.contains("metadata.uid") => ResizePatchResult::Gone,
         ApiErrorClass::Denied | ApiErrorClass::Invalid | ApiErrorClass::TooLarge => {
             ResizePatchResult::Refused { message }

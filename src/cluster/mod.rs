@@ -123,7 +123,7 @@ pub enum WatchEvent<T = PodView> {
     Forbidden(String),
 }
 
-/// A failed read, with a one-line reason.
+/// A failed request, with a one-line reason.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClusterError {
     #[error("{operation}: {reason}")]

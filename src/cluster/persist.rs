@@ -60,17 +60,18 @@ pub trait PolicyClient: Send + Sync {
     fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
 }
 
-const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
-const MANAGED_BY: &str = "app.kubernetes.io/managed-by=kubectl-kapr";
+const ADMISSION_API: &str = "/apis/admissionregistration.k8s.io/v1";
+const MANAGED_BY_SELECTOR: &str = "app.kubernetes.io/managed-by=kubectl-kapr";
+const POLICIES: &str = "admissionpolicies";
+const BINDINGS: &str = "admissionpolicybindings";
 
-/// The request builder for policies of this type, or for their bindings.
-fn policy_requests(policy_type: PolicyType, bindings: bool) -> RequestBuilder {
+/// The request builder for the [`POLICIES`] or [`BINDINGS`] of this type.
+fn policy_requests(policy_type: PolicyType, resource: &str) -> RequestBuilder {
     let prefix = match policy_type {
         PolicyType::Template | PolicyType::Pods => "mutating",
         PolicyType::Warning => "validating",
     };
-    let resource = if bindings { "admissionpolicybindings" } else { "admissionpolicies" };
-    RequestBuilder::new(format!("{GROUP}/{prefix}{resource}"))
+    RequestBuilder::new(format!("{ADMISSION_API}/{prefix}{resource}"))
 }
 
 /// The request builder for a workload's kind and namespace.
@@ -174,6 +175,7 @@ impl PolicyClient for KubeCluster {
             let params = PostParams { dry_run: true, ..PostParams::default() };
             let request = core_api(workload, "pods").create(&params, body);
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
+            // Wrap the pod as a workload, which is the shape that `template_of` parses.
             Ok(response.and_then(|pod| template_of(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
         }
         .boxed()
@@ -213,8 +215,8 @@ impl PolicyClient for KubeCluster {
             };
             for (index, document) in manifest.text.split("\n---\n").enumerate() {
                 let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
-                let is_binding = index > 0;
-                let requests = policy_requests(manifest.policy_type, is_binding);
+                let resource = if index == 0 { POLICIES } else { BINDINGS };
+                let requests = policy_requests(manifest.policy_type, resource);
                 let request = requests.patch(&manifest.name, &params, &Patch::Apply(object));
                 let operation = format!("cannot write {} {}", manifest.policy_type.kind(), manifest.name);
                 if let Err(rejection) = split_rejection(&operation, send_json(&self.write, request).await)? {
@@ -228,8 +230,8 @@ impl PolicyClient for KubeCluster {
 
     fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
-            for bindings in [true, false] {
-                let request = policy_requests(policy_type, bindings).delete(name, &DeleteParams::default());
+            for resource in [BINDINGS, POLICIES] {
+                let request = policy_requests(policy_type, resource).delete(name, &DeleteParams::default());
                 let removed = get(&self.write, request).await;
                 removed.map_err(|e| ClusterError::of(format!("cannot remove {} {name}", policy_type.kind()), &e))?;
             }
@@ -303,13 +305,13 @@ async fn get_policy(
     workload: &WorkloadRef,
 ) -> kube::Result<Option<InstalledPolicy>> {
     let name = policy_name(policy_type, workload);
-    let policy = match get(client, policy_requests(policy_type, false).get(&name, &GetParams::default())).await {
+    let policy = match get(client, policy_requests(policy_type, POLICIES).get(&name, &GetParams::default())).await {
         // Only `--persist-warn` needs permission to read warning policies.
         Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
         response => response?,
     };
     let Some(policy) = policy else { return Ok(None) };
-    let bound = match get(client, policy_requests(policy_type, true).get(&name, &GetParams::default())).await {
+    let bound = match get(client, policy_requests(policy_type, BINDINGS).get(&name, &GetParams::default())).await {
         // If the binding cannot be read, assume that the policy is bound.
         Err(kube::Error::Api(status)) if status.is_forbidden() => true,
         binding => binding?.is_some(),
@@ -318,9 +320,9 @@ async fn get_policy(
 }
 
 async fn list_policies(client: &Client, policy_type: PolicyType) -> kube::Result<Vec<InstalledPolicy>> {
-    let params = ListParams::default().labels(MANAGED_BY);
-    let read = |bindings| get(client, policy_requests(policy_type, bindings).list(&params));
-    let lists = futures::try_join!(read(false), read(true));
+    let params = ListParams::default().labels(MANAGED_BY_SELECTOR);
+    let read = |resource| get(client, policy_requests(policy_type, resource).list(&params));
+    let lists = futures::try_join!(read(POLICIES), read(BINDINGS));
     let (policies, bindings) = match lists {
         Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => (None, None),
         lists => lists?,

@@ -26,11 +26,16 @@ pub(crate) struct NodeInformer {
     /// The number of nodes. `None` if the server does not report it.
     node_count: OnceCell<Option<usize>>,
     nodes: OnceLock<Reflector<NodeCapacity>>,
-    pods: OnceLock<Reflector<ScheduledPod>>,
+    pods: OnceLock<Reflector<CachedPod>>,
 }
 
-/// A node name and a pod on that node. `None` if the pod uses no node capacity.
-type ScheduledPod = Option<Arc<(Arc<str>, NodePod)>>;
+struct ScheduledPod {
+    node: Arc<str>,
+    pod: NodePod,
+}
+
+/// `None` if the pod uses no node capacity.
+type CachedPod = Option<Arc<ScheduledPod>>;
 
 impl NodeInformer {
     pub(crate) fn new(client: Client, workload_count: usize) -> Self {
@@ -47,8 +52,9 @@ impl NodeInformer {
             return None;
         }
         // A few small workloads do not justify listing a large cluster.
-        let count = (*self.node_count.get_or_init(|| self.count_nodes()).await)?;
-        if self.workload_count * names.len() < count && self.nodes.get().is_none() {
+        let node_count = (*self.node_count.get_or_init(|| self.count_nodes()).await)?;
+        let estimated_node_reads = self.workload_count * names.len();
+        if estimated_node_reads < node_count && self.nodes.get().is_none() {
             return None;
         }
         let config = Config::default().page_size(PAGE_SIZE);
@@ -59,9 +65,9 @@ impl NodeInformer {
             capacities.insert(Arc::clone(&node.name), NodeCapacity { has_all_pods: pods.is_some(), ..node });
         }
         if let Some(pods) = pods {
-            let is_on_named_node = |pod: &ScheduledPod| pod.as_ref().is_some_and(|pod| capacities.contains_key(&pod.0));
-            for pod in pods.list(is_on_named_node).await?.into_iter().flatten() {
-                capacities.get_mut(&pod.0)?.pods.push(pod.1.clone());
+            let is_on_named_node = |pod: &CachedPod| pod.as_ref().is_some_and(|pod| capacities.contains_key(&pod.node));
+            for scheduled in pods.list(is_on_named_node).await?.into_iter().flatten() {
+                capacities.get_mut(&scheduled.node)?.pods.push(scheduled.pod.clone());
             }
         }
         Some(capacities)
@@ -77,13 +83,14 @@ impl NodeInformer {
         usize::try_from(1 + others).ok()
     }
 
-    fn watch_pods(&self) -> Reflector<ScheduledPod> {
+    fn watch_pods(&self) -> Reflector<CachedPod> {
         let api = PodsApi::all_namespaces(&self.client);
-        Reflector::new(pod_watch::watch(api, String::new(), StringInterner::default(), scheduled_pod, None))
+        Reflector::new(pod_watch::watch(api, String::new(), StringInterner::default(), cached_pod, None))
     }
 }
 
-fn scheduled_pod(pod: &PartialPod, names: &StringInterner) -> Option<(Arc<str>, ScheduledPod)> {
+fn cached_pod(pod: &PartialPod, names: &StringInterner) -> Option<(Arc<str>, CachedPod)> {
     let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| names.intern(node));
-    Some((pod.metadata.uid.as_deref()?.into(), node.zip(node_pod(pod, &[])).map(Arc::new)))
+    let uid = pod.metadata.uid.as_deref()?.into();
+    Some((uid, node.zip(node_pod(pod, &[])).map(|(node, pod)| Arc::new(ScheduledPod { node, pod }))))
 }

@@ -96,7 +96,7 @@ impl PodIndex {
     }
 
     /// Adds a pod to the label index and interns its labels.
-    fn index(&mut self, labelled: LabelledPod) -> (PodUid, LabelledPod) {
+    fn index_labels(&mut self, labelled: LabelledPod) -> (PodUid, LabelledPod) {
         let label_set = self.by_labels.entry(labelled.labels);
         let labels = Arc::clone(label_set.key());
         label_set.or_default().insert(labelled.pod.uid.clone());
@@ -127,12 +127,12 @@ impl Store for PodIndex {
         match event {
             WatchEvent::Listed(pods) => {
                 self.by_labels.clear();
-                self.pods = pods.into_iter().map(|labelled| self.index(labelled)).collect();
+                self.pods = pods.into_iter().map(|labelled| self.index_labels(labelled)).collect();
                 self.broadcast(|subscriber| Some(WatchEvent::Listed(self.matching(&subscriber.selector))));
             }
             WatchEvent::Applied(labelled) => {
                 let before = self.remove(&labelled.pod.uid);
-                let (uid, labelled) = self.index(labelled);
+                let (uid, labelled) = self.index_labels(labelled);
                 self.pods.insert(uid, labelled.clone());
                 self.broadcast(|subscriber| {
                     if subscriber.selects(&labelled) {

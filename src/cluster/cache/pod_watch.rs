@@ -80,8 +80,8 @@ pub(crate) fn watch<P: Send + 'static>(
     }
     stream::unfold(watch, |mut watch| async move {
         loop {
-            if let Some(change) = watch.queue.pop_front() {
-                return Some((change, watch));
+            if let Some(event) = watch.queue.pop_front() {
+                return Some((event, watch));
             }
             if let Some(pause) = watch.pause.take() {
                 tokio::time::sleep(pause).await;
@@ -100,7 +100,7 @@ impl<P: Send + 'static> Watch<P> {
         self.state = match std::mem::replace(&mut self.state, State::Done) {
             State::List => self.list().await,
             State::Open { version } => self.open(version).await,
-            State::Watching { version, events, opened } => self.next(version, events, opened).await,
+            State::Watching { version, events, opened } => self.read_event(version, events, opened).await,
             State::Done => return None,
         };
         Some(self)
@@ -124,11 +124,11 @@ impl<P: Send + 'static> Watch<P> {
 
     async fn open(&mut self, version: String) -> State {
         let params = WatchParams::default().labels(&self.selector).timeout(WATCH_SECONDS);
-        let opened = tokio::time::timeout(OPEN_TIMEOUT, self.api.watch(&params, &version)).await;
-        let Ok(opened) = opened else {
+        let response = tokio::time::timeout(OPEN_TIMEOUT, self.api.watch(&params, &version)).await;
+        let Ok(response) = response else {
             return self.on_disconnected("timed out opening the pod watch".to_owned(), State::Open { version });
         };
-        match opened {
+        match response {
             Ok(events) => {
                 if self.failures > 0 {
                     self.queue.push_back(WatchEvent::Connected);
@@ -142,7 +142,7 @@ impl<P: Send + 'static> Watch<P> {
         }
     }
 
-    async fn next(&mut self, mut version: String, mut events: Events, opened: Instant) -> State {
+    async fn read_event(&mut self, mut version: String, mut events: Events, opened: Instant) -> State {
         let idle_timeout = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
         let Ok(Some(Ok(event))) = tokio::time::timeout(idle_timeout, events.next()).await else {
             return self.on_closed(version, opened);
@@ -159,7 +159,7 @@ impl<P: Send + 'static> Watch<P> {
                 pod
             }
             Event::Bookmark(bookmark) => bookmark,
-            // Any error event, including 410 Expired, requires a relist.
+            // Every error event requires a relist, but 410 Expired is not a disconnection.
             Event::Failed(status) if status.code == 410 => return self.on_expired(),
             Event::Failed(status) => return self.on_disconnected(one_line(&status.message), State::List),
         };
@@ -171,7 +171,8 @@ impl<P: Send + 'static> Watch<P> {
 
     /// Resumes from the last seen version after a server timeout or a broken connection.
     fn on_closed(&mut self, version: String, opened: Instant) -> State {
-        self.empty_watches = if opened.elapsed() < WATCH_BACKOFF.max { self.empty_watches + 1 } else { 0 };
+        let ended_early = opened.elapsed() < WATCH_BACKOFF.max;
+        self.empty_watches = if ended_early { self.empty_watches + 1 } else { 0 };
         self.reopen_or_poll(State::Open { version })
     }
 
@@ -228,8 +229,8 @@ pub(crate) async fn list_pods<P: Send + 'static>(
     let failed = |error: kube::Error| ClusterError::of("cannot list pods", &error);
     let mut pods = Vec::new();
     let mut page = api.page(&first_params).await.map_err(failed)?;
-    let parts = u32::try_from(page.bytes().div_ceil(MAX_PAGE_BYTES)).unwrap_or(FIRST_PAGE_SIZE).max(1);
-    let later_params = first_params.limit(FIRST_PAGE_SIZE.div_ceil(parts));
+    let shrink_factor = u32::try_from(page.bytes().div_ceil(MAX_PAGE_BYTES)).unwrap_or(FIRST_PAGE_SIZE).max(1);
+    let later_params = first_params.limit(FIRST_PAGE_SIZE.div_ceil(shrink_factor));
     loop {
         let metadata = page.metadata().map_err(failed)?;
         let names = names.clone();
@@ -238,9 +239,9 @@ pub(crate) async fn list_pods<P: Send + 'static>(
             pods.extend(decode().map_err(failed)?);
             return Ok(PodListing { pods, version: metadata.resource_version.unwrap_or_default() });
         };
-        let next = later_params.clone().continue_token(&token);
-        let (next, decoded) = tokio::join!(api.page(&next), tokio::task::spawn_blocking(decode));
+        let next_params = later_params.clone().continue_token(&token);
+        let (next_page, decoded) = tokio::join!(api.page(&next_params), tokio::task::spawn_blocking(decode));
         pods.extend(decoded.expect("decoding a page does not panic").map_err(failed)?);
-        page = next.map_err(failed)?;
+        page = next_page.map_err(failed)?;
     }
 }

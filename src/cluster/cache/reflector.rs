@@ -71,6 +71,7 @@ impl<S: Store> WatchCache<S> {
     /// Calls `access` with the store. `None` if the store may be stale.
     pub(super) fn if_synced<T>(&self, access: impl FnOnce(&mut S) -> T) -> Option<T> {
         let mut result = None;
+        // Used only as a write lock: returning false notifies no receiver.
         self.state.send_if_modified(|state| {
             result = (state.is_listed && !state.is_disconnected).then(|| access(&mut state.store));
             false

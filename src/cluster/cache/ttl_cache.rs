@@ -32,9 +32,9 @@ impl<K: Ord, V> TtlCache<K, V> {
         copy: impl Fn(&V) -> Option<V>,
         load: impl Future<Output = Result<V, E>>,
     ) -> Result<V, E> {
-        let entry = self.slot(key);
+        let slot = self.slot(key);
         // If the server hangs, callers must not time out one after another.
-        let Ok(mut cached) = timeout(COALESCE_TIMEOUT, entry.lock()).await else { return load.await };
+        let Ok(mut cached) = timeout(COALESCE_TIMEOUT, slot.lock()).await else { return load.await };
         if let Some(value) = cached.as_ref().filter(|cached| is_fresh(cached)).and_then(|(_, value)| copy(value)) {
             return Ok(value);
         }
@@ -43,10 +43,11 @@ impl<K: Ord, V> TtlCache<K, V> {
         Ok(value)
     }
 
+    /// The slot of `key`. Also evicts expired slots, except those that are locked.
     fn slot(&self, key: K) -> CacheSlot<V> {
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        entries.retain(|_, entry| entry.try_lock().map_or(true, |cached| cached.as_ref().is_none_or(is_fresh)));
-        Arc::clone(entries.entry(key).or_default())
+        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        slots.retain(|_, slot| slot.try_lock().map_or(true, |cached| cached.as_ref().is_none_or(is_fresh)));
+        Arc::clone(slots.entry(key).or_default())
     }
 }
 

@@ -69,7 +69,7 @@ pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Re
         proxy: config.proxy_url.as_ref().map(redacted_url),
         user: user_label(&config.auth_info, options, selected.user_name.as_deref()),
         config,
-        login: login(options, selected.user_name.as_deref()),
+        login: credential_owner(options, selected.user_name.as_deref()),
         context: selected.context,
         server_url: redacted_url(&uri),
     })
@@ -164,9 +164,10 @@ fn server_uri(cluster: &Cluster, name: Option<&str>) -> Result<Uri, ConnectError
     let uri: Uri = with_scheme.parse().map_err(|_| bad_server())?;
     let is_known_scheme = matches!(uri.scheme_str(), Some("https" | "http"));
     // `ann:secret/rest@host` parses as the host `ann` with an invalid port.
-    let address = uri.authority().map_or("", |authority| authority.as_str());
-    let address = address.rsplit_once('@').map_or(address, |(_, address)| address);
-    let port = address.rsplit_once(']').map_or(address, |(_, port)| port).split_once(':').map(|(_, port)| port);
+    let authority = uri.authority().map_or("", |authority| authority.as_str());
+    let host_port = authority.rsplit_once('@').map_or(authority, |(_, rest)| rest);
+    let after_ipv6_host = host_port.rsplit_once(']').map_or(host_port, |(_, rest)| rest);
+    let port = after_ipv6_host.split_once(':').map(|(_, port)| port);
     let is_valid_port = port.is_none_or(|port| port.parse::<u16>().is_ok());
     let is_valid = is_known_scheme && is_valid_port && uri.host().is_some_and(|host| !host.is_empty());
     if is_valid { Ok(uri) } else { Err(bad_server()) }
@@ -206,7 +207,7 @@ fn redacted_url(uri: &Uri) -> String {
     url::without_credentials(&address).trim_end_matches('/').to_owned()
 }
 
-fn login(options: &ConnectOptions, user_name: Option<&str>) -> String {
+fn credential_owner(options: &ConnectOptions, user_name: Option<&str>) -> String {
     if options.client_certificate.is_some() {
         "--client-certificate".to_owned()
     } else {
@@ -217,7 +218,7 @@ fn login(options: &ConnectOptions, user_name: Option<&str>) -> String {
 /// The user for display. The server prefers a client certificate to a token.
 fn user_label(auth_info: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>) -> String {
     let has_certificate = credentials::has_certificate(auth_info);
-    let login = if has_certificate && options.client_certificate.is_some() {
+    let identity = if has_certificate && options.client_certificate.is_some() {
         "the holder of --client-certificate"
     } else if auth_info.token.is_some() && options.token.is_some() && !has_certificate {
         "the bearer of --token"
@@ -225,8 +226,8 @@ fn user_label(auth_info: &AuthInfo, options: &ConnectOptions, user_name: Option<
         user_name.unwrap_or("anonymous")
     };
     match &options.impersonate.user {
-        Some(name) => format!("{login} as {name}"),
-        None => login.to_owned(),
+        Some(name) => format!("{identity} as {name}"),
+        None => identity.to_owned(),
     }
 }
 
@@ -235,7 +236,7 @@ pub(crate) fn connect_error(error: &kube::Error, resolved: &ResolvedConfig) -> C
     let user = resolved.login.clone();
     match error {
         kube::Error::InferKubeconfig(error) => kubeconfig_error(error, &user),
-        kube::Error::Auth(error) => ConnectError::Credentials { user, reason: errors::credentials(error) },
+        kube::Error::Auth(error) => ConnectError::Credentials { user, reason: errors::explain_auth(error) },
         other => ConnectError::Client { server: resolved.server_url.clone(), reason: errors::explain(other) },
     }
 }

@@ -61,9 +61,9 @@ pub(crate) fn validate_user(user: &AuthInfo, owner: &str) -> Result<(), ConnectE
         ),
         (has_certificate && user.client_key.is_some(), "client-key", user.client_key_data.is_some(), "client-key-data"),
     ];
-    for (has_one, field, has_other, other) in conflicts {
-        if has_one && has_other {
-            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), first: field, other });
+    for (has_first, first, has_other, other) in conflicts {
+        if has_first && has_other {
+            return Err(ConnectError::ConflictingFields { owner: owner.to_owned(), first, other });
         }
     }
     let has_impersonation_details = user.impersonate_uid.is_some()

@@ -60,15 +60,15 @@ impl Drop for TerminalGuard<'_> {
     }
 }
 
-/// The part of `ExecCredential` that a plugin fills in.
+/// A plugin's output.
 #[derive(Debug, Deserialize)]
 struct ExecCredential {
-    status: Option<Status>,
+    status: Option<CredentialStatus>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Status {
+struct CredentialStatus {
     token: Option<String>,
     client_certificate_data: Option<String>,
     client_key_data: Option<String>,
@@ -80,7 +80,11 @@ fn failure(exec: &ExecConfig, problem: &str) -> String {
     format!("credential plugin \"{}\" {problem}", exec.command.as_deref().unwrap_or_default())
 }
 
-async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<bool>>) -> Result<Status, String> {
+async fn run(
+    exec: &ExecConfig,
+    environment: &Environment,
+    on_run: Option<&Hook<bool>>,
+) -> Result<CredentialStatus, String> {
     let has_terminal = environment.plugin_terminal == PluginTerminal::Interactive;
     let interactive = match exec.interactive_mode {
         Some(ExecInteractiveMode::Never) => false,
@@ -89,7 +93,7 @@ async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<
         }
         _ => has_terminal,
     };
-    let mut command = command(exec, interactive)?;
+    let mut command = build_command(exec, interactive)?;
     let is_silent = environment.plugin_terminal == PluginTerminal::Silent;
     command.stderr(if is_silent { Stdio::null() } else { Stdio::inherit() });
     let guard = TerminalGuard::begin(on_run);
@@ -106,7 +110,7 @@ async fn run(exec: &ExecConfig, environment: &Environment, on_run: Option<&Hook<
     status.ok_or_else(|| failure(exec, "did not print an ExecCredential with a status"))
 }
 
-fn command(exec: &ExecConfig, interactive: bool) -> Result<Command, String> {
+fn build_command(exec: &ExecConfig, interactive: bool) -> Result<Command, String> {
     let program = exec.command.as_deref().filter(|program| !program.is_empty());
     let mut command = Command::new(program.ok_or("its credential plugin has no command")?);
     command.args(exec.args.iter().flatten());

@@ -97,15 +97,17 @@ pub(crate) fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Res
         None => Context::default(),
     };
     let cluster_name = options.cluster.clone().or(context.cluster);
+    let is_cluster_required = options.cluster.is_some() || options.server.is_none();
     let cluster: Cluster = match &cluster_name {
-        Some(name) => loaded.clusters.find("cluster", name, options.cluster.is_some() || options.server.is_none())?,
+        Some(name) => loaded.clusters.find("cluster", name, is_cluster_required)?,
         None if options.server.is_some() => Cluster::default(),
         None => return Err(no_cluster(loaded, context_name)),
     };
     let is_tls = options.server.as_ref().or(cluster.server.as_ref()).is_some_and(|server| uses_tls(server));
     let user_name = options.user.clone().or(context.user);
+    let is_user_required = options.user.is_some() || is_tls;
     let user: AuthInfo = match &user_name {
-        Some(name) => loaded.users.find("user", name, options.user.is_some() || is_tls)?,
+        Some(name) => loaded.users.find("user", name, is_user_required)?,
         None => AuthInfo::default(),
     };
     Ok(SelectedContext { context: context_name, cluster_name, cluster, user_name, user, namespace: context.namespace })

@@ -66,12 +66,12 @@ pub(crate) const fn is_retryable(status: StatusCode) -> bool {
     matches!(status.as_u16(), 429 | 500 | 502 | 503 | 504)
 }
 
-/// The longer of `Retry-After` and [`READ_BACKOFF`], capped at the backoff's maximum.
+/// The longer of `Retry-After` and [`READ_BACKOFF`], capped at the backoff's maximum. `attempt` starts at 1.
 pub(crate) fn retry_delay(headers: &HeaderMap, attempt: u32) -> Duration {
     retry_after(headers).clamp(READ_BACKOFF.delay(attempt - 1), READ_BACKOFF.max)
 }
 
-/// The `Retry-After` delay, or zero if absent.
+/// The `Retry-After` delay, capped at [`MAX_RETRY_AFTER`]; zero if absent.
 pub(crate) fn retry_after(headers: &HeaderMap) -> Duration {
     let seconds = headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
     Duration::from_secs(seconds.unwrap_or_default()).min(MAX_RETRY_AFTER)

@@ -52,8 +52,8 @@ fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
 
 /// `user:password` of a proxy address, decoded.
 pub(crate) fn credentials(proxy: &Uri) -> Option<Vec<u8>> {
-    let (user, _) = proxy.authority()?.as_str().rsplit_once('@')?;
-    Some(percent_decode_str(user).collect())
+    let (user_info, _) = proxy.authority()?.as_str().rsplit_once('@')?;
+    Some(percent_decode_str(user_info).collect())
 }
 
 /// The decoded user and password of a proxy address. SOCKS sends them separately, so either may contain a colon.
@@ -64,6 +64,7 @@ pub(crate) fn socks_credentials(proxy: &Uri) -> Option<(String, String)> {
     Some((decode(user), decode(password)))
 }
 
+/// Strips IPv6 brackets and trailing dots.
 fn bare_host(host: &str) -> &str {
     host.trim_start_matches('[').trim_end_matches(']').trim_end_matches('.')
 }

@@ -20,14 +20,14 @@ pub(crate) fn verifier(trusted: Vec<CertificateDer<'static>>) -> Result<Arc<dyn 
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    let authorities = authorities.map_err(|error| Error::General(error.to_string()))?;
-    Ok(Arc::new(TrustVerifier { authorities, trusted }))
+    let ca_verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    let ca_verifier = ca_verifier.map_err(|error| Error::General(error.to_string()))?;
+    Ok(Arc::new(TrustVerifier { ca_verifier, trusted }))
 }
 
 #[derive(Debug)]
 struct TrustVerifier {
-    authorities: Arc<WebPkiServerVerifier>,
+    ca_verifier: Arc<WebPkiServerVerifier>,
     trusted: Vec<CertificateDer<'static>>,
 }
 
@@ -41,15 +41,15 @@ impl ServerCertVerifier for TrustVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let verify = |intermediates| {
-            self.authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
+            self.ca_verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
         };
         let result = verify(intermediates);
         if result.is_ok() || !self.trusted.iter().any(|trusted| trusted == end_entity) {
             return result;
         }
         match verify(&[]) {
-            // The certificate is within its validity period and is trusted directly, so an unknown issuer or a CA flag
-            // is acceptable.
+            // The certificate is trusted directly, so an unknown issuer or a CA flag (`Other`) is acceptable. The
+            // validity period is checked before either.
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_))) => {
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
                 Ok(ServerCertVerified::assertion())
@@ -64,7 +64,7 @@ impl ServerCertVerifier for TrustVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls12_signature(message, certificate, signed)
+        self.ca_verifier.verify_tls12_signature(message, certificate, signed)
     }
 
     fn verify_tls13_signature(
@@ -73,10 +73,10 @@ impl ServerCertVerifier for TrustVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.authorities.verify_tls13_signature(message, certificate, signed)
+        self.ca_verifier.verify_tls13_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.authorities.supported_verify_schemes()
+        self.ca_verifier.supported_verify_schemes()
     }
 }

@@ -24,7 +24,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 const API_VERSION: &str = "lifecycle.k8s.io/v1alpha1";
 
-fn text(text: Option<&String>) -> Box<str> {
+fn or_empty(text: Option<&String>) -> Box<str> {
     text.map(String::as_str).unwrap_or_default().into()
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     Some(TargetPod {
         target: Target { name: meta.name.as_deref()?.into(), uid: PodUid::new(meta.uid.as_deref()?) },
-        version: text(meta.resource_version.as_ref()),
+        version: or_empty(meta.resource_version.as_ref()),
         node: spec.node_name.as_deref().map(Into::into),
         owner_uid: owner.map(|owner| owner.uid.as_str().into()),
         controller: owner.and_then(|owner| controller_ref(meta, owner)),
@@ -68,6 +68,7 @@ fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Controller
     let namespace = pod.namespace.as_deref().unwrap_or_default().into();
     // Other API groups use the same kind names.
     let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::API_VERSION);
+    // A Deployment's ReplicaSet is named `DEPLOYMENT-HASH`.
     let hash = pod.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
     let (kind, name) = match (kind, deployment) {
@@ -114,9 +115,9 @@ pub(crate) fn request_view(request: &EvictionRequest) -> Option<RequestView> {
     let (meta, spec, status) = (&request.metadata, &request.spec, request.status.as_ref());
     let pod = spec.target.pod.as_ref()?;
     Some(RequestView {
-        name: text(meta.name.as_ref()),
-        uid: text(meta.uid.as_ref()),
-        version: text(meta.resource_version.as_ref()),
+        name: or_empty(meta.name.as_ref()),
+        uid: or_empty(meta.uid.as_ref()),
+        version: or_empty(meta.resource_version.as_ref()),
         generation: meta.generation.unwrap_or(1),
         created_at: created_at(meta),
         deleting: meta.deletion_timestamp.is_some(),
@@ -132,12 +133,12 @@ pub(crate) fn request_view(request: &EvictionRequest) -> Option<RequestView> {
 pub(crate) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
     let (meta, status) = (&eviction.metadata, eviction.status.as_ref());
     let pod = eviction.spec.target.pod.as_ref()?;
-    let uid = text(meta.uid.as_ref());
+    let uid = or_empty(meta.uid.as_ref());
     let owners = meta.owner_references.iter().flatten().filter(|owner| owner.kind == "EvictionRequest");
     let requesters = status.and_then(|status| status.requesters.as_deref()).unwrap_or_default();
     Some(EvictionView {
-        name: text(meta.name.as_ref()),
-        version: text(meta.resource_version.as_ref()),
+        name: or_empty(meta.name.as_ref()),
+        version: or_empty(meta.resource_version.as_ref()),
         created_at: created_at(meta),
         target: Target { name: pod.name.as_str().into(), uid: PodUid::new(&pod.uid) },
         labels: meta.labels.clone().unwrap_or_default(),
@@ -176,7 +177,7 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
             heartbeat_at: time(|report| report.heartbeat_time.as_ref()),
             expected_at: time(|report| report.expected_completion_time.as_ref()),
             completed_at: time(|report| report.completion_time.as_ref()),
-            message: text(report.and_then(|report| report.message.as_ref())),
+            message: or_empty(report.and_then(|report| report.message.as_ref())),
         }
     };
     status.target_responders.iter().flatten().map(convert).collect()
@@ -184,27 +185,27 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
 
 /// The field managers that own the responder states or the evictor's message.
 fn drivers(eviction_uid: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver> {
-    let evictor = format!("k:{{\"name\":\"{EVICTOR}\"}}");
+    let evictor_key = format!("k:{{\"name\":\"{EVICTOR}\"}}");
     let is_driver = |entry: &ManagedFieldsEntry| {
         let status = entry.fields_v1.as_ref().and_then(|fields| fields.0.get("f:status"));
         let Some(status) = status else { return false };
         status.get("f:targetResponders").is_some()
-            || status.get("f:responders").and_then(|entries| entries.get(&evictor)?.get("f:message")).is_some()
+            || status.get("f:responders").and_then(|entries| entries.get(&evictor_key)?.get("f:message")).is_some()
     };
     let driver = |entry: &ManagedFieldsEntry| Driver {
         eviction: eviction_uid.into(),
-        manager: text(entry.manager.as_ref()),
+        manager: or_empty(entry.manager.as_ref()),
         wrote_at: entry.time.as_ref().map(|time| time.0),
     };
     fields.iter().filter(|entry| is_driver(entry)).map(driver).collect()
 }
 
 /// Formats a time, truncated to seconds as the server does, so that a stored time compares equal.
-fn time(at: Timestamp) -> Value {
+fn time_json(at: Timestamp) -> Value {
     json!(at.strftime("%Y-%m-%dT%H:%M:%SZ").to_string())
 }
 
-fn target_json(target: &Target) -> Value {
+fn spec_json(target: &Target) -> Value {
     json!({"target": {"pod": {"name": &*target.name, "uid": &*target.uid.0}}})
 }
 
@@ -218,7 +219,7 @@ fn preconditions(object: &EvictionObjectRef) -> Value {
 }
 
 pub(crate) fn request_json(name: &str, target: &Target) -> Value {
-    let mut spec = target_json(target);
+    let mut spec = spec_json(target);
     spec["requester"] = json!(REQUESTER);
     spec["intent"] = json!(Intent::Eviction);
     json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "metadata": {"name": name}, "spec": spec})
@@ -234,7 +235,7 @@ pub(crate) fn metadata_json(desired: &EvictionMetadata, existing: Option<&Evicti
     let owner = |Owner { name, uid }: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": name, "uid": uid});
     metadata["labels"] = json!(desired.labels);
     metadata["ownerReferences"] = desired.owners.iter().map(owner).collect();
-    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": metadata, "spec": target_json(&desired.target)})
+    json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": metadata, "spec": spec_json(&desired.target)})
 }
 
 fn conditions_json(conditions: &Conditions) -> Value {
@@ -245,7 +246,7 @@ fn conditions_json(conditions: &Conditions) -> Value {
             "status": if condition.is_true { "True" } else { "False" },
             "reason": &*condition.reason,
             "message": &*condition.message,
-            "lastTransitionTime": time(condition.since),
+            "lastTransitionTime": time_json(condition.since),
         }))
     };
     let entries = [condition_json("Failed", &conditions.failed), condition_json("TargetEvicted", &conditions.evicted)];
@@ -264,7 +265,7 @@ pub(crate) fn status_json(eviction: &EvictionObjectRef, desired: &EvictionStatus
     if !desired.responders.is_empty() {
         let target = |view: &ResponderView| json!({"name": view.name, "priority": view.priority, "state": view.state});
         let entry = |view: &ResponderView| match view.started_at {
-            Some(at) => json!({"name": view.name, "startTime": time(at)}),
+            Some(at) => json!({"name": view.name, "startTime": time_json(at)}),
             None => json!({"name": view.name}),
         };
         status["targetResponders"] = desired.responders.iter().map(target).collect();
@@ -294,7 +295,7 @@ pub(crate) fn report_json(eviction: &EvictionObjectRef, report: &ResponderReport
         ("expectedCompletionTime", report.expected_at),
         ("completionTime", report.completed_at),
     ];
-    entry.extend(times.into_iter().filter_map(|(name, at)| Some((name.to_owned(), time(at?)))));
+    entry.extend(times.into_iter().filter_map(|(name, at)| Some((name.to_owned(), time_json(at?)))));
     if !report.message.is_empty() {
         let message = report.message.chars().take(MAX_MESSAGE_LEN).collect::<String>();
         entry.insert("message".to_owned(), json!(message));

@@ -334,14 +334,14 @@ const VERB_ORDER: [&str; 7] = ["get", "list", "watch", "create", "update", "patc
 
 /// Formats RBAC rules, grouping resources that have the same verbs.
 fn rules(permissions: &[Permission]) -> String {
-    let mut verbs: BTreeMap<(&str, String), BTreeSet<usize>> = BTreeMap::new();
+    let mut verbs_by_resource: BTreeMap<(&str, String), BTreeSet<usize>> = BTreeMap::new();
     for permission in permissions {
         let verb_index = VERB_ORDER.iter().position(|verb| *verb == permission.verb).unwrap_or(VERB_ORDER.len() - 1);
-        verbs.entry((permission.group, permission.resource_path())).or_default().insert(verb_index);
+        verbs_by_resource.entry((permission.group, permission.resource_path())).or_default().insert(verb_index);
     }
-    let mut rules: BTreeMap<(&str, BTreeSet<usize>), Vec<String>> = BTreeMap::new();
-    for ((group, resource), verb_indexes) in verbs {
-        rules.entry((group, verb_indexes)).or_default().push(resource);
+    let mut resources_by_verbs: BTreeMap<(&str, BTreeSet<usize>), Vec<String>> = BTreeMap::new();
+    for ((group, resource), verb_indexes) in verbs_by_resource {
+        resources_by_verbs.entry((group, verb_indexes)).or_default().push(resource);
     }
     let list = |items: &[String]| items.iter().map(|item| format!("{item:?}")).collect::<Vec<_>>().join(", ");
     let rule = |((group, verb_indexes), resources): ((&str, BTreeSet<usize>), Vec<String>)| {
@@ -349,7 +349,7 @@ fn rules(permissions: &[Permission]) -> String {
         let (resources, verbs) = (list(&resources), list(&verbs));
         format!("- apiGroups: [{group:?}]\n  resources: [{resources}]\n  verbs: [{verbs}]\n")
     };
-    rules.into_iter().map(rule).collect::<Vec<_>>().concat()
+    resources_by_verbs.into_iter().map(rule).collect::<Vec<_>>().concat()
 }
 
 fn binding(kind: &str, name: &str, namespace: Option<&str>, user: &str) -> String {

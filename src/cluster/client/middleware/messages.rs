@@ -42,10 +42,10 @@ pub(super) fn is_review(request: &Request<Body>) -> bool {
 
 /// Whether a JSON or protobuf body is complete rather than truncated.
 pub(super) fn is_complete(parts: &http::response::Parts, bytes: &[u8]) -> bool {
-    let is_framed = match content_type(&parts.headers) {
+    let is_terminated = match content_type(&parts.headers) {
         content_type if content_type.starts_with("application/json") => bytes.trim_ascii_end().ends_with(b"}"),
         content_type if content_type.starts_with(PROTOBUF) => protobuf::has_complete_object(bytes),
         _ => true,
     };
-    is_framed || bytes.is_empty()
+    is_terminated || bytes.is_empty()
 }

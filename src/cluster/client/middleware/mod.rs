@@ -218,6 +218,7 @@ impl Middleware {
             // An unauthenticated request has no effect, so resending is safe for every verb.
             let response = self.send_with_deadline(mode, retry).await?;
             if response.status() == StatusCode::UNAUTHORIZED {
+                // The new credentials were also rejected, so start the cooldown.
                 let middleware = Arc::clone(self);
                 run_as_task(async move { *middleware.refresh_lock.lock().await = Some(Instant::now()) }).await?;
             }
@@ -265,9 +266,9 @@ impl Middleware {
 
     /// Applies the deadline, which covers the whole response body. Streams are exempt.
     async fn send_with_deadline(&self, mode: ClientMode, request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let described = describe(&request);
+        let summary = describe(&request);
         if is_stream(&request) {
-            return self.send(request, &described).await;
+            return self.send(request, &summary).await;
         }
         let Some(timeout) = self.request_timeout else {
             return self.send_with_retries(mode, request, None).await;
@@ -277,7 +278,7 @@ impl Middleware {
             // Check the deadline first: a process that was suspended past it must not send a stale request.
             biased;
             () = tokio::time::sleep_until(deadline) => {
-                Err(RequestError::Timeout { server: self.server.clone(), request: described, after: timeout }.into())
+                Err(RequestError::Timeout { server: self.server.clone(), request: summary, after: timeout }.into())
             }
             response = self.send_with_retries(mode, request, Some(deadline)) => response,
         }
@@ -317,26 +318,26 @@ impl Middleware {
 
     /// Makes one attempt and reads the whole response body.
     async fn attempt_once(&self, request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        let described = describe(&request);
-        let response = self.send(request, &described).await?;
+        let summary = describe(&request);
+        let response = self.send(request, &summary).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(response);
         }
         let (parts, body) = response.into_parts();
         let body = body.collect().await;
-        let bytes = body.map_err(|error| self.connection_lost(&described, errors::root_cause(&error)))?.to_bytes();
+        let bytes = body.map_err(|error| self.connection_lost(&summary, errors::root_cause(&error)))?.to_bytes();
         // Some login pages have the wrong content type. No Kubernetes response starts with `<`.
         if bytes.trim_ascii_start().starts_with(b"<") {
-            return Err(self.web_page_error(parts.status, &described));
+            return Err(self.web_page_error(parts.status, &summary));
         }
         if !is_complete(&parts, &bytes) {
-            return Err(self.connection_lost(&described, "the response is truncated".to_owned()));
+            return Err(self.connection_lost(&summary, "the response is truncated".to_owned()));
         }
         Ok(Response::from_parts(parts, Body::from(bytes)))
     }
 
-    /// Sends once and processes the response headers. `described` names the request in errors.
-    async fn send(&self, request: Request<Body>, described: &str) -> Result<Response<Body>, BoxError> {
+    /// Sends once and processes the response headers. `summary` names the request in errors.
+    async fn send(&self, request: Request<Body>, summary: &str) -> Result<Response<Body>, BoxError> {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let client = self.current().client;
         let (started, sent_at) = (Instant::now(), Timestamp::now());
@@ -351,20 +352,20 @@ impl Middleware {
                 latency,
             });
         }
-        let response = result.map_err(|error| self.classify_error(error, described))?;
+        let response = result.map_err(|error| self.classify_error(error, summary))?;
         if self.auth_grace.is_transient_rejection(response.status()) {
             return Err(RequestError::Restarting { server: self.server.clone() }.into());
         }
         self.record_clock_skew(response.headers(), sent_at, latency);
         self.report_warnings(response.headers());
-        self.reject_web_page(&response, described)?;
+        self.reject_web_page(&response, summary)?;
         Ok(response)
     }
 
     fn classify_error(&self, error: kube::Error, request: &str) -> BoxError {
         let kube::Error::Service(inner) = error else { return error.into() };
         if let Some(auth) = inner.downcast_ref::<kube::client::AuthError>() {
-            return RequestError::Credentials { reason: errors::credentials(auth) }.into();
+            return RequestError::Credentials { reason: errors::explain_auth(auth) }.into();
         }
         if inner.is::<RequestError>() {
             return inner;
