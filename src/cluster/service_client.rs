@@ -126,9 +126,9 @@ impl ServiceClient {
         if labels.is_empty() {
             return Err(ServiceError::NotFound(format!("service {namespace}/{name} selects no pods")));
         }
-        let pods = ApiResource::erase::<Pod>(&());
-        let pods = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &pods);
-        let pods = pods.list(&ListParams::default().labels(&labels)).await.map_err(|error| service_error(&error))?;
+        let pod_resource = ApiResource::erase::<Pod>(&());
+        let pod_api = Api::<DynamicObject>::namespaced_with(self.client.clone(), namespace, &pod_resource);
+        let pods = pod_api.list(&ListParams::default().labels(&labels)).await.map_err(|error| service_error(&error))?;
         let running = pods
             .items
             .into_iter()

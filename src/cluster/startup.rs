@@ -41,10 +41,10 @@ impl KubeCluster {
         let params = GetParams::default();
         let workload = send_json(&self.read, workloads(reference).get(&reference.name, &params)).await?;
         let services = send_json(&self.read, core_api(reference, "services").list(&ListParams::default())).await?;
-        let claims = core_api(reference, "persistentvolumeclaims");
+        let claim_api = core_api(reference, "persistentvolumeclaims");
         let claims = claim_names(&workload)
             .into_iter()
-            .map(|name| get(&self.read, claims.get(name, &params)))
+            .map(|name| get(&self.read, claim_api.get(name, &params)))
             .collect::<Vec<_>>();
         let claims = try_join_all(claims).await?.into_iter().flatten().collect();
         Ok(TrialContext { workload, services: services["items"].as_array().cloned().unwrap_or_default(), claims })
@@ -87,6 +87,7 @@ impl KubeCluster {
             let params = PostParams { dry_run, field_manager: Some(self.field_manager.clone()) };
             send_json(&self.write, core_api(workload, "pods").create(&params, pod.to_string().into_bytes()))
         };
+        // Admission webhooks add readiness gates, so only a dry run reveals them.
         if let Some(gate) = load_balancer_gate(&create(true).await?) {
             return Ok(Response::Rejected(format!(
                 "a load balancer would send traffic to the trial pod (readiness gate {gate}); use --verify-startup=replace"
@@ -106,7 +107,7 @@ impl KubeCluster {
     }
 
     fn pod_response(&self, pod: &Value) -> kube::Result<Response> {
-        let condition = |kind: &str, status: &str, field: &str| {
+        let condition_field = |kind: &str, status: &str, field: &str| {
             let condition = pod["status"]["conditions"]
                 .as_array()?
                 .iter()
@@ -114,10 +115,10 @@ impl KubeCluster {
             condition?[field].as_str().map(errors::one_line)
         };
         let reason = pod["status"]["reason"].as_str().map(str::to_owned);
-        if let Some(reason) = reason.or_else(|| condition("DisruptionTarget", "True", "reason")) {
+        if let Some(reason) = reason.or_else(|| condition_field("DisruptionTarget", "True", "reason")) {
             return Ok(Response::Disrupted(reason));
         }
-        let unschedulable = condition("PodScheduled", "False", "message");
+        let unschedulable = condition_field("PodScheduled", "False", "message");
         let view = pod_view(&PartialPod::deserialize(pod).map_err(kube::Error::SerdeError)?, &self.names);
         Ok(view.map_or(Response::NotFound, |pod| Response::Found { pod: Box::new(pod), unschedulable }))
     }

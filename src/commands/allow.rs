@@ -51,6 +51,7 @@ pub(crate) async fn denied(args: &DeniedArgs, session: &Session) -> CommandResul
 
 pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "allow")?;
+    // If all the words name the workload, no revision was specified.
     if let Ok(reference) = parse(&args.words, &session.connection.namespace) {
         return list_denied(session, &reference).await;
     }
@@ -76,7 +77,7 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
     Ok(Exit::Done)
 }
 
-/// Lists the denied revisions when none was specified.
+/// Lists the denied revisions. If there are any, the missing revision argument is a usage error.
 async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResult {
     let WorkloadRecord { record, .. } = read_workload_record(session, reference).await?;
     let Some(revision) = record.compacted.denied.keys().next() else {
@@ -84,8 +85,8 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
         return Ok(Exit::Done);
     };
     print(&session.output.list(history::denied_table(&record, false, columns(), session.clock.now())))?;
-    let shown = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
-    let hint = format!("\nto allow one: kubectl kapr allow {reference} {shown} -n {}\n", reference.namespace);
+    let example = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
+    let hint = format!("\nto allow one: kubectl kapr allow {reference} {example} -n {}\n", reference.namespace);
     write_stderr(&session.with_context(&[hint]).concat());
     Ok(Exit::Usage)
 }
@@ -96,8 +97,8 @@ fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> Comma
     let denied = denied.collect::<Vec<_>>();
     let matching = denied.iter().filter(|revision| revision.starts_with(prefix)).cloned().collect::<Vec<_>>();
     let list = |revisions: &[Revision], in_full: bool| {
-        let show = |revision: &Revision| if in_full { revision.full().to_owned() } else { revision.to_string() };
-        revisions.iter().map(show).collect::<Vec<_>>().join(", ")
+        let text = |revision: &Revision| if in_full { revision.full().to_owned() } else { revision.to_string() };
+        revisions.iter().map(text).collect::<Vec<_>>().join(", ")
     };
     let message = match matching.as_slice() {
         [one] => return Ok(one.clone()),

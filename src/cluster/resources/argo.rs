@@ -19,7 +19,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 struct Status {
     current_pod_hash: Option<String>,
     #[serde(rename = "stableRS")]
-    stable: Option<String>,
+    stable_hash: Option<String>,
     collision_count: i64,
 }
 
@@ -40,9 +40,10 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let view = view(reference, &rollout);
     let status = rollout.status.unwrap_or_default();
     let sets = list_replica_sets(client, &view).await?;
-    let is_stable = |set: &&ReplicaSetInfo| status.stable.is_none() || set.template_hash == status.stable;
+    let is_stable = |set: &&ReplicaSetInfo| status.stable_hash.is_none() || set.template_hash == status.stable_hash;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
-    let is_paused = view.is_paused || status.current_pod_hash != status.stable;
+    // During an update, as when paused, new pods may come from an older template.
+    let is_paused = view.is_paused || status.current_pod_hash != status.stable_hash;
     let required_count = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
     let stale_hash = required_count.filter(|count| *count > status.collision_count);
     Ok(Some(WorkloadView {
@@ -67,9 +68,9 @@ pub(crate) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
     }
     // Earlier kapr versions left no annotation. Their edit shows as a field manager that owns the resources but not the
     // selector; the ReplicaSet's creator owns both.
-    let mut owned =
+    let mut owned_specs =
         set.managed_fields.iter().flatten().filter_map(|entry| Some(&entry.fields_v1.as_ref()?.0["f:spec"]));
-    owned
+    owned_specs
         .any(|spec| spec.get("f:selector").is_none() && spec["f:template"].to_string().contains("\"f:resources\""))
         .then_some(1)
 }

@@ -23,12 +23,12 @@ pub(crate) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Resul
 
 fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
     let count = |number: i32| u64::try_from(number).unwrap_or_default();
-    let owner = hpa.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "ScaledObject");
+    let keda_owner = hpa.metadata.owner_references.iter().flatten().find(|owner| owner.kind == "ScaledObject");
     let (spec, status) = (hpa.spec, hpa.status.unwrap_or_default());
     let current_metrics = status.current_metrics.as_deref().unwrap_or_default();
     let metrics = spec.metrics.iter().flatten();
     Hpa {
-        scaled_object: owner.map(|owner| owner.name.clone()),
+        scaled_object: keda_owner.map(|owner| owner.name.clone()),
         targets: metrics.filter_map(|metric| utilization_target(metric, current_metrics)).collect(),
         replicas: count(status.current_replicas.unwrap_or_default()),
         min_replicas: count(spec.min_replicas.unwrap_or(1)),

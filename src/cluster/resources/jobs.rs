@@ -40,10 +40,10 @@ fn view(job: Object<Spec, Status>) -> JobView {
     let rules = spec.pod_failure_policy.map(|policy| policy.rules).unwrap_or_default();
     // The first matching rule applies.
     let rule = rules.iter().find(|rule| matches_disruption(rule));
-    // With a per-index limit, failures of other indexes do not count.
     let per_index_limit = spec.backoff_limit_per_index;
-    let (backoff_limit, failed) =
-        per_index_limit.map_or((spec.backoff_limit.unwrap_or(DEFAULT_BACKOFF_LIMIT), failed), |limit| (limit, 0));
+    let backoff_limit = per_index_limit.or(spec.backoff_limit).unwrap_or(DEFAULT_BACKOFF_LIMIT);
+    // With a per-index limit, failures of other indexes do not count.
+    let failed = if per_index_limit.is_some() { 0 } else { failed };
     JobView {
         backoff_limit: backoff_limit.into(),
         failed: failed.into(),

@@ -19,12 +19,12 @@ pub(crate) async fn resize_mutators(client: &Client) -> String {
 }
 
 fn mutator_names(policies: &Value, webhooks: &Value) -> String {
-    let policy = |object: &Value| matches_resize(&object["spec"]["matchConstraints"]["resourceRules"]);
-    let webhook = |object: &Value| list(&object["webhooks"]).any(|webhook| matches_resize(&webhook["rules"]));
+    let policy_matches = |object: &Value| matches_resize(&object["spec"]["matchConstraints"]["resourceRules"]);
+    let webhook_matches = |object: &Value| list(&object["webhooks"]).any(|webhook| matches_resize(&webhook["rules"]));
     let name = |kind: &str, object: &Value| format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or("?"));
-    let policies = list(&policies["items"]).filter(|object| policy(object));
+    let policies = list(&policies["items"]).filter(|object| policy_matches(object));
     let policies = policies.map(|object| name("MutatingAdmissionPolicy", object));
-    let webhooks = list(&webhooks["items"]).filter(|object| webhook(object));
+    let webhooks = list(&webhooks["items"]).filter(|object| webhook_matches(object));
     let webhooks = webhooks.map(|object| name("MutatingWebhookConfiguration", object));
     let names = policies.chain(webhooks).collect::<Vec<_>>();
     if names.is_empty() { "an admission controller".to_owned() } else { names.join(" or ") }

@@ -22,7 +22,7 @@ impl PdbList {
         list(&api, ListParams::default().limit(500), "PodDisruptionBudgets", view).await.map(Self)
     }
 
-    /// Whether the PDBs might block an eviction right now.
+    /// Whether the PDBs might block an eviction right now. The Eviction API rejects a pod that has several PDBs.
     pub(crate) fn may_block(&self) -> bool {
         self.0.len() > 1 || self.0.iter().any(|(_, budget)| budget.allowed <= 0)
     }
@@ -39,15 +39,15 @@ fn view(budget: &PodDisruptionBudget) -> Option<(LabelSelector, BudgetView)> {
     let selector = spec.selector.clone()?;
     let conditions = budget.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let sync_failure = conditions.iter().find(|condition| condition.reason == "SyncFailed");
-    let number = |pick: fn(&PodDisruptionBudgetStatus) -> Option<i32>| {
+    let status_count = |pick: fn(&PodDisruptionBudgetStatus) -> Option<i32>| {
         budget.status.as_ref().and_then(pick).unwrap_or_default().into()
     };
     let view = BudgetView {
         name: budget.name_any(),
-        healthy: number(|status| status.current_healthy),
-        needed: number(|status| status.desired_healthy),
-        allowed: number(|status| status.disruptions_allowed),
-        expected: number(|status| status.expected_pods),
+        healthy: status_count(|status| status.current_healthy),
+        needed: status_count(|status| status.desired_healthy),
+        allowed: status_count(|status| status.disruptions_allowed),
+        expected: status_count(|status| status.expected_pods),
         sync_error: sync_failure.map(|condition| errors::one_line(&condition.message)).unwrap_or_default(),
         has_integer_min_available: matches!(spec.min_available, Some(IntOrString::Int(_))),
         always_allows_unhealthy: spec.unhealthy_pod_eviction_policy.as_deref() == Some("AlwaysAllow"),

@@ -20,6 +20,8 @@ pub(crate) fn watch(client: &Client) -> Reflector<Event> {
     })
 }
 
+/// The victims of `preemptors`, as `namespace/name` by UID. Searches only `namespace` if the user cannot list events
+/// cluster-wide.
 pub(crate) async fn preempted(
     client: &Client,
     cache: Option<&Reflector<Event>>,

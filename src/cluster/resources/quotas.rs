@@ -35,9 +35,9 @@ fn quota_resources(list: &BTreeMap<String, Quantity>) -> Resources {
     let names = |key: ResourceKey| [Some(key.path()), key.path().strip_prefix("requests.")];
     for key in ResourceKey::ALL {
         let text = names(key).into_iter().flatten().find_map(|name| list.get(name)).map(|quantity| &*quantity.0);
-        let cpu = |text| Millicores::parse(text).map(Millicores::get);
-        let memory = |text| Bytes::parse(text).map(Bytes::get);
-        resources.set(key, text.and_then(|text| if key.is_cpu() { cpu(text) } else { memory(text) }.ok()));
+        let cpu = |text| Millicores::parse(text).map(Millicores::get).ok();
+        let memory = |text| Bytes::parse(text).map(Bytes::get).ok();
+        resources.set(key, if key.is_cpu() { text.and_then(cpu) } else { text.and_then(memory) });
     }
     resources
 }

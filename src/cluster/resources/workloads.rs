@@ -23,7 +23,7 @@ use crate::core::persist::{ManagedBy, OperatorOwner, REVISION};
 pub(crate) const PAGE_SIZE: u32 = 100;
 
 /// The template revision label of StatefulSet and DaemonSet pods.
-const REVISION_HASH: &str = "controller-revision-hash";
+const REVISION_HASH_LABEL: &str = "controller-revision-hash";
 
 /// Reads a workload. `None` if it does not exist.
 pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
@@ -64,7 +64,7 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
     if let [RelatedWorkload { reference: deployment, .. }] = &*related
         && deployment.kind == WorkloadKind::Deployment
     {
-        // The controller of the owning Deployment also conflicts with the ReplicaSet.
+        // An operator that owns the Deployment also conflicts with the ReplicaSet.
         let object = get(client, deployment).await;
         conflicting_controllers =
             object.ok().flatten().map(|object| operator_conflicts(&object.metadata)).unwrap_or_default();
@@ -121,7 +121,8 @@ pub(crate) async fn list(
 ) -> Result<Vec<WorkloadRef>, ClusterError> {
     let api = namespace
         .map_or_else(|| Api::all_with(client.clone(), &resource(kind)), |name| api::<Status>(client, kind, name));
-    let (mut params, mut workloads) = (ListParams::default().labels(selector).limit(PAGE_SIZE), Vec::new());
+    let mut params = ListParams::default().labels(selector).limit(PAGE_SIZE);
+    let mut workloads = Vec::new();
     loop {
         let page = api.list_metadata(&params).await;
         let page = page.map_err(|error| ClusterError::of(format!("cannot list {}", kind.plural()), &error))?;
@@ -172,7 +173,7 @@ pub(crate) struct ReplicaSetInfo {
 
 impl ReplicaSetInfo {
     pub(crate) fn of(set: &PartialWorkload) -> Option<Self> {
-        let (meta, hashes) = (&set.metadata, [ROLLOUT_HASH, "pod-template-hash"]);
+        let (meta, hash_labels) = (&set.metadata, [ROLLOUT_HASH, "pod-template-hash"]);
         let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
         Some(Self {
             uid: meta.uid.clone()?,
@@ -183,7 +184,7 @@ impl ReplicaSetInfo {
             min_collision_count: (owner.kind == WorkloadKind::Rollout.name())
                 .then(|| argo::min_collision_count(meta))
                 .flatten(),
-            template_hash: hashes.iter().find_map(|name| meta.labels.as_ref()?.get(*name).cloned()),
+            template_hash: hash_labels.iter().find_map(|name| meta.labels.as_ref()?.get(*name).cloned()),
         })
     }
 }
@@ -232,7 +233,7 @@ async fn newest_revision(client: &Client, view: &WorkloadView) -> Option<String>
     let api = Api::<ControllerRevision>::namespaced(client.clone(), &view.reference.namespace);
     let revisions = api.list(&ListParams::default().labels(&view.selector)).await.ok()?;
     let owned = revisions.items.into_iter().filter(|revision| is_owned_by(&revision.metadata, &view.uid));
-    owned.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH).cloned()
+    owned.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH_LABEL).cloned()
 }
 
 pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S>) -> WorkloadView {

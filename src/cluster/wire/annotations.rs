@@ -36,7 +36,7 @@ struct CpuBoost {
 }
 
 /// The boosted containers. An unparsable annotation counts as no boost, because it will never be reverted.
-fn boosted(text: &str) -> Vec<Box<str>> {
+fn boosted_containers(text: &str) -> Vec<Box<str>> {
     let boost = serde_json::from_str::<CpuBoost>(text).ok();
     let boost = boost.filter(|boost| boost.state.as_deref().is_none_or(|state| state == "Active"));
     boost.into_iter().flat_map(|boost| boost.requests.into_keys().chain(boost.limits.into_keys())).collect()
@@ -61,7 +61,7 @@ impl<'de> Visitor<'de> for AnnotationsVisitor {
         let mut annotations = Annotations::default();
         while let Some(key) = map.next_key::<Cow<'de, str>>()? {
             if key == CPU_BOOST_ANNOTATION {
-                annotations.boosted.extend(boosted(&map.next_value::<Cow<'de, str>>()?));
+                annotations.boosted.extend(boosted_containers(&map.next_value::<Cow<'de, str>>()?));
                 continue;
             }
             map.next_value::<IgnoredAny>()?;

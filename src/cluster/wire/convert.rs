@@ -19,7 +19,7 @@ use crate::core::model::resources::{Amounts, ContainerResources, Resources};
 use crate::core::rollout::types::effect::Resize;
 
 /// Labels that identify a pod's template revision.
-const TEMPLATE_HASHES: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
+const HASH_LABELS: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
 
 /// Converts a pod. `None` if it has no name, UID or spec, which an API server never returns.
 pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
@@ -28,7 +28,7 @@ pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
     let status = pod.status.as_ref();
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
     let true_condition = |kind: &str| conditions.iter().find(|c| &*c.kind == kind && &*c.status == "True");
-    let hash = meta.labels.as_ref().and_then(|labels| TEMPLATE_HASHES.iter().find_map(|name| labels.get(*name)));
+    let hash = meta.labels.as_ref().and_then(|labels| HASH_LABELS.iter().find_map(|name| labels.get(*name)));
     let owner = meta.owner_references.as_deref().unwrap_or_default().iter().find(|o| o.controller == Some(true));
     Some(PodView {
         name: meta.name.clone()?,
@@ -113,6 +113,7 @@ fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
     regular.chain(init).collect()
 }
 
+/// The caller sets `position` and `is_boosted`.
 fn container_view(container: &Container, role: ContainerRole, status: Option<&ContainerStatus>) -> ContainerView {
     let restarts = |resource: &str| {
         let mut policies = container.resize_policy.iter().flatten();
@@ -174,14 +175,15 @@ pub(crate) fn template_resources(spec: &Spec) -> ContainerResources {
 /// The strategic merge patch for a resize, with only the changed keys. The UID guards against a recreated pod of the
 /// same name (422 `field is immutable`).
 pub(crate) fn resize_patch(resize: &Resize) -> Value {
-    let list = |names: &[String]| {
+    let patches = |names: &[String]| {
         let container_patch = |name: &String| {
             let changes = resize.changes.get(name)?;
             Some(json!({"name": name, "resources": resources_json(changes)}))
         };
         names.iter().filter_map(container_patch).collect::<Vec<Value>>()
     };
-    let mut lists = BTreeMap::from([("containers", list(&resize.regular)), ("initContainers", list(&resize.sidecars))]);
+    let mut lists =
+        BTreeMap::from([("containers", patches(&resize.regular)), ("initContainers", patches(&resize.sidecars))]);
     lists.retain(|_, containers| !containers.is_empty());
     let mut patch = json!({"metadata": {"uid": &*resize.uid.0}, "spec": lists});
     if !resize.pod_level.is_empty() {

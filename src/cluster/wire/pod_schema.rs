@@ -5,8 +5,8 @@ use super::protobuf::Field;
 use super::protobuf::Kind::{Bool, List, Map, Message, Number, Quantity, Text, Time};
 
 /// A page of a list.
-pub(crate) const PAGE: &[Field] = &[Field(1, "metadata", Message(LIST)), Field(2, "items", List(&Message(POD)))];
-const LIST: &[Field] = &[Field(2, "resourceVersion", Text), Field(3, "continue", Text)];
+pub(crate) const PAGE: &[Field] = &[Field(1, "metadata", Message(PAGE_META)), Field(2, "items", List(&Message(POD)))];
+const PAGE_META: &[Field] = &[Field(2, "resourceVersion", Text), Field(3, "continue", Text)];
 
 pub(crate) const POD: &[Field] =
     &[Field(1, "metadata", Message(META)), Field(2, "spec", Message(SPEC)), Field(3, "status", Message(STATUS))];

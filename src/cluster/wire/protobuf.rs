@@ -39,7 +39,9 @@ pub(crate) fn read<'de, T: Deserialize<'de>>(body: &'de [u8], fields: &'static [
 /// Splits a watch event into its type and its enveloped object.
 pub(crate) fn event(frame: &[u8]) -> Result<(&str, &[u8]), Error> {
     let field = |message, number| find(message, number)?.ok_or_else(truncated);
-    Ok((field(frame, 1)?.text()?, field(field(frame, 2)?.bytes(), 1)?.bytes()))
+    let event_type = field(frame, 1)?.text()?;
+    let raw_extension = field(frame, 2)?.bytes();
+    Ok((event_type, field(raw_extension, 1)?.bytes()))
 }
 
 /// Whether the body contains a complete object.
@@ -47,7 +49,7 @@ pub(crate) fn has_complete_object(body: &[u8]) -> bool {
     object(body).is_ok()
 }
 
-/// The object inside a `runtime.Unknown` envelope.
+/// The object inside a `runtime.Unknown` envelope, which is its field 2 (`raw`).
 fn object(body: &[u8]) -> Result<Raw<'_>, Error> {
     let mut rest = body.strip_prefix(MAGIC).ok_or_else(|| Error::custom("the response is not Kubernetes protobuf"))?;
     while let Some((number, value)) = next_field(&mut rest)? {
@@ -129,6 +131,7 @@ fn next_field<'de>(rest: &mut &'de [u8]) -> Result<Option<(u32, Raw<'de>)>, Erro
         return Ok(None);
     }
     let tag = varint(rest)?;
+    // The low three bits are the wire type: varint, 64-bit, length-delimited or 32-bit.
     let value = match tag & 7 {
         0 => Raw::Number(varint(rest)?),
         1 => Raw::Bytes(take(rest, 8)?),
@@ -153,7 +156,7 @@ fn find(message: &[u8], field_number: u32) -> Result<Option<Raw<'_>>, Error> {
     Ok(last_value)
 }
 
-/// A field's encoded value.
+/// The deserializer for one field value.
 struct Value<'a, 'de> {
     kind: Kind,
     raw: Raw<'de>,
@@ -188,7 +191,7 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
             Kind::Bool => visitor.visit_bool(raw.number()? != 0),
             Kind::Quantity => visitor.visit_borrowed_str(find(raw.bytes(), 1)?.map_or(Ok(""), Raw::text)?),
             Kind::Time => visitor.visit_i64(find(raw.bytes(), 1)?.map_or(Ok(0), Raw::number)?),
-            Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), next: None }),
+            Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), pending: None }),
             Kind::List(kind) => {
                 visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), remaining, value: raw })
             }
@@ -234,7 +237,7 @@ struct Message<'de> {
     fields: &'static [Field],
     rest: &'de [u8],
     /// The field whose key was returned last.
-    next: Option<(Field, Raw<'de>)>,
+    pending: Option<(Field, Raw<'de>)>,
 }
 
 impl<'de> MapAccess<'de> for Message<'de> {
@@ -244,7 +247,7 @@ impl<'de> MapAccess<'de> for Message<'de> {
         while let Some((number, value)) = next_field(&mut self.rest)? {
             let known = self.fields.iter().find(|field| field.0 == number);
             if let Some(field) = known.filter(|field| value.is_set(field.2)) {
-                self.next = Some((*field, value));
+                self.pending = Some((*field, value));
                 return seed.deserialize(field.1.into_deserializer()).map(Some);
             }
         }
@@ -252,7 +255,7 @@ impl<'de> MapAccess<'de> for Message<'de> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
-        let (Field(number, _, kind), raw) = self.next.take().ok_or_else(truncated)?;
+        let (Field(number, _, kind), raw) = self.pending.take().ok_or_else(truncated)?;
         let value =
             seed.deserialize(Value { kind, raw, remaining: Some(RemainingElements { number, rest: &mut self.rest }) })?;
         // Skip the remaining elements of a repeated field that the visitor ignored.

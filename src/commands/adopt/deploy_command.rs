@@ -40,50 +40,53 @@ impl<'a> DeployCommand<'a> {
         self.stop.subscribe()
     }
 
-    /// Drives `work` and runs the command once all workloads are held. Returns each workload's result, and whether the
-    /// command ran.
+    /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and whether
+    /// the command ran.
     pub(crate) async fn run_alongside(
         &self,
-        work: impl Future<Output = Vec<CommandResult>> + Unpin,
+        adoptions: impl Future<Output = Vec<CommandResult>> + Unpin,
         gates: &[DeployGate],
     ) -> (Vec<CommandResult>, CommandResult<bool>) {
         let signals =
             tokio::spawn(handle_signals(self.stop.clone(), self.is_running.subscribe(), self.command_line.clone()));
-        let outcome = match select(work, Box::pin(self.run_when_held(gates))).await {
+        let outcome = match select(adoptions, Box::pin(self.run_when_held(gates))).await {
             Either::Left((results, deploy)) => {
                 let is_adopted = results.iter().all(|result| matches!(result, Ok(Exit::Done)));
                 if *self.is_running.borrow() && !is_adopted {
-                    let argv = &self.command_line;
+                    let command_line = &self.command_line;
                     warn(&[format!(
-                        "the workloads are released, but `{argv}` is still running: any manifest that it applies now replaces the pods"
+                        "the workloads are released, but `{command_line}` is still running: any manifest that it applies now replaces the pods"
                     )]);
                 }
                 (results, deploy.await)
             }
-            Either::Right((deployed, work)) => (self.finish_with_notice(work).await, deployed),
+            Either::Right((deployed, adoptions)) => (self.finish_with_notice(adoptions).await, deployed),
         };
         signals.abort();
         outcome
     }
 
-    /// Waits for `work`, with a notice if that takes long: some commands only trigger a sync and return.
-    async fn finish_with_notice(&self, work: impl Future<Output = Vec<CommandResult>> + Unpin) -> Vec<CommandResult> {
-        match select(work, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
+    /// Waits for `adoptions`, with a notice if that takes long: some commands only trigger a sync and return.
+    async fn finish_with_notice(
+        &self,
+        adoptions: impl Future<Output = Vec<CommandResult>> + Unpin,
+    ) -> Vec<CommandResult> {
+        match select(adoptions, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
             Either::Left((results, _)) => results,
-            Either::Right(((), work)) => {
+            Either::Right(((), adoptions)) => {
                 if !self.command_line.is_empty() && self.stop.borrow().is_none() {
                     write_stderr(&format!(
                         "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads\n",
                         self.command_line
                     ));
                 }
-                work.await
+                adoptions.await
             }
         }
     }
 
-    /// Runs the command once all workloads are held, and returns `false` if it was skipped. The command may itself wait
-    /// for the rollout, so it runs concurrently with the adoptions.
+    /// Runs the command, if any, once all workloads are held. Returns `false` if it had to be skipped. The command may
+    /// itself wait for the rollout, so it runs concurrently with the adoptions.
     async fn run_when_held(&self, gates: &[DeployGate]) -> CommandResult<bool> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(true) };
         let all_held = !futures::future::join_all(gates.iter().map(DeployGate::ready)).await.contains(&false);
@@ -109,26 +112,26 @@ impl<'a> DeployCommand<'a> {
 
     /// The exit code that the deploy command contributes. Warns if it changed the resources of an `unchanged` workload,
     /// which was not held.
-    pub(crate) async fn result(&self, deployed: CommandResult<bool>, unchanged: &[Unchanged<'_>]) -> CommandResult {
+    pub(crate) async fn exit_code(&self, deployed: CommandResult<bool>, unchanged: &[Unchanged<'_>]) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
         if let Some(signal) = *self.stop.borrow() {
             return Ok(Exit::from_signal(signal));
         }
-        let argv = &self.command_line;
+        let command_line = &self.command_line;
         if !deployed? {
             warn(&[format!(
-                "`{argv}` was not run: a workload could not be held, so its pods would have been replaced"
+                "`{command_line}` was not run: a workload could not be held, so its pods would have been replaced"
             )]);
             return Ok(Exit::Done);
         }
         let mut exit = Exit::Done;
-        for (session, reference, pods_before) in unchanged.iter().filter(|_| !self.command.is_empty()) {
-            let workload = session.find(reference).await?.filter(|live| !live.new_pods_have(pods_before));
+        for (session, reference, pod_values) in unchanged.iter().filter(|_| !self.command.is_empty()) {
+            let workload = session.find(reference).await?.filter(|live| !live.new_pods_have(pod_values));
             let Some(workload) = workload else { continue };
-            let template_values = restrict_to_keys(&workload.template, pods_before);
-            let changes = changes(&template_values, std::slice::from_ref(pods_before), "→").join("; ");
+            let template_values = restrict_to_keys(&workload.template, pod_values);
+            let changes = changes(&template_values, std::slice::from_ref(pod_values), "→").join("; ");
             warn(&[format!(
-                "`{argv}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
+                "`{command_line}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
             )]);
             exit = Exit::PartiallyDone;
         }

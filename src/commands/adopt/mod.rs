@@ -139,17 +139,18 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let (ready, unchanged) = preflight(args, &sessions).await?;
+    let (targets, unchanged) = check_all(args, &sessions).await?;
     // The command runs even if no workload has to be held.
-    let proceeds = if ready.is_empty() { !args.command.is_empty() } else { confirm(prompt(args, &ready), args.yes)? };
+    let proceeds =
+        if targets.is_empty() { !args.command.is_empty() } else { confirm(prompt(args, &targets), args.yes)? };
     let min_exit = if is_partial { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
         return Ok(min_exit);
     }
-    let gates = ready.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
-    let (deploy, slots) =
-        (DeployCommand::new(&args.command), Semaphore::new(args.parallel.of(ready.len()).min(ready.len())));
-    let work = ready.into_iter().zip(&gates).map(|(target, gate)| {
+    let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
+    let deploy = DeployCommand::new(&args.command);
+    let slots = Semaphore::new(args.parallel.of(targets.len()).min(targets.len()));
+    let adoptions = targets.into_iter().zip(&gates).map(|(target, gate)| {
         let (slots, stop) = (&slots, deploy.stopped());
         async move {
             let slot = slots.acquire().await;
@@ -161,23 +162,23 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
             tokio::join!(Box::pin(adopt(args, target, gate, stop)), free_slot).0
         }
     });
-    let (exits, deployed) = deploy.run_alongside(join_all(work), &gates).await;
+    let (exits, deployed) = deploy.run_alongside(join_all(adoptions), &gates).await;
     // Reported before any workload's error, so that the user knows whether the command ran.
-    let deployed = deploy.result(deployed, &unchanged).await;
+    let deploy_exit = deploy.exit_code(deployed, &unchanged).await;
     let worst = exits.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
-    Ok(worst.max(deployed?).max(min_exit))
+    Ok(worst.max(deploy_exit?).max(min_exit))
 }
 
 /// Checks every selected workload before any is changed. Returns those to adopt, and those whose template already has
 /// the values.
-async fn preflight<'a>(
+async fn check_all<'a>(
     args: &AdoptArgs,
     sessions: &'a [Session],
 ) -> CommandResult<(Vec<AdoptTarget<'a>>, Vec<Unchanged<'a>>)> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
         let checked = session.preflight().check_adoption(&reference, args.options(session.clock.now())).await;
         if checked.is_err() {
-            expect_no_holder(session, &reference).await?;
+            fail_if_locked(session, &reference).await?;
         }
         let label = label(args, session, &reference);
         let checked = checked.map_err(|error| match CommandError::from(error) {
@@ -187,7 +188,7 @@ async fn preflight<'a>(
         Ok::<_, CommandError>(AdoptTarget { session, label, checked })
     };
     let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHT_CONCURRENCY);
-    let (mut ready, mut unchanged) = (Vec::new(), Vec::new());
+    let (mut targets, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(target) = checks.next().await.transpose()? {
         let Adoptable { workload, validated, new_pods, warnings } = &target.checked;
         let warnings = target.session.with_context(warnings);
@@ -203,19 +204,19 @@ async fn preflight<'a>(
             ))?;
             unchanged.push((target.session, workload.reference.clone(), validated.target.clone()));
         } else {
-            ready.push(target);
+            targets.push(target);
         }
     }
-    Ok((ready, unchanged))
+    Ok((targets, unchanged))
 }
 
-fn context(session: &Session) -> &str {
+fn context_name(session: &Session) -> &str {
     session.connection.context.as_deref().unwrap_or("none")
 }
 
 /// The name of a workload in the output, with its context and namespace if the selection may span several.
 fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
-    let context = args.clusters.is_set().then(|| format!("context {}", context(session)));
+    let context = args.clusters.is_set().then(|| format!("context {}", context_name(session)));
     let namespace =
         (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
     let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
@@ -223,7 +224,7 @@ fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String 
 }
 
 /// Fails if another process holds the lease. That error is more useful than the preflight refusal.
-async fn expect_no_holder(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
+async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandResult<()> {
     let workload = session.workload(reference).await?;
     let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
     let LeaseHolder::Held { identity, expired_age: None, .. } = holder else { return Ok(()) };
@@ -250,7 +251,10 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
         };
         selected.extend(workloads.into_iter().map(|workload| (session, workload)));
     }
-    let Some(session) = sessions.first().filter(|_| selected.is_empty()) else { return Ok(selected) };
+    if !selected.is_empty() {
+        return Ok(selected);
+    }
+    let Some(session) = sessions.first() else { return Ok(selected) };
     let Some(selector) = &args.selector else {
         return Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"));
     };
@@ -294,16 +298,17 @@ async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandRes
     Ok(workloads)
 }
 
-fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> Prompt {
-    let describe =
-        |AdoptTarget { label, checked: Adoptable { workload, validated, new_pods, .. }, .. }: &AdoptTarget<'_>| {
-            let changes = changes(&validated.target, std::slice::from_ref(&workload.template), "→").join("; ");
-            let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
-            format!("{label}: {changes}{}", if *new_pods == 0 { "" } else { &resizes })
-        };
+fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
+    let describe = |target: &AdoptTarget<'_>| {
+        let Adoptable { workload, validated, new_pods, .. } = &target.checked;
+        let changes = changes(&validated.target, std::slice::from_ref(&workload.template), "→").join("; ");
+        let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
+        format!("{}: {changes}{}", target.label, if *new_pods == 0 { "" } else { &resizes })
+    };
     let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
-    let namespace = distinct(ready.iter().map(|target| target.checked.workload.reference.namespace.as_str()).collect());
-    let context = distinct(ready.iter().map(|target| context(target.session)).collect());
+    let namespace =
+        distinct(targets.iter().map(|target| target.checked.workload.reference.namespace.as_str()).collect());
+    let context = distinct(targets.iter().map(|target| context_name(target.session)).collect());
     let hold_timeout = humantime::format_duration(args.hold_timeout);
     let hold = if args.hold {
         Some(format!("until the manifests are applied, for at most {hold_timeout}"))
@@ -314,7 +319,7 @@ fn prompt(args: &AdoptArgs, ready: &[AdoptTarget<'_>]) -> Prompt {
         "Write validated values into the templates in namespace {namespace} of context {context}, without replacing a pod."
     );
     Prompt::new(title)
-        .fields("change", ready.iter().map(describe))
+        .fields("change", targets.iter().map(describe))
         .fields("hold", hold)
         .fields("startup", args.verify_startup.map(|mode| description(mode).to_owned()))
 }

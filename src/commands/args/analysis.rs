@@ -72,7 +72,7 @@ pub struct PrometheusFlags {
     #[arg(long, value_name = "URL", conflicts_with = "prometheus_service")]
     pub prometheus_url: Option<String>,
     /// In-cluster Service as NAMESPACE/NAME:PORT, prefixed with https: for TLS
-    #[arg(long, value_name = "SERVICE", value_parser = SERVICE)]
+    #[arg(long, value_name = "SERVICE", value_parser = SERVICE_PARSER)]
     pub prometheus_service: Option<ServiceRef>,
     /// How to reach the Service [default: proxy]
     #[arg(long, value_name = "TRANSPORT", value_parser = via(), requires = "prometheus_service")]
@@ -102,7 +102,7 @@ pub struct PrometheusFlags {
     #[arg(long)]
     pub prometheus_insecure_skip_tls_verify: bool,
     /// Header to send with each request, such as X-Scope-OrgID=team-a; for secrets, use --prometheus-header-file
-    #[arg(long, value_name = "NAME=VALUE", value_parser = HEADER)]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = HEADER_PARSER)]
     pub prometheus_header: Vec<(String, String)>,
     /// Header whose value is reread from a file for each request; may be repeated
     #[arg(long, value_name = "NAME=FILE", value_parser = parse_pair)]
@@ -123,7 +123,7 @@ struct NoEchoParser<T> {
 }
 
 /// Accepts `NAME=VALUE`, and `NAME: VALUE` as curl does.
-const HEADER: NoEchoParser<(String, String)> = NoEchoParser {
+const HEADER_PARSER: NoEchoParser<(String, String)> = NoEchoParser {
     parse: |text| {
         let (name, value) = text.split_once(['=', ':'])?;
         Some((name.trim().to_owned(), value.trim().to_owned())).filter(|(name, _)| !name.is_empty())
@@ -131,7 +131,7 @@ const HEADER: NoEchoParser<(String, String)> = NoEchoParser {
     error_message: "--prometheus-header: expected NAME=VALUE\n",
 };
 
-const SERVICE: NoEchoParser<ServiceRef> = NoEchoParser {
+const SERVICE_PARSER: NoEchoParser<ServiceRef> = NoEchoParser {
     parse: |text| text.parse().ok(),
     error_message: "--prometheus-service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS\n",
 };

@@ -98,26 +98,27 @@ impl SourceArgs {
             )));
         }
         let Some(session) = session else { return Ok(recommendations) };
-        let (mut fitted, mut refused) = (Vec::with_capacity(recommendations.len()), None);
+        let (mut fitted, mut first_refusal) = (Vec::with_capacity(recommendations.len()), None);
+        let notify = self.notifier();
         let has_several = named.is_none() && recommendations.len() > 1;
         for mut loaded in recommendations {
             let is_skippable = loaded.advice.is_some() && has_several && !self.strict;
-            match fit(&mut loaded, session, self.notice()).await {
+            match fit(&mut loaded, session, notify).await {
                 Ok(()) => fitted.push(loaded),
                 Err(error) if is_skippable && error.exit == Exit::Refused => {
-                    (self.notice())(&format!("skipped from {}: {}", loaded.origin, error.error));
-                    refused.get_or_insert(error);
+                    notify(&format!("skipped from {}: {}", loaded.origin, error.error));
+                    first_refusal.get_or_insert(error);
                 }
                 Err(error) => return Err(error),
             }
         }
-        match refused {
+        match first_refusal {
             Some(error) if fitted.is_empty() => Err(error),
             _ => Ok(fitted),
         }
     }
 
-    fn notice(&self) -> fn(&str) {
+    fn notifier(&self) -> fn(&str) {
         if self.quiet { |_| {} } else { |text| write_stderr(&format!("{}\n", sanitize(text))) }
     }
 
@@ -128,13 +129,13 @@ impl SourceArgs {
         session: Option<&Session>,
     ) -> CommandResult<Vec<LoadedRecommendation>> {
         let namespace = &scope.namespace;
-        let workload = |flag: &str| {
+        let require_workload = |flag: &str| {
             let message = format!("{flag} requires a workload: specify TYPE/NAME, such as deployment/web");
             named.cloned().ok_or_else(|| CommandError::usage(message))
         };
         match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
             ([], [], None) if self.resources.is_set() => {
-                let workload = workload("--requests or --limits")?;
+                let workload = require_workload("--requests or --limits")?;
                 Ok(vec![from_set(&self.resources.to_set(&workload, session).await?, workload)?])
             }
             _ if self.resources.is_set() => Err(CommandError::usage(
@@ -152,7 +153,7 @@ impl SourceArgs {
                     )))
             }
             ([], set, None) => {
-                let workload = workload("--set")?;
+                let workload = require_workload("--set")?;
                 Ok(vec![from_set(&with_container_names(set, &workload, session).await?, workload)?])
             }
             ([], [], Some(from)) => from_cluster(from, namespace, session).await,
@@ -160,7 +161,7 @@ impl SourceArgs {
                 let sources = Sources {
                     files,
                     recursive: self.recursive,
-                    notice: self.notice(),
+                    notice: self.notifier(),
                     scope,
                     validates_containers: self.checked || session.is_some(),
                     strict: self.strict,
@@ -196,8 +197,8 @@ async fn with_container_names(
         let first = containers.first().map_or("app", String::as_str);
         return Err(CommandError::usage(message).hint(format!("for example: --set {first}={unnamed}")));
     };
-    let named = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
-    Ok(set.iter().map(named).collect())
+    let with_name = |text: &String| if names_no_container(text) { format!("{only}={text}") } else { text.clone() };
+    Ok(set.iter().map(with_name).collect())
 }
 
 /// Replays standard input from the start, so that each cluster reads the same recommendations.

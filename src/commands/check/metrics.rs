@@ -75,6 +75,7 @@ async fn metrics_check(
         Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)
     };
     let (mut available, mut unavailable) = (Vec::new(), Vec::new());
+    // Evaluators without fixed metric names are skipped. HTTP metrics are checked below.
     for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.metrics().is_empty()) {
         let response = match server.query_all(&evaluator.queries(&selector), now).await {
             Ok(response) => response,

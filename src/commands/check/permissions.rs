@@ -35,7 +35,7 @@ pub(crate) async fn permissions_group(
         features.push(RbacFeature::Persist);
     }
     let mut checks = Vec::new();
-    let mut missing = Vec::new();
+    let mut to_grant = Vec::new();
     let absent = absent_groups(connection).await;
     for feature in features {
         let mut permissions = permissions_for(feature);
@@ -45,7 +45,7 @@ pub(crate) async fn permissions_group(
             Ok(denied) => {
                 checks.extend(feature_checks(feature, &denied, &connection.namespace));
                 if feature == grant_for {
-                    missing.extend(denied);
+                    to_grant.extend(denied);
                 }
             }
             Err(failure) => {
@@ -55,7 +55,8 @@ pub(crate) async fn permissions_group(
             }
         }
     }
-    (Group { name: "rights", checks }, missing)
+    // "rights" is the stable name in JSON and in check IDs.
+    (Group { name: "rights", checks }, to_grant)
 }
 
 /// The optional API groups that this server does not serve.
@@ -88,7 +89,7 @@ fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) 
     if feature == RbacFeature::Rollout {
         let text = format!("you have every permission that a rollout in namespace {namespace} needs");
         let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, text)).into_iter().collect();
-        checks.extend(by_resource(denied).into_iter().map(|(text, permission)| missing_check(&text, permission)));
+        checks.extend(by_resource(denied).into_iter().map(|(text, first)| missing_permission_check(&text, first)));
         return checks;
     }
     let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
@@ -106,7 +107,7 @@ fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) 
     vec![check]
 }
 
-fn missing_check(text: &str, permission: Permission) -> Check {
+fn missing_permission_check(text: &str, permission: Permission) -> Check {
     let resource = permission.resource_path().replace('/', "-");
     let text = format!("no permission to {text}");
     let hint = format!("needed to {}", permission.why);
