@@ -181,10 +181,10 @@ impl<'a> ControlRequest<'a> {
         record: &Record,
         warn: Warn<'_>,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
-        let refusal = |error: ControlError| refusal(&error, self.action, &workload.reference);
+        let refuse = |error: ControlError| refusal(&error, self.action, &workload.reference);
         let (run, intent) = match self.action.select(record, self.skip_analysis) {
-            Err(error) if error.is_noop() => return Ok(Err(refusal(error))),
-            selected => selected.map_err(refusal)?,
+            Err(error) if error.is_noop() => return Ok(Err(refuse(error))),
+            selected => selected.map_err(refuse)?,
         };
         let mut metrics = None;
         if self.action.needs_metrics(run) {
@@ -199,7 +199,7 @@ impl<'a> ControlRequest<'a> {
         let mut warnings = Vec::new();
         if self.action == ControlAction::RollBack {
             let capacity = session.preflight().check_rollback(workload, run).await?;
-            check_preemption(&capacity, run, self.allow_preemption).map_err(refusal)?;
+            check_preemption(&capacity, run, self.allow_preemption).map_err(refuse)?;
             warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
             warnings.extend(run.adoption.as_ref().map(|_| control::template_note(workload)));
         }
@@ -219,7 +219,7 @@ impl<'a> ControlRequest<'a> {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),
         };
-        let (action, by, reference) = (self.action, session.holder.operator.clone(), reference.clone());
+        let (action, operator, reference) = (self.action, session.holder.operator.clone(), reference.clone());
         let prompt = control::prompt(action, &run, &reference, session.connection.context.as_deref());
         let task = RunTask {
             workload,
@@ -227,9 +227,9 @@ impl<'a> ControlRequest<'a> {
             record: None,
             confirmation: ConsentDecision::No,
             revision: run.started.revision,
-            command: action.command(&by),
+            command: action.command(&operator),
             decide: Box::new(move |record| {
-                intent.first_entries(record, &by).map_err(|error| refusal(&error, action, &reference))
+                intent.first_entries(record, &operator).map_err(|error| refusal(&error, action, &reference))
             }),
             timeout: self.args.timeout,
             metrics,

@@ -68,13 +68,13 @@ struct ExportItem {
 }
 
 pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let paths = values_paths(&args.values_path)?;
+    let paths = parse_values_paths(&args.values_path)?;
     let needs_cluster = args.source.is_empty()
         || args.source.from.is_some()
         || (args.format == Format::Json6902 && args.manifest.is_none());
     let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
     let mut items = match &session {
-        Some(session) if args.source.is_empty() => vec![validated(args, session).await?],
+        Some(session) if args.source.is_empty() => vec![from_validated_run(args, session).await?],
         Some(session) => from_sources(args, &session.source_scope(), Some(session)).await?,
         None => from_sources(args, &offline_source_scope(kube)?, None).await?,
     };
@@ -89,7 +89,7 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
         return Err(CommandError::usage(message).hint("--format=json6902 changes only the values"));
     }
     for item in &mut items {
-        if let (Some(session), true) = (&session, args.format != Format::Recommendation) {
+        if let Some(session) = session.as_ref().filter(|_| args.format != Format::Recommendation) {
             drop_injected_sidecars(session, &mut item.recommendation).await?;
         }
         item.template = match (&args.manifest, &session) {
@@ -103,7 +103,7 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
     if args.format == Format::Kustomize && items.iter().any(|item| item.template.is_none()) {
         write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
-    print(&text(args.format, &items, &paths))?;
+    print(&render(args.format, &items, &paths))?;
     Ok(Exit::Done)
 }
 
@@ -121,8 +121,7 @@ async fn from_sources(
     Ok(selected.collect())
 }
 
-/// The values of the last validated run.
-async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<ExportItem> {
+async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResult<ExportItem> {
     if args.source.workload.is_empty() {
         return Err(CommandError::usage("name a workload, or a recommendation with -f or --set"));
     }
@@ -139,8 +138,9 @@ async fn validated(args: &ExportArgs, session: &Session) -> CommandResult<Export
     Ok(ExportItem { recommendation, advice: None, header_lines, template: None })
 }
 
+/// Also fits the recommendation of `item` to the manifest.
 fn layout_from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
-    let text = super::inject::read(file)?;
+    let text = super::inject::read_input(file)?;
     let injection = Injection { recommendation: &item.recommendation, any_namespace, advice: item.advice.as_ref() };
     if let Some(fitted) = fit_to_manifest(&text, &injection).map_err(|error| diagnostic(error, file, &text))? {
         item.recommendation = fitted;
@@ -170,8 +170,8 @@ pub(crate) fn diagnostic(error: InputError, name: &str, text: &str) -> CommandEr
     crate::source::SourceError::from(Box::new(error.in_source(name, text))).into()
 }
 
-pub(crate) fn values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {
-    let read = |text: &String| match text.split_once('=') {
+pub(crate) fn parse_values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {
+    let parse_one = |text: &String| match text.split_once('=') {
         Some((name, path)) if !name.is_empty() && path.split('.').all(|key| !key.is_empty()) => {
             Ok((name.to_owned(), path.to_owned()))
         }
@@ -179,10 +179,10 @@ pub(crate) fn values_paths(args: &[String]) -> CommandResult<BTreeMap<String, St
             Err(CommandError::usage(format!("--values-path {text:?}: write CONTAINER=PATH, such as app=web.resources")))
         }
     };
-    args.iter().map(read).collect()
+    args.iter().map(parse_one).collect()
 }
 
-fn text(format: Format, items: &[ExportItem], paths: &BTreeMap<String, String>) -> String {
+fn render(format: Format, items: &[ExportItem], paths: &BTreeMap<String, String>) -> String {
     let exports = items.iter().map(|item| Export {
         recommendation: &item.recommendation,
         template: item.template.as_ref(),

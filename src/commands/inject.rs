@@ -68,7 +68,8 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         ..SourceArgs::default()
     };
     let given = if source.is_empty() { Vec::new() } else { source.read(&scope, None).await? };
-    let texts = args.filename.iter().map(|file| Ok((file.as_str(), read(file)?))).collect::<CommandResult<Vec<_>>>()?;
+    let texts = args.filename.iter().map(|file| Ok((file.as_str(), read_input(file)?)));
+    let texts = texts.collect::<CommandResult<Vec<_>>>()?;
     let recommendations = match texts.first() {
         _ if args.proven => {
             let session = Session::open(kube, output, "inject").await?;
@@ -84,13 +85,12 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
     });
     let injections = injections.collect::<Vec<_>>();
     let (mut out, mut notes, mut found) = (String::new(), String::new(), vec![false; injections.len()]);
-    let inject =
+    let inject_into =
         |(name, text): &(&str, String)| inject(text, &injections).map_err(|error| diagnostic(error, name, text));
-    let results = texts.iter().map(inject).collect::<CommandResult<Vec<_>>>()?;
+    let results = texts.iter().map(inject_into).collect::<CommandResult<Vec<_>>>()?;
     // It is an error if explicit values apply to no container, but not if a recommender's output applies to none.
-    let fails_on_skip = args.strict
-        || results.iter().all(|result| result.applied == 0)
-            && recommendations.iter().any(|loaded| loaded.advice.is_none());
+    let has_explicit_values = recommendations.iter().any(|loaded| loaded.advice.is_none());
+    let fails_on_skip = args.strict || (has_explicit_values && results.iter().all(|result| result.applied == 0));
     for ((name, text), injected) in texts.iter().zip(results) {
         if let Some(first) = injected.skipped.first().filter(|_| fails_on_skip) {
             return Err(diagnostic(first.reason.clone(), name, text));
@@ -154,7 +154,7 @@ fn append(out: &mut String, text: &str) {
     let is_json = |text: &str| text.trim_start().starts_with('{');
     if !out.is_empty() && !text.is_empty() {
         out.push_str(if out.ends_with('\n') { "" } else { "\n" });
-        out.push_str(if is_json(out) && is_json(text) || text.starts_with("---") { "" } else { "---\n" });
+        out.push_str(if (is_json(out) && is_json(text)) || text.starts_with("---") { "" } else { "---\n" });
     }
     out.push_str(text);
 }
@@ -172,7 +172,7 @@ fn from_function_config(name: &str, text: &str, namespace: &str) -> CommandResul
 }
 
 /// The text of a file, or of standard input.
-pub(crate) fn read(file: &str) -> CommandResult<String> {
+pub(crate) fn read_input(file: &str) -> CommandResult<String> {
     let mut bytes = Vec::new();
     let failed = |error: io::Error| {
         CommandError::new(Exit::Usage, anyhow::Error::new(error).context(format!("cannot read {file}")))

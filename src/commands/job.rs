@@ -67,8 +67,9 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         return Err(CommandError::usage(message));
     }
     let rollout = RolloutArgs { recommendation: args.recommendation.clone(), ..RolloutArgs::default() };
-    let (mut specs, excluded) = fleet::pending(rollout.resolve(&clusters).await?.0, &clusters).await;
-    warn(&excluded);
+    let (targets, _) = rollout.resolve(&clusters).await?;
+    let (mut specs, warnings) = fleet::pending_specs(targets, &clusters).await;
+    warn(&warnings);
     if specs.is_empty() {
         return Err(CommandError::refused("no workload needs a change, so no Job is needed"));
     }
@@ -82,9 +83,9 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     inform(&notices);
     let recommendations = specs.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
-    let manual = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
-    let max_failed = args.max_failed.of(specs.len()).saturating_add(manual).min(specs.len());
-    if manual > 0 {
+    let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
+    let max_failed = args.max_failed.of(specs.len()).saturating_add(paused).min(specs.len());
+    if paused > 0 {
         write_stderr(&format!(
             "Note: with --pause manual the Job runs only the first step. It counts each paused workload (exit code 9) as \
              a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `kubectl kapr resume`\n"
@@ -159,12 +160,13 @@ fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
         let features = in_namespace.flat_map(features_of).collect();
         documents.push(grant_yaml(&permissions(features, true), namespace, account));
     }
-    let services = specs.iter().filter(|spec| spec.policy.queries_prometheus());
-    let services =
-        services.filter_map(|spec| Some(spec.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
-    for namespace in services.collect::<BTreeSet<_>>() {
+    let querying = specs.iter().filter(|spec| spec.policy.queries_prometheus());
+    let prometheus_namespaces =
+        querying.filter_map(|spec| Some(spec.policy.analysis.prometheus.service.as_ref()?.namespace.as_str()));
+    for namespace in prometheus_namespaces.collect::<BTreeSet<_>>() {
         documents.push(grant_yaml(&permissions_for(RbacFeature::Analyze), namespace, account));
     }
-    documents.push(grant_yaml(&permissions(specs.iter().flat_map(features_of).collect(), false), "", account));
+    let cluster_scoped = permissions(specs.iter().flat_map(features_of).collect(), false);
+    documents.push(grant_yaml(&cluster_scoped, "", account));
     documents.join("---\n")
 }

@@ -96,8 +96,8 @@ pub enum Command {
 }
 
 impl Cli {
-    /// The context that the user named, for the commands that an error suggests. An error does not identify its
-    /// cluster, so several contexts give a placeholder.
+    /// The context that the user named, to repeat in error hints. With several contexts it is a placeholder, because
+    /// an error does not identify its cluster.
     pub(crate) fn explicit_context(&self) -> Option<String> {
         let of_fleet = |fleet: &fleet::FleetArgs| fleet.contexts().into_iter().flatten().collect();
         let contexts = match &self.command {
@@ -160,7 +160,7 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
         Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
     };
     let parsed = try_parse(&words);
-    match help::suggestions::without_rollout(&words, parsed.as_ref()) {
+    match help::suggestions::resolve_rollout_alias(&words, parsed.as_ref()) {
         Some(rewritten) => try_parse(&rewritten).or(parsed),
         None => parsed,
     }
@@ -169,6 +169,7 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
 pub async fn run(cli: Cli) -> CommandResult {
     let Cli { command, mut kube, output } = cli;
     kube.is_read_only = command.is_read_only();
+    // `report` has its own output formats.
     if !matches!(command, Command::Report(_)) {
         output.output.expect_common().map_err(CommandError::usage)?;
     }
@@ -221,8 +222,8 @@ pub async fn run(cli: Cli) -> CommandResult {
     }
 }
 
-/// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. An unreadable
-/// kubeconfig is an error, because the namespace is part of the revision.
+/// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. Without `-n`, an
+/// unreadable kubeconfig is an error, because the namespace is part of the revision.
 pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
     use crate::cluster::client::environment::Environment;
     use crate::cluster::client::kubeconfig::{choose, load};

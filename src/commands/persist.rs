@@ -101,7 +101,7 @@ pub struct PruneArgs {
 pub(crate) async fn run(args: &PersistArgs, session: &Session) -> CommandResult {
     match &args.verb {
         PersistVerb::Status(args) => status(args, session).await,
-        PersistVerb::Policy(args) => policy(args, session).await,
+        PersistVerb::Policy(args) => print_policies(args, session).await,
         PersistVerb::Clear(args) => clear(args, session).await,
         PersistVerb::Prune(args) => prune(args, session).await,
     }
@@ -122,7 +122,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
     };
     let Some(workload) = session.find(&reference).await? else { return Err(not_found(session, &reference).await) };
     let record = session.journal(&workload).await?.record;
-    let template = template(session, &reference).await?;
+    let template = read_template(session, &reference).await?;
     let (policies, read_error) = match session.cluster.installed(Some(&reference)).await {
         Ok(installed) => (installed, None),
         Err(error @ ClusterError::Forbidden { .. }) => (Vec::new(), Some(error.to_string())),
@@ -140,7 +140,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
     show(session, || persist_view::json(&view), |_, columns| persist_view::detail(&view, columns))
 }
 
-async fn template(session: &Session, reference: &WorkloadRef) -> CommandResult<TemplateResources> {
+async fn read_template(session: &Session, reference: &WorkloadRef) -> CommandResult<TemplateResources> {
     match session.cluster.template(reference).await? {
         Some(template) => Ok(template),
         None => Err(not_found(session, reference).await),
@@ -165,12 +165,12 @@ async fn policies_with_roles(session: &Session, all_namespaces: bool) -> Command
     Ok(out)
 }
 
-async fn policy(args: &PolicyArgs, session: &Session) -> CommandResult {
+async fn print_policies(args: &PolicyArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "persist policy")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let workload = session.workload(&reference).await?;
     let request = persist_request(session, &workload, args).await?;
-    let template = template(session, &reference).await?;
+    let template = read_template(session, &reference).await?;
     // Without read permission, render the policy as if none were installed.
     let installed = session.cluster.installed(Some(&reference)).await.unwrap_or_default();
     let new_pod = match (request.mode, request.owners.first()) {

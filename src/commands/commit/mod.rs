@@ -14,7 +14,7 @@ use self::output::CommitItem;
 use self::planner::{Planner, interrupted, interruptible};
 use super::args::formats;
 use super::args::workload::parse_all;
-use super::export::values_paths;
+use super::export::parse_values_paths;
 use super::session::{Session, warn, write_stderr};
 use super::status::history::read_workload_record;
 use super::status::{list_records, none_recorded};
@@ -106,7 +106,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let opening = Planner::open(session, &git, options, tools, &mut signals);
     let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
     let total = Some(items.len());
-    let planning = plan(args, session, &git, &planner, &mut items, &mut signals);
+    let planning = plan_edits(args, session, &git, &planner, &mut items, &mut signals);
     let some_skipped = progress::during(session.mode(), "rendering", total, planning).await?;
     let exit = if some_skipped || some_refused { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
@@ -121,14 +121,14 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let branch = git.branch().await;
     let destination = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
     if !args.yes {
-        super::session::write_stderr_verbatim(&items.iter().map(CommitItem::plan).collect::<String>());
+        super::session::write_stderr_verbatim(&items.iter().map(CommitItem::preview).collect::<String>());
         let question = format!("This makes {} on {destination} of {}.", plural(count, "commit"), git.root.display());
         if !prompt(question, &mut signals).await? {
             return Ok(Exit::Done);
         }
     }
-    let committed = commit(session, &git, &planner, &mut items, &mut signals).await;
-    output::print(session, &git, &items, || output::lines(&items))?;
+    let committed = commit_all(session, &git, &planner, &mut items, &mut signals).await;
+    output::print(session, &git, &items, || output::oneline_log(&items))?;
     committed?;
     let (default_branch, current_dir) = (git.default_branch().await, std::env::current_dir().unwrap_or_default());
     let (branches, explicit_context) = (git.branches().await, session.explicit_context.clone());
@@ -163,7 +163,7 @@ fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOpt
     Ok(PlacementOptions {
         file: args.file.as_ref().map(path).transpose()?,
         values_file: args.values_file.as_ref().map(path).transpose()?,
-        values_paths: values_paths(&args.values_path)?,
+        values_paths: parse_values_paths(&args.values_path)?,
         allow_shared: args.allow_shared,
         strict: args.strict,
     })
@@ -173,19 +173,20 @@ fn to_slash_path(path: &Path) -> String {
     path.iter().map(|component| component.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
-/// The selected workloads with their validated values, and whether any was skipped.
+/// The selected workloads with their validated values, and whether any was refused. A refusal is an error for a
+/// workload that was named.
 async fn selected_items(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<CommitItem>, bool)> {
     let (mut items, mut some_refused) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let record = read_workload_record(session, &workload).await?.record;
-        items.push(item(args, session, &workload, &record).await?);
+        items.push(load_item(args, session, &workload, &record).await?);
     }
     if !args.workloads.is_empty() {
         return Ok((items, some_refused));
     }
     for stored in list_records(session, args.all_namespaces).await? {
         let result = match &stored.record {
-            Ok(record) if record.validated().is_some() => item(args, session, &stored.workload, record).await,
+            Ok(record) if record.validated().is_some() => load_item(args, session, &stored.workload, record).await,
             Ok(_) => continue,
             Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
         };
@@ -198,7 +199,7 @@ async fn selected_items(args: &CommitArgs, session: &Session) -> CommandResult<(
     Ok((items, some_refused))
 }
 
-async fn item(
+async fn load_item(
     args: &CommitArgs,
     session: &Session,
     workload: &WorkloadRef,
@@ -232,7 +233,7 @@ fn workload_label(workload: &WorkloadRef) -> String {
 
 /// Plans the edit for each workload and keeps those that have one. A refusal is an error for a workload that was named;
 /// otherwise the workload is skipped. Returns whether any was skipped.
-async fn plan(
+async fn plan_edits(
     args: &CommitArgs,
     session: &Session,
     git: &Git,
@@ -253,7 +254,7 @@ async fn plan(
                 not_in_repository.push(name);
                 continue;
             }
-            Err(error) => Err(refusal(error, &item)),
+            Err(error) => Err(with_values_hint(error, &item)),
         };
         match placement {
             Ok(placement) => {
@@ -281,7 +282,7 @@ async fn plan(
 }
 
 /// Adds the values to a refusal, so that the user can enter them by hand.
-fn refusal(error: PlacementError, item: &CommitItem) -> CommandError {
+fn with_values_hint(error: PlacementError, item: &CommitItem) -> CommandError {
     let values = item.recommendation.containers().iter().map(|(name, values)| format!("{name}: {values}"));
     CommandError::from(error).hint(format!("the validated values are {}", values.collect::<Vec<_>>().join("; ")))
 }
@@ -302,13 +303,14 @@ fn reject_dirty(git: &Git, dirty: &[String], placement: &Placement) -> CommandRe
 }
 
 /// Commits each workload in turn, and stops at the first failure.
-async fn commit(
+async fn commit_all(
     session: &Session,
     git: &Git,
     planner: &Planner,
     items: &mut [CommitItem],
     signals: &mut Signals,
 ) -> CommandResult<()> {
+    // Planning applied every edit in memory. From here on, only committed edits are applied.
     planner.update(Repository::reset);
     let mut commits = 0;
     for item in items.iter_mut().filter(|item| !item.placement.changes.is_empty()) {

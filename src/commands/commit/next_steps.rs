@@ -49,8 +49,8 @@ enum Deploy {
 
 impl Checkout {
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
-        let root = (self.current_dir != self.root).then(|| self.path(""));
-        let push = root.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
+        let other_dir = (self.current_dir != self.root).then(|| self.path(""));
+        let push = other_dir.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
         let mut synced = BTreeSet::new();
         for item in items {
             if let DeployMethod::Sync(revisions) = item.deploy {
@@ -64,16 +64,16 @@ impl Checkout {
 
         let new_branch = || format!("kapr-{}", items.last().map(|item| item.commit).unwrap_or_default());
         let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
-        let target = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
+        let push_args = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
         let base = synced.iter().copied().find(|revision| *revision != HEAD);
         let against = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
         let mut merge = format!("gh pr merge {branch} --merge");
-        if let Some(root) = root {
+        if let Some(root) = other_dir {
             // gh has no flag for the directory.
             merge = format!("sh -c {}", shell_quote(&format!("cd {root} && {merge}")));
         }
         let mut steps =
-            vec![format!("{push} {target}{branch}"), format!("open a pull request{against}; once it is approved:")];
+            vec![format!("{push} {push_args}{branch}"), format!("open a pull request{against}; once it is approved:")];
         steps.extend(self.deploy_steps(items, &merge, base.or(self.default_branch.as_deref()).unwrap_or(HEAD)));
         steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
         if items.iter().any(|item| item.needs_adopt) {
@@ -89,7 +89,8 @@ impl Checkout {
         }
     }
 
-    /// Whether a push of `branch` is deployed. The default branch counts unless only others are `synced`.
+    /// Whether a push of `branch` is deployed. The default branch is assumed to be, unless the cluster syncs only
+    /// other branches.
     fn is_deployed(&self, branch: &str, synced: &BTreeSet<&str>) -> bool {
         synced.contains(branch) || (self.is_default(branch) && (synced.is_empty() || synced.contains(HEAD)))
     }
@@ -98,15 +99,15 @@ impl Checkout {
     /// that branch.
     fn deploy_steps(&self, items: &[Committed<'_>], publish: &str, branch: &str) -> Vec<String> {
         let is_published = |revision: &String| revision == branch || (revision == HEAD && self.is_default(branch));
-        let (mut synced, mut by_deploy) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let (mut published, mut by_deploy) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
         for item in items.iter().filter(|item| item.needs_adopt) {
             match item.deploy {
-                DeployMethod::Sync(revisions) if revisions.iter().any(is_published) => synced.push(item.workload),
+                DeployMethod::Sync(revisions) if revisions.iter().any(is_published) => published.push(item.workload),
                 _ => by_deploy.entry(self.deploy(item)).or_default().push(item.workload),
             }
         }
         let others = by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy));
-        let steps = adopt_steps(&synced, &Deploy::Command(publish.to_owned())).into_iter().chain(others);
+        let steps = adopt_steps(&published, &Deploy::Command(publish.to_owned())).into_iter().chain(others);
         steps.map(|step| with_context(&step, self.explicit_context.as_deref())).collect()
     }
 

@@ -1,4 +1,4 @@
-//! The output of `commit`: the plan, the diff and the commits.
+//! The output of `commit`: the preview, the diff and the commits.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -28,8 +28,8 @@ pub(crate) struct CommitItem {
 }
 
 impl CommitItem {
-    /// The files and changes; empty if git already has the values.
-    pub(crate) fn plan(&self) -> String {
+    /// The files and changes, shown before the prompt; empty if git already has the values.
+    pub(crate) fn preview(&self) -> String {
         let workload = &self.recommendation.workload;
         let mut text = String::new();
         if !self.placement.changes.is_empty() {
@@ -82,7 +82,7 @@ pub(crate) fn print(
 }
 
 /// One line per commit, like `git log --oneline`.
-pub(crate) fn lines(items: &[CommitItem]) -> String {
+pub(crate) fn oneline_log(items: &[CommitItem]) -> String {
     let line = |item: &CommitItem| Some(format!("{} {}\n", item.short_commit()?, item.evidence.subject()));
     items.iter().filter_map(line).collect()
 }

@@ -23,7 +23,7 @@ pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
     options: PlacementOptions,
     tools: Tools,
-    cluster: Option<String>,
+    cluster_id: Option<String>,
 }
 
 pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
@@ -72,8 +72,8 @@ impl Planner {
         let deleted = git.deleted().await;
         let build_index = move || Repository::new(Files::read(&root, names).with_deleted(deleted), renderer, &remotes);
         let repository = blocking(&tools, signals, build_index).await?;
-        let cluster = gitops::cluster_id(&session.connection).await;
-        Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster })
+        let cluster_id = gitops::cluster_id(&session.connection).await;
+        Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster_id })
     }
 
     pub(crate) fn update(&self, change: impl FnOnce(&mut Repository)) {
@@ -96,12 +96,13 @@ impl Planner {
         blocking(&self.tools, signals, work).await
     }
 
+    /// Reads the workload, its owner, the owner of that if it is a `HelmRelease`, and the installed Helm release.
     async fn live_source(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<LiveSource> {
         let text = session.cluster.manifest(workload).await?.unwrap_or_default();
         let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
         let uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-        let mut live =
-            LiveSource { workload: object, cluster: self.cluster.clone().unwrap_or(uid), ..LiveSource::default() };
+        let cluster = self.cluster_id.clone().unwrap_or(uid);
+        let mut live = LiveSource { workload: object, cluster, ..LiveSource::default() };
         let owner = live.owner();
         if let Some(owner) = &owner {
             live.owners.extend(owner_object(session, owner).await);

@@ -56,7 +56,7 @@ pub(crate) fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
 pub(crate) fn values(prefix: &OsStr) -> Vec<CompletionCandidate> {
     let prefix = prefix.to_string_lossy();
     let containers = async |connection: Connection| {
-        let args = std::env::args().skip_while(|arg| arg != "--").skip(2).collect::<Vec<_>>();
+        let args = typed_args(std::env::args()).collect::<Vec<_>>();
         let Some(workload) = find_workload(&args, &connection.namespace) else { return Vec::new() };
         names::containers(&connection, &workload).await.unwrap_or_default()
     };
@@ -64,7 +64,12 @@ pub(crate) fn values(prefix: &OsStr) -> Vec<CompletionCandidate> {
     candidates(set_completions(&prefix, &containers))
 }
 
-/// The workload on the command line.
+/// The arguments that the user has typed. A completion request is `kubectl-kapr -- kubectl-kapr ARGS`.
+fn typed_args(line: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
+    line.skip_while(|arg| arg != "--").skip(2)
+}
+
+/// The workload on the command line, as `TYPE/NAME` or `TYPE NAME`.
 fn find_workload(args: &[String], namespace: &str) -> Option<WorkloadRef> {
     let parse_workload = |args: &[String]| parse(args, namespace).ok();
     args.windows(1).find_map(parse_workload).or_else(|| args.windows(2).find_map(parse_workload))
@@ -74,8 +79,8 @@ fn find_workload(args: &[String], namespace: &str) -> Option<WorkloadRef> {
 fn set_completions(input: &str, containers: &[String]) -> Vec<String> {
     let keys = ResourceKey::ALL.map(ResourceKey::path);
     let begins_with_key = input.split('=').next().is_some_and(|key| keys.contains(&key));
-    let container = if begins_with_key { None } else { input.find('=') };
-    let start = input.rfind(',').or(container).map_or(0, |at| at + 1);
+    let container_end = if begins_with_key { None } else { input.find('=') };
+    let start = input.rfind(',').or(container_end).map_or(0, |at| at + 1);
     let (before, partial) = input.split_at(start);
     let unused_keys = keys.into_iter().filter(|key| !before.contains(&format!("{key}=")) && key.starts_with(partial));
     let container_names =
@@ -87,14 +92,14 @@ fn set_completions(input: &str, containers: &[String]) -> Vec<String> {
 /// Filters names by the typed prefix. A typed alias is kept (`deploy/` completes to `deploy/web`), because shells
 /// discard candidates with a different prefix.
 fn matching_prefix(names: Vec<String>, prefix: &str) -> Vec<CompletionCandidate> {
-    let kind = prefix.split('/').next().unwrap_or_default();
-    let is_alias_of = |full: &str| match WorkloadKind::parse(kind) {
+    let typed = prefix.split('/').next().unwrap_or_default();
+    let is_alias_of = |full: &str| match WorkloadKind::parse(typed) {
         Some(kind) => kind.singular() == full,
-        None => full == "pod" && ["po", "pods"].contains(&kind),
+        None => full == "pod" && ["po", "pods"].contains(&typed),
     };
     let with_typed_kind = |name: String| match name.split_once('/') {
-        Some((full, rest)) if is_alias_of(full) && (!full.starts_with(kind) || prefix.contains('/')) => {
-            format!("{kind}/{rest}")
+        Some((full, rest)) if is_alias_of(full) && (!full.starts_with(typed) || prefix.contains('/')) => {
+            format!("{typed}/{rest}")
         }
         _ => name,
     };
@@ -132,7 +137,7 @@ fn from_cluster<F: Future<Output = Vec<String>>>(query: impl FnOnce(Connection) 
 /// Parses the connection flags from a partial command line.
 fn connect_options_from(line: impl Iterator<Item = String>) -> ConnectOptions {
     let command = KubeFlags::augment_args(Command::new("kubectl-kapr").ignore_errors(true));
-    let args = only_flags_of(&command, line.skip_while(|arg| arg != "--").skip(2));
+    let args = only_flags_of(&command, typed_args(line));
     let flags = command
         .try_get_matches_from(std::iter::once("kubectl-kapr".to_owned()).chain(args))
         .and_then(|matches| KubeFlags::from_arg_matches(&matches));

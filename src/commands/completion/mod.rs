@@ -69,10 +69,10 @@ pub(crate) enum CompletionError {
 /// Prints a script or sets completion up.
 pub(crate) fn run(args: &CompletionArgs, out: &mut dyn Write) -> Result<(), CompletionError> {
     match args.action {
-        CompletionAction::Bash => script("bash", out),
-        CompletionAction::Zsh => script("zsh", out),
-        CompletionAction::Fish => script("fish", out),
-        CompletionAction::Powershell => script("powershell", out),
+        CompletionAction::Bash => print_script("bash", out),
+        CompletionAction::Zsh => print_script("zsh", out),
+        CompletionAction::Fish => print_script("fish", out),
+        CompletionAction::Powershell => print_script("powershell", out),
         CompletionAction::Install { .. } if cfg!(windows) => Err(CompletionError::Windows),
         CompletionAction::Install { uninstall } => {
             let path = std::env::var_os("PATH").unwrap_or_default();
@@ -90,7 +90,7 @@ pub(crate) fn complete_if_requested(command: impl Fn() -> clap::Command) {
     CompleteEnv::with_factory(command).bin(BINARY).completer(BINARY).shells(SHELLS).complete();
 }
 
-fn script(shell: &str, out: &mut dyn Write) -> Result<(), CompletionError> {
+fn print_script(shell: &str, out: &mut dyn Write) -> Result<(), CompletionError> {
     let text = registration(shell).map_err(CompletionError::Output)?;
     out.write_all(text.as_bytes()).map_err(CompletionError::Output)
 }
@@ -115,6 +115,7 @@ fn shim_exists(path: &Path) -> Result<bool, CompletionError> {
 
 fn write_shim(folder: &Path) -> Result<String, CompletionError> {
     let path = folder.join(SHIM);
+    // Refuses to overwrite a foreign file.
     shim_exists(&path)?;
     let failed = |source| CompletionError::File { verb: "write", path: path.clone(), source };
     std::fs::write(&path, SHIM_SCRIPT).map_err(failed)?;

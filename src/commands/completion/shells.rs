@@ -84,6 +84,7 @@ impl EnvCompleter for Kubectl {
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let mut output = Vec::new();
+        // fish uses the same line format.
         NamesFirst(Fish).write_complete(command, args, folder, &mut output)?;
         let output = String::from_utf8_lossy(&output);
         writeln!(out, "{output}:{}", directive(&output))

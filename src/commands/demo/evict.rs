@@ -46,8 +46,8 @@ spec:
 ";
 
 /// Output of the two fake responders.
-const BACKUP: &[&str] = &["copying 0 of 2 shards", "copying 1 of 2 shards", "2 of 2 shards copied"];
-const TRAFFIC: &[&str] = &["draining connections", "no connection left"];
+const BACKUP_LINES: &[&str] = &["copying 0 of 2 shards", "copying 1 of 2 shards", "2 of 2 shards copied"];
+const TRAFFIC_LINES: &[&str] = &["draining connections", "no connection left"];
 
 /// Delay between lines, long enough to read them.
 const LINE_DELAY: Duration = Duration::from_millis(700);
@@ -98,8 +98,8 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     };
     let (exit, (), ()) = tokio::join!(
         eviction,
-        respond(&session, "backup.acme.io/web", ScriptedHook(BACKUP), shutdown.clone()),
-        respond(&session, "traffic.acme.io/web", ScriptedHook(TRAFFIC), shutdown.clone()),
+        respond(&session, "backup.acme.io/web", ScriptedHook(BACKUP_LINES), shutdown.clone()),
+        respond(&session, "traffic.acme.io/web", ScriptedHook(TRAFFIC_LINES), shutdown.clone()),
     );
     let epilogue = "Each pod was evicted after both responders completed, and the next eviction waited \
                     until its replacement was ready.";

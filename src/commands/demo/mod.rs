@@ -60,7 +60,7 @@ pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult 
 
 /// Runs a scenario that rolls out one workload.
 async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -> CommandResult {
-    let cluster = DemoCluster::build(script, scenario).await?;
+    let cluster = DemoCluster::for_script(script, scenario).await?;
     write_stderr(&format!(
         "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
         script.intro, script.values, script.extra_flags
@@ -78,7 +78,7 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
     let pods_before = cluster.pod_uids();
     let exit = rollout::run_in(&rollout_args(script, scenario), &clusters).await?;
     if scenario == Scenario::Persist && exit == Exit::Done {
-        cluster.deploy().await?;
+        cluster.deploy_new_image().await?;
         let workload = OptionalWorkloadArg { workload: vec!["deployment/web".to_owned()] };
         status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
     }
@@ -151,7 +151,7 @@ struct DemoCluster {
 }
 
 impl DemoCluster {
-    async fn build(script: &Script, scenario: Scenario) -> CommandResult<Self> {
+    async fn for_script(script: &Script, scenario: Scenario) -> CommandResult<Self> {
         let behavior = Behavior {
             start_delay: Duration::from_millis(200),
             actuation_delay: Duration::from_millis(700),
@@ -159,7 +159,7 @@ impl DemoCluster {
         };
         let config = SandboxConfig { nodes: script.nodes.clone(), behavior, ..SandboxConfig::default() };
         let limit = if script.cpu_limit.is_empty() { String::new() } else { format!("cpu: {}, ", script.cpu_limit) };
-        let mut manifest = WEB.replace("ANNOTATIONS", script.annotations).replace("LIMIT", &limit);
+        let mut manifest = WEB.replace("<ANNOTATIONS>", script.annotations).replace("<CPU_LIMIT>", &limit);
         if scenario == Scenario::Deferred {
             manifest.push_str(BATCH);
         }
@@ -171,7 +171,7 @@ impl DemoCluster {
         Self::open(config, &manifest, pods, workloads).await
     }
 
-    /// Starts a cluster and waits until `pods` pods are ready.
+    /// Starts a cluster and waits until `pods` pods are ready. `workloads` describes them in the output.
     async fn open(config: SandboxConfig, manifest: &str, pods: usize, workloads: &str) -> CommandResult<Self> {
         let sandbox = Sandbox::start(config).await;
         sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
@@ -237,7 +237,7 @@ impl DemoCluster {
     }
 
     /// Deploys a new image with the old CPU request, as a manifest from Git would.
-    async fn deploy(&self) -> CommandResult<()> {
+    async fn deploy_new_image(&self) -> CommandResult<()> {
         write_stderr(
             "\nNow version 2 is deployed. Its manifest still requests 100m:\n\n    \
              kubectl apply -f web.yaml\n\n",

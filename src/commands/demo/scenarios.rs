@@ -38,6 +38,7 @@ pub enum Scenario {
 /// A scenario's setup and narration.
 pub(crate) struct Script {
     pub intro: &'static str,
+    /// The value of `--set`.
     pub values: &'static str,
     /// Appended to the command line that the demo shows.
     pub extra_flags: &'static str,
@@ -184,6 +185,7 @@ impl Scenario {
     }
 }
 
+/// The workload to resize. `<ANNOTATIONS>` and `<CPU_LIMIT>` are placeholders, filled from the script.
 pub(crate) const WEB: &str = r"
 apiVersion: v1
 kind: Namespace
@@ -196,14 +198,15 @@ spec:
   replicas: 11
   selector: {matchLabels: {app: web}}
   template:
-    metadata: {labels: {app: web}, annotations: ANNOTATIONS}
+    metadata: {labels: {app: web}, annotations: <ANNOTATIONS>}
     spec:
       containers:
       - name: app
         image: example.com/web:1
-        resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {LIMITmemory: 192Mi}}
+        resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {<CPU_LIMIT>memory: 192Mi}}
 ";
 
+/// The workload that fills the node in the `deferred` scenario.
 pub(crate) const BATCH: &str = r"
 ---
 apiVersion: apps/v1

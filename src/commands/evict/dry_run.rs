@@ -36,7 +36,7 @@ struct Row {
     /// The PDBs that select the pod, or the error from listing them.
     budgets: Result<Vec<BudgetView>, String>,
     /// The result of the server dry run, if any.
-    answer: Option<EvictResponse>,
+    response: Option<EvictResponse>,
 }
 
 pub(super) async fn print_plan(
@@ -53,36 +53,36 @@ pub(super) async fn print_plan(
         let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
         let responders = in_order(if mode == Mode::Api { &[] } else { &pod.responders });
         let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).map_err(Clone::clone);
-        let answer = match dry_run {
+        let response = match dry_run {
             DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
             DryRun::None | DryRun::Client => None,
         };
-        rows.push(Row { pod, responders, budgets, answer });
+        rows.push(Row { pod, responders, budgets, response });
     }
     let pods = || rows.iter().map(Row::json).collect::<Vec<_>>();
     let plan = || json!({"kind": "EvictionPlan", "warnings": selected.warnings, "pods": pods()});
-    let text = |wide, columns| {
+    let text = |wide, width| {
         if rows.is_empty() {
             write_stderr("no pod to evict\n");
             return String::new();
         }
-        session.output.list(table(&rows, wide, columns))
+        session.output.list(table(&rows, wide, width))
     };
     show(session, plan, text)
 }
 
-fn table(rows: &[Row], wide: bool, columns: usize) -> String {
+fn table(rows: &[Row], wide: bool, width: usize) -> String {
     let mut table = Table::new(COLUMNS, wide);
     for row in rows {
         table.row(row.cells(wide));
     }
-    table.fit(columns, TRUNCATION_ORDER);
+    table.fit(width, TRUNCATION_ORDER);
     table.to_string()
 }
 
 impl Row {
     fn response_text(&self) -> String {
-        match &self.answer {
+        match &self.response {
             None => String::new(),
             Some(EvictResponse::Accepted) => "would be deleted".to_owned(),
             Some(EvictResponse::Gone) => "is gone".to_owned(),
@@ -95,12 +95,12 @@ impl Row {
         let responders = or_dash(shown.collect::<Vec<_>>().join(", "));
         let node = self.pod.node.as_deref().unwrap_or_default().to_owned();
         let is_exhausted = self.budgets.iter().flatten().any(|budget| budget.allowed <= 0);
-        let answer = match &self.answer {
+        let response = match &self.response {
             // The BUDGETS column already explains the rejection.
             Some(EvictResponse::Refused { .. }) if is_exhausted && !wide => "blocked".to_owned(),
             _ => or_dash(self.response_text()),
         };
-        [self.pod.target.name.to_string(), node, responders, self.budget_text(), answer]
+        [self.pod.target.name.to_string(), node, responders, self.budget_text(), response]
     }
 
     fn budget_text(&self) -> String {
@@ -125,7 +125,7 @@ impl Row {
             "responders": self.responders,
             "budgets": self.budgets.as_ref().ok(),
             "budgetsUnknown": self.budgets.as_ref().err(),
-            "answer": self.answer.as_ref().map(|_| self.response_text()),
+            "answer": self.response.as_ref().map(|_| self.response_text()),
         })
     }
 }
@@ -147,7 +147,7 @@ mod tests {
         name: &str,
         declared: &[Responder],
         budgets: Result<Vec<BudgetView>, String>,
-        answer: Option<EvictResponse>,
+        response: Option<EvictResponse>,
     ) -> Row {
         let pod = TargetPod {
             target: Target { name: name.into(), uid: PodUid::new(name) },
@@ -166,7 +166,7 @@ mod tests {
             responders: declared.to_vec(),
             has_scheduling_group: false,
         };
-        Row { pod, responders: in_order(declared), budgets, answer }
+        Row { pod, responders: in_order(declared), budgets, response }
     }
 
     fn web() -> BudgetView {
@@ -178,10 +178,10 @@ mod tests {
         let names = ["web-7d4b9c6f5-abcde", "web-7d4b9c6f5-fghij"];
         let plain = names.map(|name| row(name, &[], Ok(vec![web()]), None));
         let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
-        let answer = Some(EvictResponse::Refused { message, retry_after: None });
+        let response = Some(EvictResponse::Refused { message, retry_after: None });
         let responder = Responder { name: "a.example.com/move".into(), priority: 1000 };
         let with_response =
-            [row(names[0], &[responder], Ok(vec![web()]), answer), row(names[1], &[], Ok(Vec::new()), None)];
+            [row(names[0], &[responder], Ok(vec![web()]), response), row(names[1], &[], Ok(Vec::new()), None)];
         let unknown = [row(names[0], &[], Err("cannot list PodDisruptionBudgets: forbidden".to_owned()), None)];
         let shown = [
             table(&plain, false, 80),

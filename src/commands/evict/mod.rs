@@ -128,6 +128,7 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
         write_stderr("no pod to evict\n");
         return Ok(Exit::Done);
     }
+    // Without --yes, the prompt shows the warnings.
     if args.yes {
         warn(&selected.warnings);
     }
@@ -201,7 +202,7 @@ async fn execute(
     let (send, stops) = mpsc::unbounded_channel();
     let operator = session.holder.operator.clone();
     let requests = selected.targets.iter().map(|target| request_name(target, &operator));
-    let abort_message = match resolved.mode {
+    let exit_message = match resolved.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
             let command = withdraw_command(&session.connection, &requests.collect::<Vec<_>>());
@@ -211,7 +212,7 @@ async fn execute(
     let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
     let stop = move |signal| drop(send.send(EvictStopReason::Interrupted { signal }));
-    let signals = tokio::spawn(signals::forward(screen.clone(), notice, stop, abort_message));
+    let signal_task = tokio::spawn(signals::forward(screen.clone(), notice, stop, exit_message));
     let clock = ServerClock(session.connection.clone());
     let runner = EvictionRunner {
         lifecycle,
@@ -230,7 +231,7 @@ async fn execute(
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
     let result = screen.during(Box::pin(runner.evict(spec, &mut events))).await;
-    signals.abort();
+    signal_task.abort();
     screen.finish()?;
     Ok(Exit::from_code(result.exit_code))
 }

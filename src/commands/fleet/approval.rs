@@ -53,8 +53,9 @@ async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Opt
             result => result?,
         }
     }
-    let (record, file) = (session.record(&workload).await?, loaded.as_ref().map(|loaded| &loaded.recommendation));
+    let record = session.record(&workload).await?;
+    let recommendation = loaded.as_ref().map(|loaded| &loaded.recommendation);
     let mut pods = session.cluster.cached_pods(&workload).await?;
     pods.retain(|pod| workload.owns(pod));
-    Ok(approval::incomplete(&record, file, &pods))
+    Ok(approval::incomplete(&record, recommendation, &pods))
 }

@@ -47,11 +47,11 @@ impl Reporter for MemberReporter {
 }
 
 pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
-    let (start_event, is_dry_run) = (options.started(&all), options.is_dry_run);
-    let Some(first) = all.first().map(|surveyed| surveyed.target.session) else {
+    let (start_event, is_dry_run) = (options.start_event(&all), options.is_dry_run);
+    let Some(session) = all.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
-    let (began, screen) = (first.clock.now(), first.screen(fleet::reporter));
+    let (began, screen) = (session.clock.now(), session.screen(fleet::reporter));
     let contexts = all.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
     let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
     // A cluster is identified by the index of its first workload.
@@ -105,13 +105,13 @@ async fn schedule(
     screen: &Screen<FleetEvent>,
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
-    let (stop, stopped) = watch::channel(None);
+    let (stop_sender, stopped) = watch::channel(None);
     let notice = FleetEvent::Notice(signals::STOPPING_NOTICE.to_owned());
     let exit_message = "stopped at once; run the same command again to resume".to_owned();
     let send = move |signal| {
-        let _ = stop.send(Some(signal));
+        let _ = stop_sender.send(Some(signal));
     };
-    let signals = tokio::spawn(signals::forward(screen.clone(), notice, send, exit_message));
+    let signal_task = tokio::spawn(signals::forward(screen.clone(), notice, send, exit_message));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = waves.iter().max().copied().unwrap_or_default();
     loop {
@@ -143,7 +143,7 @@ async fn schedule(
             screen.report_now(&FleetEvent::BudgetExceeded);
         }
     }
-    signals.abort();
+    signal_task.abort();
 }
 
 /// The workload's outcome if a result in an earlier wave blocks its promotion. Applies only to waves of contexts.
@@ -191,6 +191,7 @@ async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSig
     let environment =
         RunEnvironment { screen, deploy_gate: &gate, in_flight: Some(&session.in_flight), stop: Some(stop) };
     let result = Box::pin(execute_run_in(session, RunTask { confirmation, ..task }, environment)).await;
+    // The run has ended, so it has no resizes in flight.
     session.in_flight.set(target.workload(), BTreeMap::new());
     Ok(WorkloadOutcome::of(&result?))
 }

@@ -85,7 +85,7 @@ pub(crate) struct Options<'a> {
     unchanged_label: &'static str,
     yes: bool,
     is_dry_run: bool,
-    /// Exit with 8 even if every workload succeeds, for example because a cluster was skipped.
+    /// Exit with `PartiallyDone` even if every workload succeeds, for example because a cluster was skipped.
     is_partial: bool,
 }
 
@@ -121,8 +121,7 @@ impl<'a> Options<'a> {
         }
     }
 
-    /// The first event of the fleet.
-    fn started(self, workloads: &[Surveyed<'_>]) -> FleetStarted {
+    fn start_event(self, workloads: &[Surveyed<'_>]) -> FleetStarted {
         FleetStarted {
             members: workloads.iter().map(|surveyed| surveyed.member.clone()).collect(),
             parallel: self.parallel.of(workloads.iter().filter(|surveyed| surveyed.is_pending()).count()),
@@ -133,11 +132,12 @@ impl<'a> Options<'a> {
 
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut workloads = survey(targets, clusters).await;
-    let is_partial = approval::check(&mut workloads).await || options.is_partial || clusters.is_partial;
+    let is_rolling_back = approval::check(&mut workloads).await;
+    let is_partial = is_rolling_back || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut workloads);
     if let Some(Waves::Shares(_)) = options.waves {
-        // Workloads that have already started go first, so that a rerun has the same first waves. Failed workloads are
-        // the exception, so that each wave still tests something.
+        // Workloads whose run is unfinished or validated go first, so that a rerun has the same first waves. Those
+        // whose run failed do not, so that each wave still tests something.
         workloads.sort_by_key(|surveyed| !surveyed.member.is_started);
     }
     let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);
@@ -164,7 +164,7 @@ pub(crate) async fn plan(
 }
 
 /// The recommendations that change something, in execution order, and a warning for each refused one.
-pub(crate) async fn pending(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
+pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
     let mut workloads = survey(targets, clusters).await;
     sort_for_execution(&mut workloads);
     let warnings = workloads.iter().filter_map(|surveyed| {

@@ -36,8 +36,7 @@ impl Surveyed<'_> {
 
 enum SurveyResult {
     Pending,
-    /// There is nothing to do.
-    Settled(WorkloadOutcome),
+    NothingToDo(WorkloadOutcome),
     NotFound(CommandError),
 }
 
@@ -48,7 +47,7 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
         session.start_informers(in_cluster.map(Target::workload));
     }
     let (total, histories) = (targets.len(), plan::read_histories(&targets).await);
-    let inspect = |(target, history): (Target<'a>, HistoryResult)| async move {
+    let survey_one = |(target, history): (Target<'a>, HistoryResult)| async move {
         let session = target.session;
         let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
         let result = match &target.operation {
@@ -57,7 +56,7 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
         };
         let outcome = match result {
             Ok(SurveyResult::Pending) => None,
-            Ok(SurveyResult::Settled(outcome)) => Some(outcome),
+            Ok(SurveyResult::NothingToDo(outcome)) => Some(outcome),
             Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
             Err(error) if error.exit == Exit::Unexpected => Some(not_tried(&error)),
             Ok(SurveyResult::NotFound(error)) | Err(error) => Some(failed(&error)),
@@ -65,7 +64,7 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
         Some(Surveyed { target, member, outcome })
     };
     let surveyed = iter(targets.into_iter().zip(histories))
-        .map(inspect)
+        .map(survey_one)
         .buffered(CONCURRENT_READS)
         .inspect(|_| progress::advance());
     let mode = clusters.sessions[0].mode();
@@ -92,7 +91,7 @@ async fn survey_rollout(
     match report.errors(spec).into_iter().next() {
         Some(first) => Err(first.into()),
         None if report.has_work(spec) => Ok(SurveyResult::Pending),
-        None => Ok(SurveyResult::Settled(unchanged())),
+        None => Ok(SurveyResult::NothingToDo(unchanged())),
     }
 }
 
@@ -110,7 +109,7 @@ async fn survey_control(
     // Preflight prints the warnings when the workload starts.
     let run = match request.select(session, &workload, &record, &|_| {}).await? {
         Ok(selected) => selected.run,
-        Err(reason) => return Ok(SurveyResult::Settled(nothing_to_do(&reason))),
+        Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
     };
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);

@@ -46,12 +46,13 @@ pub(crate) fn with_help_layout(command: Command) -> Command {
     })
 }
 
+/// `path` is the name of the command with its parents, such as `persist status`.
 fn apply_layout(command: Command, path: &str, output: Option<&Arg>) -> Command {
     let mut command =
         examples_first(command).help_template(HELP_TEMPLATE).args(output.map(|arg| output_flag(arg, path)));
-    if let Some((_, short_flags)) = SHORT_HELP_FLAGS.iter().find(|(name, _)| *name == path) {
+    if let Some((_, shown_flags)) = SHORT_HELP_FLAGS.iter().find(|(name, _)| *name == path) {
         command = command.mut_args(|arg| {
-            let is_hidden = !short_flags.contains(&arg.get_id().as_str());
+            let is_hidden = !shown_flags.contains(&arg.get_id().as_str());
             arg.hide_short_help(is_hidden)
         });
     }

@@ -35,16 +35,17 @@ const VERBS: &[(&str, &str)] = &[
 const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
 
 /// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
-pub(crate) fn without_rollout(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
-    let is_alias = match parsed.map(|cli| &cli.command) {
+pub(crate) fn resolve_rollout_alias(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
+    let may_be_alias = match parsed.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => {
             args.recommendation.source.workload.first().is_some_and(|word| ROLLOUT_ALIASES.contains(&&**word))
         }
         Ok(_) => false,
+        // `rollout` rejects flags of the aliases, such as `-w`.
         Err(_) => true,
     };
     let is_pair = |pair: &[OsString]| pair[0] == "rollout" && ROLLOUT_ALIASES.iter().any(|verb| pair[1] == **verb);
-    let at = words.windows(2).position(is_pair).filter(|_| is_alias)?;
+    let at = words.windows(2).position(is_pair).filter(|_| may_be_alias)?;
     Some([&words[..at], &words[at + 1..]].concat())
 }
 

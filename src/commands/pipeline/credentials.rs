@@ -60,6 +60,7 @@ impl CredentialGuard<'_> {
                 .hint(format!("if you trust this destination, add: {flags}")));
             }
         }
+        // Remembers the consent for later commands, such as `resume`.
         if let Some(error) = required.iter().filter_map(|usage| TRUSTED.insert(usage).err()).next_back() {
             (self.warn)(&[format!(
                 "cannot write to ~/.kube/kapr, so resume will need the Prometheus flags again: {error}"

@@ -100,7 +100,7 @@ pub(crate) async fn execute_run_in(
     let (send, commands) = mpsc::unbounded_channel();
     let handle = RunHandle { commands: send.clone(), screen: screen.clone() };
     let reference = task.workload.reference.clone();
-    let signals = match stop {
+    let signal_task = match stop {
         None => tokio::spawn(forward_signals(send, screen.clone(), reference.clone())),
         Some(stop) => tokio::spawn(forward_shared_signal(send, stop)),
     };
@@ -148,7 +148,8 @@ pub(crate) async fn execute_run_in(
     });
     let outcome = outcome.await;
     recorder.flush().await;
-    signals.abort();
+    signal_task.abort();
+    // The screen is finished in any case, but an error of the run takes precedence.
     let finished = screen.finish();
     let result = outcome?;
     finished?;
