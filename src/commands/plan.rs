@@ -72,7 +72,7 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
 /// The usage history of a target's containers. Empty if none was requested.
 pub(crate) type HistoryResult = Result<Vec<UsageHistory>, PreflightError>;
 
-/// Reads the usage history of each target of a plan. Targets with the same cluster, Prometheus and period share queries.
+/// Reads each target's usage history for a plan. Targets with the same cluster, Prometheus and period share queries.
 pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult> {
     let mut histories = vec![Ok(Vec::new()); targets.len()];
     let requests = targets.iter().enumerate().filter_map(|(index, Target { session, operation })| {
@@ -137,9 +137,8 @@ pub(crate) async fn inspect(
 /// Prints the full plan of each rollout.
 pub(crate) async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
-    for (index, (Target { session, operation }, history)) in
-        targets.iter().zip(read_histories(targets).await).enumerate()
-    {
+    let histories = read_histories(targets).await;
+    for (index, (Target { session, operation }, history)) in targets.iter().zip(histories).enumerate() {
         let Operation::Rollout(args, spec) = operation else { continue };
         let report = inspect(session, args, spec, history).await?;
         summary.is_refused |= !report.errors(spec).is_empty();

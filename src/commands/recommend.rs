@@ -9,11 +9,10 @@ use super::args::analysis::PrometheusFlags;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
 use super::args::workload::parse_all;
-use super::session::{Session, inform, print, stderr_columns, write_stderr_verbatim};
+use super::session::{CONCURRENT_READS, Session, inform, print, stderr_columns, write_stderr_verbatim};
 use super::ui::printer::show;
 use super::ui::progress;
 use crate::clock::Clock as _;
-use crate::commands::session::CONCURRENT_READS;
 use crate::core::exit::Exit;
 use crate::core::model::policy::parse_duration;
 use crate::core::model::workload::WorkloadRef;
@@ -90,12 +89,12 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
 
 pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<RecommendView> {
     let (preflight, mode) = (session.preflight(), session.mode());
-    let candidates = progress::during(mode, "reading workloads", None, candidates(args, session)).await?;
+    let candidates = progress::during(mode, "reading workloads", None, read_candidates(args, session)).await?;
     let is_single = candidates.len() == 1;
     let targets = candidates.iter().map(|candidate| candidate.usage_target(is_single)).collect::<Vec<_>>();
     let (source, mut notices) = (args.prometheus.source().unwrap_or_default(), Vec::new());
-    let usage = preflight.usage(&source, &targets, args.history, &mut notices, &progress::update);
-    let usage = progress::during(mode, "querying usage history", Some(0), usage).await?;
+    let query = preflight.usage(&source, &targets, args.history, &mut notices, &progress::update);
+    let usage = progress::during(mode, "querying usage history", Some(0), query).await?;
     inform(&notices);
 
     let (preflight, margins) = (&preflight, Margins { request: args.request_margin, limit: args.limit_margin });
@@ -118,7 +117,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     Ok(RecommendView { span, until, workloads, charts, has_namespaces, has_prometheus_flags })
 }
 
-async fn candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<Candidate>> {
+async fn read_candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<Candidate>> {
     let is_named = !args.workloads.is_empty();
     let references =
         if is_named { parse_all(&args.workloads, &session.connection.namespace)? } else { list(args, session).await? };

@@ -70,18 +70,18 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     if *format != OutputFormat::Table {
         formats::expect(format, "report")?;
     }
-    let is_page = matches!(format, OutputFormat::Table | OutputFormat::Html);
-    if is_page && io::stdout().is_terminal() {
+    let is_html = matches!(format, OutputFormat::Table | OutputFormat::Html);
+    if is_html && io::stdout().is_terminal() {
         return Err(CommandError::usage("the report is HTML, but stdout is a terminal")
             .hint("write it to a file with `> report.html`, or read it here with `-o markdown`"));
     }
     let report = match args.workload.resolve(&session.connection.namespace)? {
         Some(reference) => workload_report(args, session, &reference).await?,
-        None => list_report(args, session).await?,
+        None => multi_workload_report(args, session).await?,
     };
     let text = match document(format, || report::json(&report))? {
         Some(text) => text,
-        None if is_page => report::html(&report).map_err(|error| CommandError::new(Exit::Unexpected, error))?,
+        None if is_html => report::html(&report).map_err(|error| CommandError::new(Exit::Unexpected, error))?,
         None => report::markdown(&report),
     };
     print(&text)?;
@@ -93,11 +93,11 @@ async fn workload_report(args: &ReportArgs, session: &Session, reference: &Workl
         return Err(CommandError::usage("-A cannot be used with a workload name"));
     }
     let WorkloadRecord { record, holder } = read_workload_record(session, reference).await?;
-    let live = live(session, reference, &record).await;
+    let live = read_live(session, reference, &record).await;
     let inputs = ReportInputs { workload: reference, record: &record, holder: &holder, live: &live };
     let run_report = RunReport::of(inputs, args.run, session.clock.now())
         .map_err(|recorded_runs| no_run_error(reference, args.run, &recorded_runs))?;
-    Ok(report(args, session, ReportScope::Workload, vec![run_report], Vec::new()))
+    Ok(build_report(args, session, ReportScope::Workload, vec![run_report], Vec::new()))
 }
 
 fn no_run_error(reference: &WorkloadRef, run: Option<u32>, recorded_runs: &[u32]) -> CommandError {
@@ -114,7 +114,7 @@ fn no_run_error(reference: &WorkloadRef, run: Option<u32>, recorded_runs: &[u32]
     }
 }
 
-async fn list_report(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
+async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandResult<Report> {
     if args.run.is_some() {
         return Err(CommandError::usage("--run requires a workload, such as deployment/web"));
     }
@@ -126,7 +126,7 @@ async fn list_report(args: &ReportArgs, session: &Session) -> CommandResult<Repo
             Err(reason) => unread.push((row.workload, reason)),
         }
     }
-    let live_workloads = records.iter().map(|(workload, record, _)| live(session, workload, record));
+    let live_workloads = records.iter().map(|(workload, record, _)| read_live(session, workload, record));
     let live_workloads = stream::iter(live_workloads).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
     for ((workload, record, holder), live) in records.iter().zip(&live_workloads) {
         let inputs = ReportInputs { workload, record, holder, live };
@@ -139,10 +139,10 @@ async fn list_report(args: &ReportArgs, session: &Session) -> CommandResult<Repo
     }
     let namespace = || ReportScope::Namespace(session.connection.namespace.clone());
     let scope = if args.all_namespaces { ReportScope::AllNamespaces } else { namespace() };
-    Ok(report(args, session, scope, runs, unread))
+    Ok(build_report(args, session, scope, runs, unread))
 }
 
-fn report(
+fn build_report(
     args: &ReportArgs,
     session: &Session,
     scope: ReportScope,
@@ -156,7 +156,7 @@ fn report(
 }
 
 /// The live workload and its pods. A read error is noted in the report and does not fail it.
-async fn live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
+async fn read_live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
     let read = async {
         let recorded_uid = record.run.as_ref().map(|run| &run.started.workload_uid);
         let workload = session.cluster.workload(reference).await?;

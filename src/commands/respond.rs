@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use super::args::formats;
 use super::session::{ServerClock, Session};
 use super::ui::screen::Screen;
-use super::ui::signals::Signals;
+use super::ui::signals::{SIGINT, Signals};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::assignments::{KubeAssignments, responder_permissions};
@@ -95,7 +95,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
     let screen = session.screen(reporter);
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
-    let signals = tokio::spawn(forward_signals(shutdown_sender, screen.clone()));
+    let first_signal = tokio::spawn(forward_signals(shutdown_sender, screen.clone()));
     let responder = Responder {
         name: &args.name,
         assignments: &KubeAssignments::new(&session.connection),
@@ -108,7 +108,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     };
     let report = |at: Timestamp, event: &Event| screen.event(at, event);
     let mut totals = Box::pin(responder.respond(shutdown, &report)).await;
-    let signal = signals.await.unwrap_or(2);
+    let signal = first_signal.await.unwrap_or(SIGINT);
     let exit = Exit::from_signal(signal);
     totals.exit_code = exit.code();
     screen.report_now(&Event::Result(totals));

@@ -35,6 +35,7 @@ pub struct Session {
     pub cluster: KubeCluster,
     pub store: KubeStore,
     pub clock: SystemClock,
+    /// The identity under which this process holds leases and writes records.
     pub holder: ProcessIdentity,
     pub version: ServerVersion,
     pub output: OutputFlags,
@@ -239,14 +240,14 @@ pub(crate) fn is_env_set(name: &str) -> bool {
     std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "false")
 }
 
-fn hooks(level: u8, terminal: Terminal) -> Hooks {
+fn hooks(verbosity: u8, terminal: Terminal) -> Hooks {
     let warning: Hook<str> = Arc::new(|text| write_stderr(&format!("Warning: {}\n", sanitize(text))));
     let request: Hook<RequestTrace> = Arc::new(|trace| write_stderr_verbatim(&format!("{trace}\n")));
     let plugin: Hook<bool> = Arc::new(move |is_running| {
         progress::clear();
         terminal.set_suspended(*is_running);
     });
-    Hooks { warning: Some(warning), request: (level >= TRACE_VERBOSITY).then_some(request), plugin: Some(plugin) }
+    Hooks { warning: Some(warning), request: (verbosity >= TRACE_VERBOSITY).then_some(request), plugin: Some(plugin) }
 }
 
 /// The precision of a clock skew estimate from a single response.

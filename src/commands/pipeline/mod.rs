@@ -82,10 +82,10 @@ impl Clusters {
             async move { Session::open(&kube, output, verb).await }
         };
         let (mut sessions, mut failed) = (Vec::new(), Vec::new());
-        let opened = join_all(contexts.iter().map(open));
-        let opened = progress::during(Session::mode_of(output), "connecting", None, opened).await;
-        for (context, opened) in contexts.iter().zip(opened) {
-            match opened {
+        let open_all = join_all(contexts.iter().map(open));
+        let results = progress::during(Session::mode_of(output), "connecting", None, open_all).await;
+        for (context, result) in contexts.iter().zip(results) {
+            match result {
                 Ok(session) => {
                     session.connection.enable_response_cache();
                     sessions.push(session);
@@ -201,9 +201,8 @@ impl Target<'_> {
         if consent.yes {
             warn(&warnings);
         }
-        match confirm_takeover(session, &task.workload, prompt.warnings(session.with_context(&warnings)), consent)
-            .await?
-        {
+        let prompt = prompt.warnings(session.with_context(&warnings));
+        match confirm_takeover(session, &task.workload, prompt, consent).await? {
             ConsentDecision::No => Ok(None),
             confirmation => execute_run(session, RunTask { confirmation, background, ..task }).await.map(Some),
         }

@@ -33,7 +33,13 @@ pub(crate) fn expect_followable(args: &RolloutArgs, recommendations: usize) -> C
 }
 
 /// Polls the source. Returns once it has changed and the run has been told to stop.
-async fn follow(args: &RolloutArgs, session: &Session, current: &RunSpec, newer: &NewerRecommendation, run: RunHandle) {
+async fn supersede_on_change(
+    args: &RolloutArgs,
+    session: &Session,
+    current: &RunSpec,
+    newer: &NewerRecommendation,
+    run: RunHandle,
+) {
     let mut last_error = String::new();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -84,8 +90,10 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
     let mut args = args.clone();
     loop {
         let newer = NewerRecommendation::default();
-        let poll: BackgroundTask<'_> = Box::new(|run| Box::pin(follow(&args, session, &spec, &newer, run)));
+        let poll: BackgroundTask<'_> =
+            Box::new(|run| Box::pin(supersede_on_change(&args, session, &spec, &newer, run)));
         let exit = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await?;
+        // A superseded run ends with `LeaseHeld`.
         match newer.into_inner() {
             Some(next) if matches!(exit, Exit::Done | Exit::PartiallyDone | Exit::LeaseHeld) => spec = next,
             _ => return Ok(exit),

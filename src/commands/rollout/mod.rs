@@ -113,8 +113,8 @@ impl RolloutArgs {
     /// The guard for the Prometheus credentials of `spec`. Flags and local files are trusted; downloads are not.
     pub(crate) fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
-        let is_named = !is_url(&spec.origin) || self.recommendation.policy.analysis.prometheus.source().is_some();
-        CredentialGuard { session, named: is_named.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
+        let is_trusted = !is_url(&spec.origin) || self.recommendation.policy.analysis.prometheus.source().is_some();
+        CredentialGuard { session, named: is_trusted.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
     }
 
     pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {

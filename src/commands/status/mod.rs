@@ -81,7 +81,7 @@ fn reader(session: &Session) -> StatusReader<'_, KubeCluster, KubeStore> {
     }
 }
 
-/// The not-found error for the workload.
+/// The error for a missing workload. Reads it again, because `Session::workload` builds that error.
 pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> CommandError {
     match session.workload(reference).await {
         Err(error) => error,
@@ -115,7 +115,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     let (mut records, mut failed) = (Vec::new(), Vec::new());
     let results = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
-        read_managers(session, &mut rows).await;
+        fill_managed_by(session, &mut rows).await;
         CommandResult::Ok(rows)
     }))
     .await;
@@ -178,7 +178,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
 }
 
 /// Sets `managed_by` in the rows that would suggest `adopt`, which is refused if another tool manages the manifest.
-async fn read_managers(session: &Session, rows: &mut [StatusRow]) {
+async fn fill_managed_by(session: &Session, rows: &mut [StatusRow]) {
     let suggests_adopt = |row: &&mut StatusRow| {
         let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());
         run.is_some_and(|run| next_verbs(&row.workload, None, run, &row.holder).contains(&"adopt"))

@@ -49,15 +49,15 @@ fn format_change(format: &OutputFormat, workload: &WorkloadRef, document: Docume
 /// One document for each change.
 async fn watch_as_documents(session: &Session, workload: WorkloadView) -> CommandResult {
     let context = session.connection.context.as_deref();
-    let mut printed = None;
+    let mut last_digest = None;
     let mut print_error = None;
     let mut show = |status: &Status, now: Timestamp, _: Option<&WorkloadView>| {
         let view = StatusView { context, explicit_context: None, status, now };
         let mut compared = json::json(&view);
         // A lease renewal is not a change.
         compared.fields["holder"]["renewedAt"] = Value::Null;
-        let compared = Sha256::digest(compared.to_compact_json());
-        if printed.replace(compared) != Some(compared) {
+        let digest = Sha256::digest(compared.to_compact_json());
+        if last_digest.replace(digest) != Some(digest) {
             let text = format_change(&session.output.output, &status.workload, json::json(&view));
             if let Err(error) = text.and_then(|text| print(&text)) {
                 print_error = Some(error);
@@ -107,7 +107,7 @@ async fn watch_as_events(session: &Session, workload: WorkloadView) -> CommandRe
 fn screen(session: &Session) -> Screen {
     let mut mode = session.mode();
     let mut streams = Streams { stdout: Box::new(std::io::stdout()), watching: true, ..session.streams() };
-    if mode.progress == Progress::Plain || !std::io::stdout().is_terminal() && mode.progress == Progress::Live {
+    if mode.progress == Progress::Plain || (mode.progress == Progress::Live && !std::io::stdout().is_terminal()) {
         mode.progress = Progress::Plain;
         streams.stderr = Box::new(std::io::stdout());
     }
@@ -132,9 +132,9 @@ pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> Co
             let value = list::item(row);
             printed.insert(row.workload.clone(), value.clone()) != Some(value)
         });
-        super::read_managers(session, &mut records).await;
+        super::fill_managed_by(session, &mut records).await;
         if !records.is_empty() {
-            print(&rows(session, &records, all_namespaces, needs_header)?)?;
+            print(&format_rows(session, &records, all_namespaces, needs_header)?)?;
         } else if is_first_list {
             let none_recorded = super::none_recorded(session, all_namespaces);
             write_stderr(&format!("{none_recorded}; waiting for one (Ctrl-C to stop)\n"));
@@ -147,7 +147,7 @@ pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> Co
     }
 }
 
-fn rows(
+fn format_rows(
     session: &Session,
     records: &[list::StatusRow],
     all_namespaces: bool,

@@ -51,8 +51,8 @@ pub(crate) async fn confirm_takeover(
     Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
 }
 
-/// Prompts on another thread. If an earlier run of this process has installed signal handlers, Ctrl-C does not end a
-/// blocking read.
+/// Prompts on another thread, because Ctrl-C does not end a blocking read once an earlier run in this process has
+/// installed signal handlers.
 async fn confirm_interruptibly(prompt: Prompt) -> CommandResult<bool> {
     let mut signals = Signals::listen()?;
     tokio::select! {

@@ -56,8 +56,8 @@ fn escaped_json(value: &Document<'_>) -> String {
 pub(crate) fn yaml(value: &Document<'_>) -> CommandResult<String> {
     let text = serde_saphyr::to_string(value).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     // If the YAML contains control characters, print escaped JSON, which is also valid YAML.
-    let plain = text.lines().all(|line| sanitize(line) == line);
-    Ok(if plain { text } else { escaped_json(value) })
+    let is_printable = text.lines().all(|line| sanitize(line) == line);
+    Ok(if is_printable { text } else { escaped_json(value) })
 }
 
 /// The writer for a run's summary. Lines are wrapped only on a terminal.

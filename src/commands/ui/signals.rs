@@ -8,6 +8,10 @@ use super::screen::Screen;
 use crate::commands::session::write_stderr;
 use crate::render::term::text::sanitize;
 
+const SIGHUP: i32 = 1;
+pub(crate) const SIGINT: i32 = 2;
+const SIGTERM: i32 = 15;
+
 pub(crate) const STOPPING_NOTICE: &str = "stopping after the requests in flight; a second signal stops at once";
 
 /// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits.
@@ -45,7 +49,7 @@ fn finish_and_exit<E: 'static>(screen: &Screen<E>, signal: i32, exit_message: &s
 /// Prints a message and exits with 128 plus the signal number. SIGHUP counts as SIGTERM.
 pub(crate) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
     write_stderr(&format!("{}\n", sanitize(exit_message)));
-    std::process::exit(128 + if signal == 1 { 15 } else { signal })
+    std::process::exit(128 + if signal == SIGHUP { SIGTERM } else { signal })
 }
 
 /// Signals within this interval count as one, because `timeout` signals both the process and its group.
@@ -99,9 +103,9 @@ impl SignalSource {
 
     async fn next(&mut self) -> i32 {
         tokio::select! {
-            _ = self.interrupt.recv() => 2,
-            _ = self.terminate.recv() => 15,
-            _ = self.hangup.recv() => 1,
+            _ = self.interrupt.recv() => SIGINT,
+            _ = self.terminate.recv() => SIGTERM,
+            _ = self.hangup.recv() => SIGHUP,
         }
     }
 }
@@ -117,7 +121,7 @@ impl SignalSource {
 
     async fn next(&mut self) -> i32 {
         let _ = tokio::signal::ctrl_c().await;
-        2
+        SIGINT
     }
 }
 

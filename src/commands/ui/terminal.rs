@@ -70,9 +70,9 @@ mod tests {
 
     /// An emulated terminal that the view and a plugin both write to.
     #[derive(Clone)]
-    struct Screen(Arc<Mutex<vt100::Parser>>);
+    struct FakeTerminal(Arc<Mutex<vt100::Parser>>);
 
-    impl Write for Screen {
+    impl Write for FakeTerminal {
         fn write(&mut self, text: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().process(text);
             Ok(text.len())
@@ -83,7 +83,7 @@ mod tests {
         }
     }
 
-    impl Screen {
+    impl FakeTerminal {
         fn text(&self) -> String {
             self.0.lock().unwrap().screen().contents()
         }
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_view_is_suspended_for_a_prompt_and_redrawn_below_it() {
-        let mut screen = Screen(Arc::new(Mutex::new(vt100::Parser::new(10, 80, 0))));
+        let mut screen = FakeTerminal(Arc::new(Mutex::new(vt100::Parser::new(10, 80, 0))));
         let terminal = Terminal::with_writer(Box::new(screen.clone()));
         let mut live = Live::new(Sink::new(Box::new(terminal.clone())), Box::new(|| Some((80, 10))), false);
         let mut now = jiff::Timestamp::UNIX_EPOCH;

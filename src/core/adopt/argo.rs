@@ -61,7 +61,7 @@ pub(super) fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String
 }
 
 /// Why the controller would not recognize the stable ReplicaSet by its template, worded to follow the workload's name.
-pub(super) fn mismatch(snapshot: &WorkloadSnapshot, adoption: &Adoption) -> Option<String> {
+pub(super) fn template_mismatch(snapshot: &WorkloadSnapshot, adoption: &Adoption) -> Option<String> {
     let stable = replica_set_in_status(snapshot, "stableRS")?;
     let mut live = without_resources(&stable.0["spec"]["template"], &adoption.desired);
     let ephemeral = stable.meta("annotations")[EPHEMERAL_METADATA].as_str();
@@ -105,8 +105,9 @@ fn edit_stable_replica_set(
     let count = collision_count(snapshot);
     // Undoing an unfinished edit makes the label correct again.
     let is_restored = adoption.is_undo && min_collision_count(stable).is_some_and(|needed| needed > count);
+    let min_count = if is_restored { count } else { count + 1 };
     let mut annotations = stable.meta("annotations").clone();
-    annotations[MIN_COLLISION_COUNT] = (count + i64::from(!is_restored)).to_string().into();
+    annotations[MIN_COLLISION_COUNT] = min_count.to_string().into();
     let annotate = json!({"op": "add", "path": "/metadata/annotations", "value": annotations});
     copy_resources(stable, template, &adoption.desired, Some(annotate))
 }

@@ -66,7 +66,7 @@ fn prune(name: &str, value: &mut Value) {
     }
 }
 
-/// Whether Go omits the field. Pointer fields keep their zero value: `runAsUser: 0` and `emptyDir: {}` are significant.
+/// Whether Go omits the field. Pointer fields keep their zero value, such as `runAsUser: 0` or `securityContext: {}`.
 fn is_zero(key: &str, value: &Value) -> bool {
     const FLAGS: [&str; 7] = ["readOnly", "hostNetwork", "hostPID", "hostIPC", "stdin", "stdinOnce", "tty"];
     const COUNTS: [&str; 6] =

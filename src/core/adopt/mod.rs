@@ -122,8 +122,9 @@ impl Adoption {
             TemplateResources::of(response).is_some_and(|template| template.has_equivalent_blocks(&self.desired));
         match write {
             AdoptionWrite::Workload(_) => {
-                !(has_values || self.manifest_deadline.is_some())
-                    || !self.is_otherwise_unchanged(snapshot.kind, response)
+                // If another tool applies the manifest, the write only holds the workload.
+                let writes_values = self.manifest_deadline.is_none();
+                (writes_values && !has_values) || !self.is_otherwise_unchanged(snapshot.kind, response)
             }
             AdoptionWrite::ReplicaSet { name, .. } => {
                 let rest = |set: &Value| snapshot::without_resources(&set["spec"]["template"], &self.desired);

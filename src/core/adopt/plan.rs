@@ -92,7 +92,7 @@ fn plan_change(
         manifest_deadline,
         is_undo: false,
     };
-    match argo::mismatch(snapshot, &adoption).or_else(|| stalled_partition(snapshot)) {
+    match argo::template_mismatch(snapshot, &adoption).or_else(|| stalled_partition(snapshot)) {
         Some(reason) => AdoptionPlan::Refused(reason),
         None => AdoptionPlan::Adoption(Box::new(adoption)),
     }
@@ -114,7 +114,7 @@ fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
 /// from that revision, so they would get the old values.
 fn stalled_partition(snapshot: &WorkloadSnapshot) -> Option<String> {
     let has_partition = snapshot.partition().is_some_and(|partition| partition > 0);
-    (has_partition && !snapshot.is_complete()).then(|| {
+    (has_partition && !snapshot.has_all_pods_ready()).then(|| {
         "has a partition and pods that are missing, not ready or terminating: wait until all are ready".to_owned()
     })
 }

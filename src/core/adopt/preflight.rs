@@ -44,9 +44,9 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
     let (target, revision) = (started.target.clone(), started.revision.clone());
     let is_persisted = *outcome == RunOutcome::Persisted;
     let values = with_earlier_values(&target, &run.distinct_baselines(), &record.values_left_on_pods());
-    let validated = AdoptableValues { target, values, revision, run: number, is_persisted, new_run: None };
+    let adoptable = AdoptableValues { target, values, revision, run: number, is_persisted, new_run: None };
     if outcome.is_validated() {
-        return Ok(validated);
+        return Ok(adoptable);
     }
     let restored = matches!(outcome, RunOutcome::RolledBack { .. }).then(|| restored_values(run, record)).flatten();
     if let Some(values) = &restored
@@ -74,7 +74,7 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         has_pod_level_resources: false,
         ..started.clone()
     };
-    Ok(AdoptableValues { values: target.clone(), target, revision, new_run: Some(Box::new(start)), ..validated })
+    Ok(AdoptableValues { values: target.clone(), target, revision, new_run: Some(Box::new(start)), ..adoptable })
 }
 
 /// The values that a rollback restored, for the keys that this run or earlier ones changed. `None` if the pods differ.
@@ -98,21 +98,21 @@ pub(crate) fn is_created_since(record: &Record, pod: &PodView) -> bool {
 pub(crate) fn check_pods(
     plan: &Plan,
     workload: &WorkloadRef,
-    validated: &AdoptableValues,
+    adoptable: &AdoptableValues,
     is_new: impl Fn(&PodUid) -> bool,
 ) -> Result<usize, PreflightError> {
     let outdated = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.is_pending);
     // Only the run's own values can be applied as part of it, not those of earlier runs.
     let is_resizable = |(pod, eligible): &(&PodPlan, &Eligible)| {
-        is_new(&pod.uid) && !eligible.is_pending && validated.values == validated.target
+        is_new(&pod.uid) && !eligible.is_pending && adoptable.values == adoptable.target
     };
-    let (new, outdated): (Vec<_>, Vec<_>) = outdated.partition(is_resizable);
+    let (resizable, blocking): (Vec<_>, Vec<_>) = outdated.partition(is_resizable);
     let ineligible = plan.ineligible().map(|(pod, reason)| (pod, Some(reason)));
-    let mut lacking = outdated.iter().map(|(pod, _)| (*pod, None)).chain(ineligible);
-    let Some((pod, reason)) = lacking.next() else { return Ok(new.len()) };
+    let mut lacking = blocking.iter().map(|(pod, _)| (*pod, None)).chain(ineligible);
+    let Some((pod, reason)) = lacking.next() else { return Ok(resizable.len()) };
     Err(PreflightError::Adoption(AdoptionError::PodsLackValues {
         workload: workload.clone(),
-        values: validated.values.clone(),
+        values: adoptable.values.clone(),
         pod: pod.name.clone(),
         reason: reason.cloned().map(Box::new),
         count: 1 + lacking.count(),

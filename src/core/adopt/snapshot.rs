@@ -18,7 +18,7 @@ pub(super) const HOLD_PARTITION: i64 = i32::MAX as i64;
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// The label that the Deployment controller adds to a ReplicaSet's template.
-const HASH: &str = "pod-template-hash";
+const POD_TEMPLATE_HASH: &str = "pod-template-hash";
 
 /// A workload and everything that determines whether its pods are replaced.
 #[derive(Clone, Debug)]
@@ -61,16 +61,16 @@ impl WorkloadSnapshot {
     /// Whether the controller counts every pod as updated. Its cache may lag, so releasing the workload before then
     /// would replace the pods.
     pub(super) fn are_pods_updated(&self) -> bool {
-        let number = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
+        let status_count = |field: &str| self.workload["status"][field].as_i64().unwrap_or(0);
         let (updated, total) = self.kind.pod_count_fields();
         // A terminating pod counts in the total of a StatefulSet or DaemonSet, but never as updated.
         let covers_live_pods = !self.kind.has_replica_sets()
-            && usize::try_from(number(updated)).is_ok_and(|count| count >= self.pods.len());
-        self.is_observed() && (number(updated) == number(total) || covers_live_pods)
+            && usize::try_from(status_count(updated)).is_ok_and(|count| count >= self.pods.len());
+        self.is_observed() && (status_count(updated) == status_count(total) || covers_live_pods)
     }
 
     /// Whether a StatefulSet has exactly its desired pods, all ready. Only then does its `currentRevision` advance.
-    pub(super) fn is_complete(&self) -> bool {
+    pub(super) fn has_all_pods_ready(&self) -> bool {
         let desired = self.workload["spec"]["replicas"].as_u64().unwrap_or(1);
         self.workload["status"]["replicas"].as_u64().unwrap_or(0) == desired
             && self.pods.len() as u64 == desired
@@ -209,7 +209,7 @@ fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
 pub(super) fn without_resources(template: &Value, changed: &ResourceBlocks) -> Value {
     let mut rest = template.clone();
     if let Some(labels) = rest.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
-        labels.remove(HASH);
+        labels.remove(POD_TEMPLATE_HASH);
     }
     for list in ["/spec/containers", "/spec/initContainers"] {
         for container in rest.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {

@@ -85,11 +85,11 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
         (Some(_), false) if *snapshot.strategy() != adoption.strategy => {
             AdoptionStep::NormalRollout("its update strategy was changed".to_owned())
         }
-        (Some(_), false) => AdoptionStep::Write(vec![patch(snapshot, vec![hold(snapshot)])]),
+        (Some(_), false) => AdoptionStep::Write(vec![patch_workload(snapshot, vec![hold_operation(snapshot)])]),
         (None, is_held) => {
-            let hold_operation = (!is_held).then(|| hold(snapshot));
-            let operations = hold_operation.into_iter().chain(resource_operations(&template, &adoption.desired));
-            AdoptionStep::Write(vec![patch(snapshot, operations.collect())])
+            let hold = (!is_held).then(|| hold_operation(snapshot));
+            let operations = hold.into_iter().chain(resource_operations(&template, &adoption.desired));
+            AdoptionStep::Write(vec![patch_workload(snapshot, operations.collect())])
         }
     }
 }
@@ -120,7 +120,7 @@ pub(crate) fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Opti
         } else {
             json!({"op": "add", "path": "/spec/updateStrategy", "value": snapshot.strategy_without_hold(adoption)})
         };
-        patch(snapshot, vec![operation])
+        patch_workload(snapshot, vec![operation])
     })
 }
 
@@ -179,7 +179,7 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
     if snapshot.are_pods_updated() { finish(adoption, snapshot) } else { AdoptionStep::Wait(AdoptionWait::Controller) }
 }
 
-/// Copies the template's resources to a ReplicaSet. `extra_operation` is one more operation for the same patch.
+/// Copies the template's resources to a ReplicaSet.
 pub(super) fn copy_resources(
     set: &ReplicaSet,
     template: &TemplateResources,
@@ -221,7 +221,7 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
     let status = &snapshot.workload["status"];
     let uses_current_revision = snapshot.kind == WorkloadKind::StatefulSet && snapshot.strategy()["type"] != "OnDelete";
     let is_behind =
-        uses_current_revision && status["currentRevision"] != status["updateRevision"] && snapshot.is_complete();
+        uses_current_revision && status["currentRevision"] != status["updateRevision"] && snapshot.has_all_pods_ready();
     if snapshot.is_held() && (is_behind || !snapshot.are_pods_updated()) {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
@@ -236,7 +236,7 @@ fn relabel(pod: &PodView, hash: &str) -> AdoptionWrite {
     AdoptionWrite::Pod { name: pod.name.to_string(), patch: operations }
 }
 
-fn hold(snapshot: &WorkloadSnapshot) -> Value {
+fn hold_operation(snapshot: &WorkloadSnapshot) -> Value {
     let value = match snapshot.kind {
         WorkloadKind::Deployment | WorkloadKind::Rollout => {
             return json!({"op": "add", "path": "/spec/paused", "value": true});
@@ -262,7 +262,7 @@ fn resource_operations<'a>(
     })
 }
 
-fn patch(snapshot: &WorkloadSnapshot, operations: Vec<Value>) -> AdoptionWrite {
+fn patch_workload(snapshot: &WorkloadSnapshot, operations: Vec<Value>) -> AdoptionWrite {
     AdoptionWrite::Workload(with_resource_version(snapshot.resource_version(), operations))
 }
 

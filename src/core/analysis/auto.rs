@@ -79,7 +79,7 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
 pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Result<Selection, String> {
     let mut evaluators = policy.evaluators.iter().filter(|spec| spec.name != NAME).cloned().collect::<Vec<_>>();
     let mut names = evaluators.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let (mut gaps, mut has_unchecked_limit) = (Vec::<(String, String)>::new(), false);
+    let (mut unchecked, mut has_unchecked_limit) = (Vec::<(String, String)>::new(), false);
     for (Candidate { spec, checks, covers }, availability) in results {
         match availability {
             // An evaluator for a limit that the run adds applies once the pods are resized.
@@ -91,18 +91,19 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
             }
             Availability::Unavailable(reason) => {
                 has_unchecked_limit |= covers.is_some_and(ResourceKey::is_limit);
-                match gaps.iter_mut().find(|(_, other)| *other == reason) {
+                match unchecked.iter_mut().find(|(_, other)| *other == reason) {
                     Some((subjects, _)) => subjects.extend([" or ", checks]),
-                    None => gaps.push((checks.to_owned(), reason)),
+                    None => unchecked.push((checks.to_owned(), reason)),
                 }
             }
         }
     }
-    let warnings = gaps.iter().map(|(subjects, reason)| format!("cannot check {subjects}: {reason}"));
+    let warnings = unchecked.iter().map(|(subjects, reason)| format!("cannot check {subjects}: {reason}"));
     let warnings = warnings.collect::<Vec<_>>();
     let selected = |name: &str| evaluators.iter().any(|spec| spec.name == name);
-    if evaluators.iter().all(|spec| spec.name == restarts::NAME) || has_unchecked_limit && !selected(requests::LATENCY)
-    {
+    let has_no_metrics = evaluators.iter().all(|spec| spec.name == restarts::NAME);
+    // Latency can stand in for the missing metric of a lowered limit.
+    if has_no_metrics || (has_unchecked_limit && !selected(requests::LATENCY)) {
         return Err(format!("--analyze auto found no usable metrics for this change; {}", warnings.join("; ")));
     }
     let source = policy.http_metrics.as_ref().and_then(HttpSource::from_stored);

@@ -42,7 +42,6 @@ pub enum Fails {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct JudgedPod<'a> {
     pub sample: &'a PodSample,
-    /// The pod's baseline.
     pub baseline: Option<&'a SampleValue>,
     /// The pod fails above this cutoff.
     pub cutoff: Decimal,
@@ -73,8 +72,7 @@ pub(crate) struct Comparison<'a> {
     /// Canary pods that are expected to have a value.
     pub judged: Vec<JudgedPod<'a>>,
     baselines: BTreeMap<&'a PodUid, &'a SampleValue>,
-    /// The mean of all baselines.
-    typical_baseline: Option<Decimal>,
+    mean_baseline: Option<Decimal>,
     /// The most OOM kills in a control pod during the run.
     control_oom_kills: u64,
 }
@@ -85,13 +83,12 @@ impl<'a> Comparison<'a> {
         let baselines = baselines.collect::<BTreeMap<_, _>>();
         let control =
             if rules.margin.is_some() { ControlStats::of(samples, &baselines) } else { ControlStats::default() };
-        let typical_baseline = Decimal::mean(baselines.values().map(|baseline| baseline.value));
+        let mean_baseline = Decimal::mean(baselines.values().map(|baseline| baseline.value));
         let control_pods = samples.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
         let kills = control_pods
             .filter_map(|sample| OomKills::since(baselines.get(&sample.uid).copied(), sample.state.measured()?));
         let control_oom_kills = kills.map(|kills| kills.count).max().unwrap_or(0);
-        let mut comparison =
-            Self { rules, control, judged: Vec::new(), baselines, typical_baseline, control_oom_kills };
+        let mut comparison = Self { rules, control, judged: Vec::new(), baselines, mean_baseline, control_oom_kills };
         comparison.judged = samples
             .current
             .iter()
@@ -112,6 +109,7 @@ impl<'a> Comparison<'a> {
             (Some(now), _) if self.is_saturated(baseline_value) => {
                 return self.judge_by_usage(sample, now, baseline, cutoff);
             }
+            // The excess is within the sampling error.
             (Some(now), _) if now.value > cutoff && sample.at_least.is_some_and(|bound| bound <= cutoff) => {
                 Fails::Perhaps
             }
@@ -145,9 +143,9 @@ impl<'a> Comparison<'a> {
         let above_baseline = match (baseline, self.control.mean, self.control.drift) {
             (Some(baseline), Some(_), Some(drift)) => Some(above(baseline.plus(drift))),
             // With a scaled margin, the threshold may be below the workload's usual value. So the mean of all baselines
-            // is the minimum, which also covers a pod without a baseline.
+            // is the minimum, which also covers a pod without a baseline. With no control group, the margin is doubled.
             (_, None, _) if relative_margin.or(min_margin).is_some() => {
-                baseline.max(self.typical_baseline).map(|baseline| above(baseline).plus(margin_over(baseline)))
+                baseline.max(self.mean_baseline).map(|baseline| above(baseline).plus(margin_over(baseline)))
             }
             (Some(baseline), None, _) => Some(baseline.plus(MARGIN_WITHOUT_CONTROL.max(margin))),
             (None, _, _) | (Some(_), Some(_), None) => None,

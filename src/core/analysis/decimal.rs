@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-const ONE: i64 = 1_000_000;
+const SCALE: i64 = 1_000_000;
 
 /// A number in millionths. The range of 9.2e12 covers memory sizes in bytes and every ratio.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -18,27 +18,26 @@ pub struct DecimalError(String);
 
 impl Decimal {
     pub const ZERO: Self = Self(0);
-    pub(crate) const ONE: Self = Self(ONE);
+    pub(crate) const ONE: Self = Self(SCALE);
     pub const MAX: Self = Self(i64::MAX);
 
-    /// `millionths / 1 000 000`.
     pub(crate) const fn millionths(millionths: i64) -> Self {
         Self(millionths)
     }
 
     /// Hundredths: `Decimal::percent(25)` is 0.25.
     pub const fn percent(percent: u32) -> Self {
-        Self(percent as i64 * (ONE / 100))
+        Self(percent as i64 * (SCALE / 100))
     }
 
     pub(crate) fn from_integer(n: u64) -> Self {
-        Self(i64::try_from(n).unwrap_or(i64::MAX).saturating_mul(ONE))
+        Self(i64::try_from(n).unwrap_or(i64::MAX).saturating_mul(SCALE))
     }
 
     /// `n / d`, rounded to the nearest millionth; `None` for `d = 0`.
     pub fn ratio(n: u64, d: u64) -> Option<Self> {
         let (n, d) = (u128::from(n), u128::from(d));
-        let scaled = (n * u128::from(ONE.unsigned_abs()) + d / 2).checked_div(d)?;
+        let scaled = (n * u128::from(SCALE.unsigned_abs()) + d / 2).checked_div(d)?;
         Some(Self(i64::try_from(scaled).unwrap_or(i64::MAX)))
     }
 
@@ -60,7 +59,7 @@ impl Decimal {
     /// The product, rounded towards zero.
     #[must_use]
     pub fn times(self, other: Self) -> Self {
-        let product = i128::from(self.0) * i128::from(other.0) / i128::from(ONE);
+        let product = i128::from(self.0) * i128::from(other.0) / i128::from(SCALE);
         Self(i64::try_from(product).unwrap_or(if product < 0 { i64::MIN } else { i64::MAX }))
     }
 
@@ -108,7 +107,7 @@ impl FromStr for Decimal {
 
     fn from_str(text: &str) -> Result<Self, DecimalError> {
         let invalid = || DecimalError(text.to_owned());
-        let (number, scale) = text.strip_suffix('%').map_or((text, ONE), |number| (number, ONE / 100));
+        let (number, scale) = text.strip_suffix('%').map_or((text, SCALE), |number| (number, SCALE / 100));
         let (negative, digits) = number.strip_prefix('-').map_or((false, number), |rest| (true, rest));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         let is_digits = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
@@ -134,7 +133,11 @@ impl FromStr for Decimal {
 impl Serialize for Decimal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         // A JSON number is easier to consume than a string, and f64 keeps six decimals at these magnitudes.
-        if self.0 % ONE == 0 { serializer.serialize_i64(self.0 / ONE) } else { serializer.serialize_f64(self.to_f64()) }
+        if self.0 % SCALE == 0 {
+            serializer.serialize_i64(self.0 / SCALE)
+        } else {
+            serializer.serialize_f64(self.to_f64())
+        }
     }
 }
 
@@ -161,7 +164,7 @@ impl<'de> Deserialize<'de> for Decimal {
             }
 
             fn visit_i64<E: serde::de::Error>(self, value: i64) -> Result<Decimal, E> {
-                value.checked_mul(ONE).map(Decimal).ok_or_else(|| E::custom(DecimalError(value.to_string())))
+                value.checked_mul(SCALE).map(Decimal).ok_or_else(|| E::custom(DecimalError(value.to_string())))
             }
         }
         deserializer.deserialize_any(Visitor)

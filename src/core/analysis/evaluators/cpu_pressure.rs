@@ -49,8 +49,8 @@ impl Evaluator for CpuPressure {
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         index.sample_containers(pod, |container, series| {
             let waiting = &series.counter(WAITING, container, window)?.summary;
-            let (part, whole, samples) = (waiting.thousandths(), waiting.span_ms(), waiting.samples);
-            SampleValue::ratio(part, whole, samples).ok_or(SampleState::TooFewSamples { samples })
+            let (waiting_ms, elapsed_ms, samples) = (waiting.thousandths(), waiting.span_ms(), waiting.samples);
+            SampleValue::ratio(waiting_ms, elapsed_ms, samples).ok_or(SampleState::TooFewSamples { samples })
         })
     }
 }

@@ -20,8 +20,8 @@ const USAGE: &str = "container_cpu_usage_seconds_total";
 /// Ten seconds of work at 100 ms per period. With fewer active periods, a single burst dominates the ratio.
 const MIN_PERIODS: u64 = 100;
 
-/// Millicores. Above this usage, period counters that do not advance are stale; otherwise the container is idle.
-const IDLE_USAGE: u64 = 5;
+/// Above this usage, period counters that do not advance are stale; otherwise the container is idle.
+const MAX_IDLE_MILLICORES: u64 = 5;
 
 struct CpuThrottling {
     rules: EvaluatorRules,
@@ -79,20 +79,20 @@ fn throttled_share(
     let throttled = series.paired_metric(THROTTLED, periods).ok_or(SampleState::NoNumerator)?;
     let usage = series.paired_metric(USAGE, periods);
     let usage = usage.and_then(|usage| (usage.summary.thousandths() * 1000).checked_div(usage.summary.span_ms()));
-    let (whole, part) = (periods.summary.count(), throttled.summary.count());
+    let (period_count, throttled_count) = (periods.summary.count(), throttled.summary.count());
     // The state for counters that did not advance for most of the window.
     let stale = SampleState::Stale { seconds: window.lookback.as_secs() };
-    if whole < MIN_PERIODS {
-        return Err(match (part, whole, usage) {
-            (0, 0, Some(usage)) if usage > IDLE_USAGE => stale,
+    if period_count < MIN_PERIODS {
+        return Err(match (throttled_count, period_count, usage) {
+            (0, 0, Some(usage)) if usage > MAX_IDLE_MILLICORES => stale,
             (0, ..) => SampleState::Idle,
-            _ => SampleState::TooFewPeriods { periods: whole },
+            _ => SampleState::TooFewPeriods { periods: period_count },
         });
     }
     if periods.summary.refreshes < MIN_REFRESHES {
         return Err(stale);
     }
-    let value = SampleValue::ratio(part, whole, periods.summary.samples)
-        .ok_or(SampleState::TooFewPeriods { periods: whole })?;
+    let value = SampleValue::ratio(throttled_count, period_count, periods.summary.samples)
+        .ok_or(SampleState::TooFewPeriods { periods: period_count })?;
     Ok(SampleValue { usage, limit, ..value })
 }
