@@ -130,15 +130,15 @@ impl ControlIntent {
         if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
             return Err(ControlError::RunChanged { confirmed: self.run, current: run.started.run, by: run.by.clone() });
         }
-        let (run, latest) = self.action.select(record, self.skipped_step.is_some())?;
-        match self.approved_step.zip(latest.approved_step) {
+        let (run, rechecked) = self.action.select(record, self.skipped_step.is_some())?;
+        match self.approved_step.zip(rechecked.approved_step) {
             Some((confirmed, step)) if confirmed == step => {
                 return Ok(vec![Entry::Approved { step, by: by.to_owned() }]);
             }
             Some((confirmed, current)) => return Err(ControlError::StepChanged { run: self.run, confirmed, current }),
             None => {}
         }
-        match self.skipped_step.zip(latest.skipped_step) {
+        match self.skipped_step.zip(rechecked.skipped_step) {
             Some((confirmed, step)) if confirmed == step => Ok(vec![Entry::Passed { step }]),
             Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
             // The state machine only continues active runs, so a rollback reopens a finished one.

@@ -25,11 +25,11 @@ impl Histogram {
         if cumulative.len() < 2 || cumulative.last()?.0.is_finite() {
             return None;
         }
-        let (mut lower, mut below) = (0.0, 0.0_f64);
+        let (mut lower, mut previous_total) = (0.0, 0.0_f64);
         let buckets = cumulative.into_iter().map(|(upper, total)| {
             // `increase` extrapolates each bucket separately, so the counts may not be monotonic.
-            let bucket = Bucket { lower, upper, count: (total - below).max(0.0) };
-            (lower, below) = (upper, below.max(total));
+            let bucket = Bucket { lower, upper, count: (total - previous_total).max(0.0) };
+            (lower, previous_total) = (upper, previous_total.max(total));
             bucket
         });
         Some(Self { buckets: buckets.collect(), sum })
@@ -42,10 +42,10 @@ impl Histogram {
     /// The value below which this share of the observations lies; `None` if there are none.
     pub(crate) fn quantile(&self, share: f64) -> Option<f64> {
         let mut rank = share.clamp(0.0, 1.0) * self.count();
-        let mut filled = self.buckets.iter().filter(|bucket| bucket.count > 0.0).peekable();
+        let mut non_empty = self.buckets.iter().filter(|bucket| bucket.count > 0.0).peekable();
         let bucket = loop {
-            let bucket = filled.next()?;
-            if rank <= bucket.count || filled.peek().is_none() {
+            let bucket = non_empty.next()?;
+            if rank <= bucket.count || non_empty.peek().is_none() {
                 break bucket;
             }
             rank -= bucket.count;

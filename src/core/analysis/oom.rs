@@ -28,7 +28,7 @@ pub struct OomKills {
 
 impl OomKills {
     /// The kills of the container with the most kills since the baseline, including kills between the resize and the
-    /// window.
+    /// window. Without a baseline, or after a counter reset, only the kills in the window count.
     pub fn since(baseline: Option<&SampleValue>, current: &SampleValue) -> Option<Self> {
         let kills = current.oom_counters.iter().map(|(container, counter)| {
             let earlier = baseline.map(|baseline| baseline.oom_counters.get(container).map_or(0, |old| old.total));
@@ -46,6 +46,7 @@ impl OomKills {
     ) -> Option<Self> {
         let kills = Self::since(baseline, current)?;
         let in_window = |value: &SampleValue| value.oom_counters.get(&kills.container).map_or(0, |c| c.in_window);
+        // Kills that also occur without the resize must more than double, with a margin for small counts.
         let is_above = |count: u64, usual: u64| usual == 0 || count > usual.saturating_mul(2).saturating_add(2);
         let is_new = is_above(in_window(current), baseline.map_or(0, in_window)) && is_above(kills.count, background);
         is_new.then_some(kills)

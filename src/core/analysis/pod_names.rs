@@ -39,7 +39,7 @@ impl PodNames {
     }
 }
 
-/// The pattern for a template hash and its trailing dash, truncated to `length` characters.
+/// The pattern for a template hash (5 to 10 characters) and its trailing dash, truncated to `length` characters.
 fn template_hash(length: usize) -> String {
     match length {
         0..=5 => format!("{RANDOM}{{{length}}}"),

@@ -67,7 +67,7 @@ pub(crate) fn preflight(
     check_skew(skew)?;
     let name = evaluator.name();
     let live_pods = expected.pods.iter().filter(|pod| !pod.gone).map(|pod| &*pod.name).collect::<BTreeSet<_>>();
-    let pods = applicable(policy, evaluator, expected);
+    let pods = applicable_pods(policy, evaluator, expected);
     let mut warnings = result.warnings.clone();
     let mut interval = Duration::ZERO;
     let is_inapplicable = pods.is_empty() && !live_pods.is_empty();
@@ -115,7 +115,12 @@ pub(crate) fn preflight(
 }
 
 /// The pods that the evaluator applies to. For example, a pod without a CPU limit has no period counter.
-fn applicable<'a>(policy: &AnalysisPolicy, evaluator: &dyn Evaluator, expected: &'a ExpectedPods) -> BTreeSet<&'a str> {
+fn applicable_pods<'a>(
+    policy: &AnalysisPolicy,
+    evaluator: &dyn Evaluator,
+    expected: &'a ExpectedPods,
+) -> BTreeSet<&'a str> {
+    // `NotApplicable` depends only on the pod, so sampling an empty result in an arbitrary window reveals it.
     let (lookback, lag) = (policy.lookback, policy.collection_lag);
     let window = Window { end: Timestamp::MAX, lookback, interval: Duration::ZERO, lag };
     let no_series = QueryResult::default();

@@ -56,7 +56,7 @@ impl<'a> UrlParts<'a> {
         Self { scheme, user, host_and_path: is_valid_port.then_some(location), query }
     }
 
-    fn host_and_path(&self) -> String {
+    fn base_url(&self) -> String {
         let location = self.host_and_path.unwrap_or("...");
         if self.scheme.is_empty() { location.to_owned() } else { format!("{}://{location}", self.scheme) }
     }
@@ -65,16 +65,16 @@ impl<'a> UrlParts<'a> {
 /// A URL for display: scheme, host and path only. Unlike `url::without_credentials`, it keeps the host if the query has
 /// an `@`, because the result also identifies the server on resume.
 pub(crate) fn display_url(url: &str) -> String {
-    UrlParts::of(url).host_and_path()
+    UrlParts::of(url).base_url()
 }
 
 /// The URL with [`REDACTED`] for its user info and for query values that may be tokens.
-fn redacted(url: &str) -> String {
+fn redact_url(url: &str) -> String {
     let parts = UrlParts::of(url);
     if parts.host_and_path.is_none() {
         return REDACTED.to_owned();
     }
-    let mut out = parts.host_and_path();
+    let mut out = parts.base_url();
     if parts.user.is_some() {
         out = out.replacen("://", &format!("://{REDACTED}@"), 1);
     }
@@ -89,6 +89,7 @@ fn redacted(url: &str) -> String {
 }
 
 fn is_non_secret(name: &str) -> bool {
+    // Drop the percent-encoded `[]` of a list parameter, such as `extra_filters[]`.
     let letters = name.replace("%5B%5D", "").replace("%5b%5d", "");
     let letters = letters.chars().filter(char::is_ascii_alphanumeric).collect::<String>().to_ascii_lowercase();
     NON_SECRET_NAMES.contains(&letters.as_str())
@@ -101,7 +102,7 @@ impl PrometheusSource {
             let value = if is_non_secret(name) || value.is_empty() { value.as_str() } else { REDACTED };
             (name.clone(), value.to_owned())
         });
-        Self { url: self.url.as_deref().map(redacted), headers: headers.collect(), ..self.clone() }
+        Self { url: self.url.as_deref().map(redact_url), headers: headers.collect(), ..self.clone() }
     }
 
     /// Every inline secret in these settings, for scrubbing output.
@@ -120,8 +121,8 @@ impl PrometheusSource {
             parts.user.into_iter().flat_map(|user| [Some(user), user.split_once(':').map(|(_, password)| password)]);
         secrets.extend(user.flatten().map(str::to_owned));
         let pairs = parts.query.into_iter().flat_map(|query| query.split('&'));
-        let secret = pairs.filter(|pair| !is_non_secret(pair.split('=').next().unwrap_or_default()));
-        secrets.extend(secret.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value).to_owned()));
+        let secret_pairs = pairs.filter(|pair| !is_non_secret(pair.split('=').next().unwrap_or_default()));
+        secrets.extend(secret_pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value).to_owned()));
         secrets.retain(|text| text.len() > 2 && text != REDACTED);
         secrets
     }

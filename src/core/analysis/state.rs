@@ -54,6 +54,7 @@ pub struct AnalysisState {
 pub struct EvaluatorState {
     /// End times of the non-overlapping failed windows since the last pass.
     pub failed: Vec<Timestamp>,
+    /// The final result; `None` while the evaluator is pending. Unrelated to the settle gate.
     pub settled: Option<EvaluatorResult>,
     /// Set if the last measurement was inconclusive or an error.
     #[serde(rename = "doubt")]
@@ -193,17 +194,16 @@ impl AnalysisState {
         now: Timestamp,
     ) -> AnalysisAction {
         let names = evaluators.iter().map(|evaluator| evaluator.name()).collect::<Vec<_>>();
-        let settled = |name: &String| self.progress.get(name).and_then(|progress| progress.settled);
-        if let Some(evaluator) = names.iter().find(|name| settled(name) == Some(EvaluatorResult::Failed)) {
+        let result = |name: &String| self.progress.get(name).and_then(|progress| progress.settled);
+        if let Some(evaluator) = names.iter().find(|name| result(name) == Some(EvaluatorResult::Failed)) {
             return AnalysisAction::Conclude(AnalysisDecision::Fail { evaluator: evaluator.clone() });
         }
-        let unsettled = names.iter().enumerate().filter(|(_, name)| settled(name).is_none()).collect::<Vec<_>>();
-        if unsettled.is_empty() {
-            let skipped =
-                names.iter().filter(|name| settled(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
+        let pending = names.iter().enumerate().filter(|(_, name)| result(name).is_none()).collect::<Vec<_>>();
+        if pending.is_empty() {
+            let skipped = names.iter().filter(|name| result(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
             return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped });
         }
-        let worst = self.worst_undecided(&unsettled);
+        let worst = self.worst_undecided(&pending);
         if let Some((name, reason @ UndecidedReason::PermanentError(_))) = worst {
             return inconclusive(policy, name, reason.to_string());
         }
@@ -224,9 +224,9 @@ impl AnalysisState {
             }
         }
         if !gate.is_open(now) {
-            return self.next_while_closed(policy, server, gate, &unsettled, now);
+            return self.next_while_closed(policy, server, gate, &pending, now);
         }
-        self.next_while_open(policy, server, &unsettled, now)
+        self.next_while_open(policy, server, &pending, now)
     }
 
     /// The next action while the gate is closed: wait, or time out if the pods never settle.
@@ -235,13 +235,13 @@ impl AnalysisState {
         policy: &AnalysisPolicy,
         server: &ServerTiming,
         gate: &SettleGate,
-        unsettled: &[(usize, &String)],
+        pending: &[(usize, &String)],
         now: Timestamp,
     ) -> AnalysisAction {
-        let deadline = self.deadline(policy, server, unsettled);
+        let deadline = self.deadline(policy, server, pending);
         let pod = gate.last.as_ref().map(|(pod, _)| pod.clone());
         if now >= deadline {
-            let name = unsettled.first().map_or("", |(_, name)| name);
+            let name = pending.first().map_or("", |(_, name)| name);
             let pod = pod.unwrap_or_default();
             let why = format!("timed out waiting for pod {pod} to settle: it must stay at target, running and ready");
             return inconclusive(policy, name, why);
@@ -254,12 +254,12 @@ impl AnalysisState {
         &self,
         policy: &AnalysisPolicy,
         server: &ServerTiming,
-        unsettled: &[(usize, &String)],
+        pending: &[(usize, &String)],
         now: Timestamp,
     ) -> AnalysisAction {
         let mut due = Vec::new();
         let mut earliest: Option<(Timestamp, AnalysisWait)> = None;
-        for (index, name) in unsettled {
+        for (index, name) in pending {
             let (at, why) = self.due(policy, server, name);
             if now >= at {
                 due.push(*index);
@@ -267,11 +267,11 @@ impl AnalysisState {
                 earliest = Some((at, why));
             }
         }
-        let deadline = self.deadline(policy, server, unsettled);
+        let deadline = self.deadline(policy, server, pending);
         let has_measured = self.last_at.is_some() && self.open_since.is_some();
         if has_measured
             && now >= deadline
-            && let Some((name, reason)) = self.worst_undecided(unsettled)
+            && let Some((name, reason)) = self.worst_undecided(pending)
         {
             return inconclusive(policy, name, reason.to_string());
         }
@@ -306,14 +306,15 @@ impl AnalysisState {
                 let why = reason.map(UndecidedReason::to_string).unwrap_or_default();
                 (repeat, AnalysisWait::Remeasure { evaluator: name.to_owned(), why })
             }
+            // Due at once, so the wait reason is never shown.
             (_, None) => (Timestamp::MIN, AnalysisWait::Gate { pod: None }),
         }
     }
 
     /// The deadline: the timeout counts from when the first measurement, or a confirming one, became possible.
-    fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, unsettled: &[(usize, &String)]) -> Timestamp {
+    fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, pending: &[(usize, &String)]) -> Timestamp {
         let start = self.open_since.unwrap_or_else(|| after(self.began, settle_time(policy, server)));
-        let confirmation = unsettled
+        let confirmation = pending
             .iter()
             .filter_map(|(_, name)| self.progress.get(*name)?.failed.last())
             .map(|failed| after(*failed, policy.lookback));
@@ -321,9 +322,9 @@ impl AnalysisState {
     }
 
     /// The worst problem among undecided evaluators: permanent error, then transient error, then inconclusive.
-    fn worst_undecided<'a>(&'a self, unsettled: &[(usize, &'a String)]) -> Option<(&'a String, &'a UndecidedReason)> {
+    fn worst_undecided<'a>(&'a self, pending: &[(usize, &'a String)]) -> Option<(&'a String, &'a UndecidedReason)> {
         let reasons =
-            unsettled.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.undecided.as_ref()?)));
+            pending.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.undecided.as_ref()?)));
         reasons.min_by_key(|(_, reason)| match reason {
             UndecidedReason::PermanentError(_) => 0,
             UndecidedReason::Error(_) => 1,

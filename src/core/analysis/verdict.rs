@@ -182,7 +182,7 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
     let count = i128::try_from(measured.len() + unknown.len()).unwrap_or(i128::MAX);
     let cutoff_sum = i128::from(cutoff.get_millionths()) * count;
     let sum = measured.iter().map(|value| i128::from(value.get_millionths())).sum::<i128>();
-    let total = |bound: Option<Decimal>, is_lower: bool| {
+    let sum_with_unknown = |bound: Option<Decimal>, is_lower: bool| {
         unknown.iter().try_fold(sum, |sum, pod| {
             let value = if is_lower { pod.sample.at_least.or(bound) } else { bound }?;
             Some(sum + i128::from(value.get_millionths()))
@@ -190,9 +190,11 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
     };
     let sampling_error = judged.iter().filter_map(|pod| Some(pod.sample.state.value()?.minus(pod.sample.at_least?)));
     let sampling_error = sampling_error.map(|error| i128::from(error.get_millionths())).sum::<i128>();
-    if total(comparison.rules.lower_bound, true).is_some_and(|min_sum| min_sum - sampling_error > cutoff_sum) {
+    let min_sum = sum_with_unknown(comparison.rules.lower_bound, true);
+    let max_sum = sum_with_unknown(comparison.rules.upper_bound, false);
+    if min_sum.is_some_and(|min_sum| min_sum - sampling_error > cutoff_sum) {
         comparison.result_above_cutoff()
-    } else if total(comparison.rules.upper_bound, false).is_some_and(|max_sum| max_sum <= cutoff_sum) {
+    } else if max_sum.is_some_and(|max_sum| max_sum <= cutoff_sum) {
         Fails::No
     } else {
         Fails::Perhaps
@@ -202,10 +204,10 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
 /// Judges a saturated group by its total CPU usage. An unknown pod's usage is unbounded.
 fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
     let measured = || comparison.judged.iter().filter_map(|pod| pod.sample.state.measured());
-    let limit = measured().map(|now| now.limit).sum::<Option<u64>>();
+    let limit = measured().map(|value| value.limit).sum::<Option<u64>>();
     match (comparison.canary_usage(), limit) {
         _ if unknown > 0 => Fails::Perhaps,
-        (Some((now, before)), Some(limit)) if is_capped(now, limit, before) => comparison.result_when_capped(),
+        (Some((usage, baseline)), Some(limit)) if is_capped(usage, limit, baseline) => comparison.result_when_capped(),
         (Some(_), Some(_)) => Fails::No,
         (None, _) | (_, None) => Fails::Perhaps,
     }
@@ -216,14 +218,14 @@ fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> In
     let expected = comparison.judged.len();
     let unknown = comparison.count(SampleClass::Unknown);
     // Pods that have data but no definite result: there is no control group, or the difference is not significant.
-    let uncompared = |pod: &&JudgedPod<'_>| {
+    let is_undecided = |pod: &&JudgedPod<'_>| {
         pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.cutoff))
     };
-    let uncompared = comparison.judged.iter().filter(uncompared).count();
-    if unknown == 0 || uncompared > 0 && rule.aggregation != Aggregation::Average {
+    let undecided = comparison.judged.iter().filter(is_undecided).count();
+    if unknown == 0 || (undecided > 0 && rule.aggregation != Aggregation::Average) {
         let tests_significance =
             comparison.rules.relative_margin.is_some() && comparison.result_above_cutoff() == Fails::Yes;
-        let pods = uncompared.max(1);
+        let pods = undecided.max(1);
         if tests_significance {
             InconclusiveReason::NotSignificant { pods }
         } else {
@@ -255,11 +257,11 @@ fn reason_to_withhold_pass(
     if known * 100 < expected * 80 {
         return too_few_requests(comparison).or(Some(InconclusiveReason::TooFewKnown { known, expected }));
     }
-    let busy = match rule.aggregation {
+    let has_load = match rule.aggregation {
         Aggregation::AnyPod | Aggregation::Average => measured >= 1,
         Aggregation::PercentageOfPods => measured * 2 >= expected,
     };
-    if comparison.rules.requires_load && !busy {
+    if comparison.rules.requires_load && !has_load {
         return Some(InconclusiveReason::NoLoad { idle, expected, busy_control: comparison.control.busy });
     }
     if partial {

@@ -9,7 +9,9 @@ use super::objects::TargetPod;
 #[serde(rename_all = "camelCase")]
 pub struct BudgetView {
     pub name: String,
+    /// `status.currentHealthy`.
     pub healthy: i64,
+    /// `status.desiredHealthy`.
     pub needed: i64,
     /// `status.disruptionsAllowed`.
     pub allowed: i64,

@@ -72,8 +72,8 @@ impl EvictionCache {
         if is_stale {
             return;
         }
-        let observed_at = pod.terminated.as_ref().map(|termination| termination_time(&pod, termination.at, now));
-        let terminated_at = known.and_then(|known| known.terminated_at).or(observed_at);
+        let reported_at = pod.terminated.as_ref().map(|termination| termination_time(&pod, termination.at, now));
+        let terminated_at = known.and_then(|known| known.terminated_at).or(reported_at);
         self.pods.insert(uid, CachedTargetPod { pod: Some(pod), terminated_at });
     }
 

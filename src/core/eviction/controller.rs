@@ -29,8 +29,8 @@ const MAX_REQUESTERS: usize = 100;
 pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
     let relevant = relevant(observation.evictions);
     let invalid = invalid_verdict(observation);
-    let is_open = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
-    if observation.is_requested() && !is_open && invalid.is_none() {
+    let is_active_or_evicted = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
+    if observation.is_requested() && !is_active_or_evicted && invalid.is_none() {
         return EvictionAction::write(Write::CreateEviction(new_metadata(target, observation)));
     }
     if !observation.requests.is_empty()
@@ -169,13 +169,14 @@ fn transition(
 
 /// `status.requesters`: current requesters by relevance, then past ones, deduplicated by name.
 fn requesters(requests: &[RequestView], existing: &[Requester]) -> Vec<Requester> {
-    let mut live = requests.iter().collect::<Vec<_>>();
-    live.sort_by_key(|request| (request.deleting, request.intent, request.created_at, request.name.clone()));
+    let mut current = requests.iter().collect::<Vec<_>>();
+    current.sort_by_key(|request| (request.deleting, request.intent, request.created_at, request.name.clone()));
     let intent = |request: &RequestView| if request.wants_eviction() { Intent::Eviction } else { Intent::Withdrawn };
-    let live = live.into_iter().map(|request| Requester { name: request.requester.clone(), intent: intent(request) });
+    let current =
+        current.into_iter().map(|request| Requester { name: request.requester.clone(), intent: intent(request) });
     let past = existing.iter().map(|old| Requester { name: old.name.clone(), intent: Intent::Withdrawn });
     let mut unique: Vec<Requester> = Vec::new();
-    for requester in live.chain(past) {
+    for requester in current.chain(past) {
         if !unique.iter().any(|known| known.name == requester.name) {
             unique.push(requester);
         }

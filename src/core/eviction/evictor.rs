@@ -13,7 +13,7 @@ use crate::core::backoff::Backoff;
 use crate::core::time::after;
 
 /// Maximum interval between heartbeats.
-const HEARTBEAT: Duration = Duration::from_mins(3);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);
 
 /// Backoff after a rejected eviction.
 const BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::from_mins(10) };
@@ -60,7 +60,7 @@ impl Evictor {
         if observation.is_terminated() {
             return report(final_message(target, observation.pod), heartbeat_at, heartbeat_at);
         }
-        let heartbeat_due = entry.heartbeat_at.map(|last| after(last, HEARTBEAT));
+        let heartbeat_due = entry.heartbeat_at.map(|last| after(last, HEARTBEAT_INTERVAL));
         if let Some(grace_period_end) = observation.pod.and_then(|pod| pod.deleting_at) {
             let message = terminating_message(target, entry);
             // Once the grace period has passed, the reported time no longer changes.

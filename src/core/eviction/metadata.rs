@@ -32,6 +32,7 @@ pub(crate) fn updated_metadata(
     let is_requester = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());
     let stale = eviction.labels.iter().any(|(key, value)| is_requester(value) && labels.get(key) != Some(value));
     let missing = labels.iter().any(|(key, value)| eviction.labels.get(key) != Some(value));
+    // `owners` only adds, so an equal length means no change.
     if !stale && !missing && owners.len() == eviction.owners.len() {
         return None;
     }
@@ -74,10 +75,10 @@ fn next_name(pod: &str, cache: &EvictionCache) -> Box<str> {
         let full_name = format!("pod-{number}-{pod}");
         full_name[..full_name.len().min(MAX_NAME_LEN)].trim_end_matches(['-', '.']).to_owned()
     };
-    let number = |existing: &str| {
+    let number_in = |existing: &str| {
         let number = existing.strip_prefix("pod-")?.split('-').next()?.parse::<u64>().ok()?;
         (name(number) == existing).then_some(number)
     };
-    let last = cache.evictions().filter_map(|eviction| number(&eviction.name)).max().unwrap_or(0);
+    let last = cache.evictions().filter_map(|eviction| number_in(&eviction.name)).max().unwrap_or(0);
     name(last + 1).into()
 }

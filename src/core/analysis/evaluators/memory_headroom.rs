@@ -63,6 +63,7 @@ impl Evaluator for MemoryHeadroom {
         let mut sample = index.sample_containers(pod, |container, series| {
             let limit = container.memory_limit.ok_or(SampleState::NotApplicable)?;
             let working_set = &series.gauge(WORKING_SET, container, window)?.summary;
+            // The kill counter is otherwise optional, but if present it must be usable.
             if self.checks_only_kills() || series.metric(OOM_EVENTS).is_some() {
                 series.counter(OOM_EVENTS, container, window)?;
             }
@@ -94,7 +95,7 @@ impl Evaluator for MemoryHeadroom {
         let pods = || expected.in_group(if has_canaries { AnalysisGroup::Canary } else { AnalysisGroup::Control });
         let has_metric =
             |metric| pods().any(|pod| pod.containers.keys().any(|name| index.of(pod, name).metric(metric).is_some()));
-        let unchecked = (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS))
+        let no_kill_counter = (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS))
             .then(|| format!("cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series"));
         let above_request = expected.memory_requests.iter().filter_map(|(container, request)| {
             let peaks = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET));
@@ -108,6 +109,6 @@ impl Evaluator for MemoryHeadroom {
                 pods().count()
             ))
         });
-        above_request.chain(unchecked).collect()
+        above_request.chain(no_kill_counter).collect()
     }
 }

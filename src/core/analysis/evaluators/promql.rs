@@ -22,6 +22,7 @@ struct Promql {
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let mut evaluators: Vec<Box<dyn Evaluator>> = Vec::new();
     for check in &policy.promql {
+        // The threshold of `promql:N` applies only to a query without bounds of its own.
         let above = check.above.or(spec.threshold.filter(|_| check.below.is_none()));
         let thresholds =
             above.map(|threshold| (threshold, false)).into_iter().chain(check.below.map(|threshold| (threshold, true)));

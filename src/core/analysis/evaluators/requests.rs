@@ -100,6 +100,7 @@ impl RequestEvaluator {
 /// The pod's p95 latency. `None` if the buckets or the sum are missing, or if the buckets hold less than half of the
 /// counter's requests.
 fn latency_ms(source: HttpSource, pod: &ExpectedPod, index: &SeriesIndex<'_>, requests: Requests) -> Option<Estimate> {
+    // The histogram queries aggregate, so their series have no metric name. The one without `le` is the sum.
     let aggregated = || index.of_pod(&pod.name).filter(|series| series.labels.metric.is_empty());
     let sum = aggregated().find(|series| series.labels.le.is_empty())?.summary.last.value;
     let buckets = aggregated().filter_map(|series| Some((series.labels.le.parse().ok()?, series.summary.last.value)));
@@ -117,9 +118,9 @@ fn latency_ms(source: HttpSource, pod: &ExpectedPod, index: &SeriesIndex<'_>, re
 /// The error rate, and the lower bound of its Wilson score interval. A single failure is never significant.
 fn error_rate(failed: u64, total: u64) -> Estimate {
     let (failures, total) = (to_float(failed), to_float(total));
-    let squared = Z_SCORE * Z_SCORE;
-    let deviation = (failures * (total - failures) / total + squared / 4.0).sqrt();
-    let bound = (failures + squared / 2.0 - Z_SCORE * deviation) / (total + squared);
+    let z_squared = Z_SCORE * Z_SCORE;
+    let deviation = (failures * (total - failures) / total + z_squared / 4.0).sqrt();
+    let bound = (failures + z_squared / 2.0 - Z_SCORE * deviation) / (total + z_squared);
     (failures / total, if failed > 1 { bound } else { 0.0 })
 }
 
