@@ -117,8 +117,7 @@ pub(crate) fn conclude(pods: &[PodResult], stopped: Option<&EvictStopReason>) ->
     };
     let exit = match (outcome, stopped) {
         (Outcome::Evicted, _) => Exit::Done,
-        (_, Some(EvictStopReason::Interrupted { signal: 2 })) => Exit::Interrupted,
-        (_, Some(EvictStopReason::Interrupted { .. })) => Exit::Terminated,
+        (_, Some(EvictStopReason::Interrupted { signal })) => Exit::from_signal(*signal),
         (_, Some(EvictStopReason::TimedOut)) => Exit::TimedOut,
         (Outcome::PartlyEvicted, _) => Exit::PartiallyDone,
         (Outcome::NotEvicted, _) => Exit::Refused,

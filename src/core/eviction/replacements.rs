@@ -69,7 +69,7 @@ pub(crate) fn warnings(
     // Pods that were replaced or changed since the run have no values to lose.
     let has_values = |started: &&RunStarted| pods.iter().any(|pod| !is_off_target(pod, &started.target));
     let Some(started) = effective_run(record).filter(has_values) else { return out };
-    let Some(new_pod) = replacement_differences(workload, record, &started.target) else { return out };
+    let Some(differences) = replacement_differences(workload, record, &started.target) else { return out };
     let consequence = match (record.active(), lease_holder.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),
         (Some(_), false) => {
@@ -84,7 +84,7 @@ pub(crate) fn warnings(
             format!("replacement pods lose the validated values of run {}. `{persist}` keeps them.", started.run)
         }
     };
-    out.push(format!("The template of {reference} has {new_pod}: {consequence}"));
+    out.push(format!("The template of {reference} has {differences}: {consequence}"));
     out
 }
 

@@ -1,4 +1,6 @@
 //! The requester's state machine for one pod, including the controller writes that kapr makes in drive mode.
+//!
+//! In drive mode, kapr also acts as the evictionrequest-controller and the imperative evictor.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -56,7 +58,7 @@ pub(crate) struct PodEviction {
     pub attempts: Option<EvictionAttempts>,
     evictor: Evictor,
     /// `Some` in drive mode: other drivers' writes from before kapr began to drive. kapr yields on any later write.
-    driving: Option<BTreeSet<Driver>>,
+    prior_drivers: Option<BTreeSet<Driver>>,
     /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
     request_uid: Option<Box<str>>,
     /// UID of the request we tried to delete. A new process may since have created another with the same name.
@@ -79,7 +81,7 @@ impl PodEviction {
             desired: DesiredEviction::Queued,
             attempts: None,
             evictor: Evictor::default(),
-            driving: None,
+            prior_drivers: None,
             request_uid: None,
             deleted_request_uid: None,
         }
@@ -101,13 +103,17 @@ impl PodEviction {
         }
     }
 
+    const fn is_driving(&self) -> bool {
+        self.prior_drivers.is_some()
+    }
+
     /// Starts acting as the controllers for this pod.
     pub(crate) fn drive(&mut self, observation: &EvictionObservation<'_>) {
-        self.driving = Some(other_drivers(observation));
+        self.prior_drivers = Some(other_drivers(observation));
     }
 
     pub(crate) fn stop_driving(&mut self) {
-        self.driving = None;
+        self.prior_drivers = None;
     }
 
     /// Withdraws the eviction, unless it is already withdrawn or finished.
@@ -140,10 +146,10 @@ impl PodEviction {
         self.attempts = EvictionAttempts::of(self.attempts.take(), observation);
         self.evictor.observe(observation);
         let mut yielded_to = None;
-        if let Some(known) = &self.driving
+        if let Some(known) = &self.prior_drivers
             && let Some(other) = other_drivers(observation).into_iter().find(|driver| !known.contains(driver))
         {
-            self.driving = None;
+            self.prior_drivers = None;
             yielded_to = Some(other.manager);
         }
         let request = observation.requests.iter().find(|request| request.name == self.request_name);
@@ -253,11 +259,11 @@ impl PodEviction {
         };
         let Some(request) = request.filter(|request| !request.deleting) else {
             // Try to cancel the active responder before the garbage collector deletes the Eviction.
-            let canceled = self.cancel(observation);
-            if canceled.write.is_none() {
+            let cancellation = self.cancel_responder(observation);
+            if cancellation.write.is_none() {
                 self.desired = DesiredEviction::Finished(outcome);
             }
-            return canceled;
+            return cancellation;
         };
         let is_evicted = observation.evictions.iter().any(|eviction| eviction.conditions.is_evicted());
         if request.intent == Intent::Eviction && !is_evicted {
@@ -266,12 +272,8 @@ impl PodEviction {
         let is_wanted_by_others = observation.is_requested();
         let is_acknowledged = request.conditions.is_final() && request.observed_generation == Some(request.generation);
         let has_started = !observation.evictions.is_empty();
-        if !is_evicted
-            && !is_wanted_by_others
-            && !is_acknowledged
-            && has_started
-            && elapsed(since, observation.now) < WITHDRAWAL_TIMEOUT
-        {
+        let awaits_cancellation = has_started && !is_evicted && !is_wanted_by_others && !is_acknowledged;
+        if awaits_cancellation && elapsed(since, observation.now) < WITHDRAWAL_TIMEOUT {
             let next = self.next_controller_write(observation);
             return next.or(|| EvictionAction::wait_until(after(since, WITHDRAWAL_TIMEOUT)));
         }
@@ -280,7 +282,7 @@ impl PodEviction {
     }
 
     /// In drive mode, cancels the active responder once no requester wants the eviction.
-    fn cancel(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
+    fn cancel_responder(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
         if observation.is_requested() {
             return EvictionAction::nothing();
         }
@@ -314,13 +316,13 @@ impl PodEviction {
 
     /// The evictionrequest-controller's next write in drive mode.
     fn next_controller_write(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
-        if self.driving.is_some() { controller::next(&self.target, observation) } else { EvictionAction::nothing() }
+        if self.is_driving() { controller::next(&self.target, observation) } else { EvictionAction::nothing() }
     }
 
     /// The next write of either controller in drive mode. The evictor goes first, because its final report saves the
     /// evictionrequest-controller an interim status update.
     fn next_driver_write(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
-        if self.driving.is_none() {
+        if !self.is_driving() {
             return EvictionAction::nothing();
         }
         self.evictor.next(&self.target, observation).or(|| controller::next(&self.target, observation))

@@ -20,7 +20,7 @@ pub(crate) struct EvictionAttempts {
     /// When the first rejection was observed.
     since: Timestamp,
     /// When the count last changed. Heartbeats do not update it.
-    last: Timestamp,
+    changed_at: Timestamp,
 }
 
 impl EvictionAttempts {
@@ -32,7 +32,8 @@ impl EvictionAttempts {
             return Some(before.clone());
         }
         let since = before.map_or(observation.now, |before| before.since);
-        Some(Self { count, message: entry.message.clone(), since, last: entry.heartbeat_at.unwrap_or(observation.now) })
+        let changed_at = entry.heartbeat_at.unwrap_or(observation.now);
+        Some(Self { count, message: entry.message.clone(), since, changed_at })
     }
 }
 
@@ -59,7 +60,8 @@ pub(crate) fn pod_event(
     let blocked = pod_eviction.attempts.as_ref().filter(|_| state == PodState::Blocked).map(|rejected| Blocked {
         attempts: rejected.count,
         since: rejected.since,
-        next_try: after(rejected.last, backoff_after(rejected.count)),
+        next_try: after(rejected.changed_at, backoff_after(rejected.count)),
+        // Strip the evictor's prefix, which ends in `(attempts=N): `.
         message: rejected.message.split_once("): ").map_or(&*rejected.message, |(_, detail)| detail).to_owned(),
         budgets: budgets.to_vec(),
         by_unhealthy_pod_policy: is_blocked_while_unhealthy(observation, budgets, last),
@@ -85,7 +87,7 @@ fn is_blocked_while_unhealthy(
     let was_blocked =
         last.and_then(|last| last.blocked.as_ref()).is_some_and(|blocked| blocked.by_unhealthy_pod_policy);
     let is_unready = observation.pod.is_some_and(|pod| !pod.ready);
-    was_blocked && !budget.always_allows_unhealthy || is_unready && budget.blocks_unhealthy()
+    (was_blocked && !budget.always_allows_unhealthy) || (is_unready && budget.blocks_unhealthy())
 }
 
 fn state(pod_eviction: &PodEviction, observation: &EvictionObservation<'_>) -> PodState {

@@ -25,8 +25,8 @@ impl SafetyChecks {
         let lacks_adopt = policy.verify_startup == Some(StartupMode::Replace) && policy.persist != Persist::Adopt;
         let unhealthy = recheck::refusal(&spec.recommendation.workload, record, &self.unhealthy);
         let unhealthy = unhealthy.filter(|_| !policy.persist.is_none() && !policy.allow_unhealthy);
-        let lacks_adopt = lacks_adopt.then_some(PreflightError::StartupCheck(StartupCheckError::ReplaceRequiresAdopt));
-        [lacks_adopt, self.startup_refusal.clone(), unhealthy].into_iter().flatten()
+        let adopt_error = lacks_adopt.then_some(PreflightError::StartupCheck(StartupCheckError::ReplaceRequiresAdopt));
+        [adopt_error, self.startup_refusal.clone(), unhealthy].into_iter().flatten()
     }
 
     pub fn notes(&self, spec: &RunSpec) -> impl Iterator<Item = String> {

@@ -63,6 +63,7 @@ pub(crate) fn of_current_run<'a>(
     now: Timestamp,
 ) -> Vec<UnhealthyPod> {
     match record.active().filter(|run| run.awaited_approval().is_some()) {
+        // A summary that ends at the run's start time makes the period begin there.
         Some(run) => unhealthy_pods(&[run.summary(run.started.run, run.at)], &run.started.target, pods, now),
         None => since_validation(record, pods, now),
     }
@@ -92,7 +93,7 @@ struct Period {
 
 impl Period {
     fn of(runs: &[RunSummary], container: &str) -> Self {
-        let changes = |run: &RunSummary, keys: &[ResourceKey]| {
+        let changes_any = |run: &RunSummary, keys: &[ResourceKey]| {
             let value = |containers: &ContainerResources, key: ResourceKey| containers.get(container)?.get(key);
             let is_changed = |key: &ResourceKey| {
                 value(&run.started.target, *key)
@@ -100,11 +101,13 @@ impl Period {
             };
             keys.iter().any(is_changed)
         };
-        let successful = || runs.iter().filter(|run| run.outcome.cause().is_none());
-        // A later run that leaves the memory limit alone does not clear an OOM kill at that limit.
-        let origin = successful().rfind(|run| changes(run, &[ResourceKey::LimitsMemory]));
-        let origin = origin.or_else(|| successful().rfind(|run| changes(run, &ResourceKey::ALL))).or(runs.first());
-        let rolled_back = runs.iter().filter(|run| run.outcome.cause().is_some() && changes(run, &ResourceKey::ALL));
+        let kept = || runs.iter().filter(|run| run.outcome.cause().is_none());
+        // The period begins with the last run that changed the container and was not rolled back. Prefer one that
+        // changed the memory limit: a later run that leaves it alone does not clear an OOM kill at that limit.
+        let origin = kept().rfind(|run| changes_any(run, &[ResourceKey::LimitsMemory]));
+        let origin = origin.or_else(|| kept().rfind(|run| changes_any(run, &ResourceKey::ALL))).or(runs.first());
+        let rolled_back =
+            runs.iter().filter(|run| run.outcome.cause().is_some() && changes_any(run, &ResourceKey::ALL));
         Self {
             since: origin.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
             except: rolled_back.map(|run| run.at.as_second()..=run.ended.as_second()).collect(),
@@ -112,7 +115,7 @@ impl Period {
     }
 
     fn contains(&self, at: Timestamp) -> bool {
-        at.as_second() >= self.since && !self.except.iter().any(|run| run.contains(&at.as_second()))
+        at.as_second() >= self.since && !self.except.iter().any(|range| range.contains(&at.as_second()))
     }
 }
 

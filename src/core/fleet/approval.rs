@@ -46,18 +46,19 @@ pub(crate) fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &
     let Stage::Ended { outcome, .. } = &run.stage else {
         return run.is_rolling_back().then_some(Incomplete::RollingBack);
     };
+    if !outcome.is_validated() {
+        return Some(Incomplete::NotValidated);
+    }
     let policy = &run.started.policy;
     let is_persisted = policy.persist.is_none() || *outcome != RunOutcome::ValidatedWithoutPersistence;
-    let pod_count = live.clone().count();
-    let beyond_last_step =
-        pod_count - policy.steps.shares().last().map_or(pod_count, |share| share.of(pod_count).min(pod_count));
-    match count_without_values(&run.started.target) {
-        _ if !outcome.is_validated() => Some(Incomplete::NotValidated),
-        _ if !is_persisted || run.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed) => {
-            Some(Incomplete::NotPersisted)
-        }
-        pods => (pods > beyond_last_step).then_some(Incomplete::PodsLackValues(pods)),
+    if !is_persisted || run.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed) {
+        return Some(Incomplete::NotPersisted);
     }
+    // A last step below 100% leaves the remaining pods unchanged on purpose.
+    let pod_count = live.clone().count();
+    let covered = policy.steps.shares().last().map_or(pod_count, |share| share.of(pod_count).min(pod_count));
+    let without_values = count_without_values(&run.started.target);
+    (without_values > pod_count - covered).then_some(Incomplete::PodsLackValues(without_values))
 }
 
 /// Whether the pod has the values according to its status, or to its spec for a container that has not started.

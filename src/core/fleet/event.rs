@@ -162,6 +162,7 @@ impl RequestsDelta {
         Self { millicores: rollback.millicores.saturating_neg(), bytes: rollback.bytes.saturating_neg() }
     }
 
+    /// The change in requests from the run's target to `baselines`, each weighted by its number of pods.
     fn to_baselines(run: &Run, baselines: Vec<(ContainerResources, usize)>) -> Self {
         let mut total = Self::default();
         for (baseline, pods) in baselines {

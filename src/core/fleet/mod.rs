@@ -26,7 +26,7 @@ pub enum Parallel {
 }
 
 impl Parallel {
-    /// `Auto` is a tenth of the fleet, so that a mistake common to all workloads is caught early.
+    /// `Auto` is a tenth of the fleet (4 to 32), so that a mistake common to all workloads is caught early.
     pub fn of(self, workloads: usize) -> usize {
         match self {
             Self::Auto => workloads.div_ceil(10).clamp(4, 32),

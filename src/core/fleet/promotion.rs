@@ -5,21 +5,22 @@ use super::{FleetMember, WorkloadOutcome, counts_as_failure};
 use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 
-/// The refusal for `later`, if the same values did not pass in an earlier wave. `earlier`, `member` and `exit` describe
-/// the rollout in that wave. Namespaces may differ between contexts.
+/// The refusal for `later`, if the same values did not pass in an earlier wave. Namespaces may differ between
+/// contexts.
 pub(crate) fn blocker(
     later: &Recommendation,
     earlier: &Recommendation,
-    member: &FleetMember,
-    exit: Exit,
+    earlier_member: &FleetMember,
+    earlier_exit: Exit,
 ) -> Option<WorkloadOutcome> {
     let is_same = later.workload.kind == earlier.workload.kind
         && later.workload.name == earlier.workload.name
         && later.containers() == earlier.containers();
     // Other refusals, such as a workload without pods, say nothing about the values.
-    let is_unvalidated =
-        member.is_denied || counts_as_failure(exit) || matches!(exit, Exit::TimedOut | Exit::LeaseHeld);
-    let context = member.context.as_deref().unwrap_or_default();
+    let is_unvalidated = earlier_member.is_denied
+        || counts_as_failure(earlier_exit)
+        || matches!(earlier_exit, Exit::TimedOut | Exit::LeaseHeld);
+    let context = earlier_member.context.as_deref().unwrap_or_default();
     (is_same && is_unvalidated).then(|| {
         WorkloadOutcome::new(Exit::Refused, "refused", format!("the same values did not pass in context {context}"))
     })

@@ -24,6 +24,7 @@ use crate::core::usage::UsageHistory;
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Append {
+    /// The record format that a reader must support. See docs/architecture.md, "Stored formats".
     pub schema: u32,
     pub at: Timestamp,
     /// `user@host` of the writer.
@@ -39,6 +40,7 @@ pub enum Entry {
     #[serde(rename = "taken")]
     PodsSelected {
         step: usize,
+        /// The number of pods that must be at target at the end of the step.
         wanted: usize,
         /// Distinct baselines. Each of `pods` refers to one by index.
         #[serde(rename = "blocks")]
@@ -153,6 +155,7 @@ pub struct RunStarted {
     pub target: ContainerResources,
     #[serde(flatten, with = "super::settings")]
     pub policy: Policy,
+    /// The number of eligible pods at the start.
     pub eligible: usize,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
@@ -234,9 +237,9 @@ const POD_LEVEL_SCHEMA: u32 = 4;
 /// The first format with startup checks. An older reader would skip the check, or leave its trial pod behind.
 const STARTUP_CHECK_SCHEMA: u32 = 5;
 /// The first format with manual approval and the `latency` and `errors` evaluators.
-const APPROVAL_AND_REQUESTS_SCHEMA: u32 = 6;
+const APPROVAL_AND_HTTP_METRICS_SCHEMA: u32 = 6;
 
-/// Whether the policy has manual approval or request metrics, which an older reader would ignore.
+/// Whether the policy has manual approval or HTTP request metrics, which an older reader would ignore.
 fn needs_format_6(policy: &Policy) -> bool {
     policy.pause == Pause::Manual || policy.analysis.uses_request_metrics()
 }
@@ -258,7 +261,7 @@ impl Append {
             self.schema = self.schema.max(STARTUP_CHECK_SCHEMA);
         }
         if record.policies().any(needs_format_6) {
-            self.schema = self.schema.max(APPROVAL_AND_REQUESTS_SCHEMA);
+            self.schema = self.schema.max(APPROVAL_AND_HTTP_METRICS_SCHEMA);
         }
         self
     }
@@ -269,7 +272,7 @@ impl Entry {
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
         if matches!(self, Self::RunStarted(started) if needs_format_6(&started.policy)) {
-            return APPROVAL_AND_REQUESTS_SCHEMA;
+            return APPROVAL_AND_HTTP_METRICS_SCHEMA;
         }
         if matches!(self, Self::RunStarted(started) if started.policy.verify_startup.is_some())
             || matches!(self, Self::Startup { .. })

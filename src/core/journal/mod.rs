@@ -164,7 +164,7 @@ impl Record {
         self.compacted.denied.get(revision.full())
     }
 
-    /// The compacted history for a new run that supersedes nothing: summaries and the deny-list.
+    /// The compacted history, including the last run's summary, for a new run that supersedes nothing.
     pub fn compact(&self, next_run: u32, at: Timestamp) -> CompactedHistory {
         let mut compacted = self.compacted.clone();
         compacted.runs.extend(self.run.as_ref().map(|run| run.summary(next_run, at)));
@@ -197,8 +197,8 @@ impl Record {
             }
             Entry::SupersedeRequested { revision } => self.supersede_request = Some((revision, by.to_owned())),
             Entry::Persisted { revision } => self.apply_persisted(&revision, at),
-            Entry::PersistenceCleared => self.apply_cleared(),
-            Entry::PersistenceRestored => self.apply_restored(),
+            Entry::PersistenceCleared => self.apply_persistence_cleared(),
+            Entry::PersistenceRestored => self.apply_persistence_restored(),
             entry @ (Entry::PodsSelected { .. }
             | Entry::AtTarget { .. }
             | Entry::Analyzing { .. }
@@ -225,8 +225,8 @@ impl Record {
                 }
                 let awaits_persistence =
                     matches!(&entry, Entry::Ended { ending: RunOutcome::ValidatedAwaitingPersistence, .. });
-                if matches!(entry, Entry::Persisting) || awaits_persistence && self.compacted.persistence.is_none() {
-                    self.compacted.persistence = Some(Persistence::begun(&run.started, at));
+                if matches!(entry, Entry::Persisting) || (awaits_persistence && self.compacted.persistence.is_none()) {
+                    self.compacted.persistence = Some(Persistence::pending(&run.started, at));
                 }
                 run.record_takeover(&entry, at, by);
                 run.apply(entry, at)?;
@@ -235,6 +235,7 @@ impl Record {
         Ok(self)
     }
 
+    /// Applies `RunStarted`: compacts the last run and, if it is superseded, inherits its pods, targets and adoption.
     fn start(mut self, started: RunStarted, at: Timestamp, by: &str) -> Result<Self, JournalError> {
         let mut pods = BTreeMap::new();
         let (mut superseded_targets, mut adoption) = (Vec::new(), None);

@@ -13,7 +13,7 @@ use crate::core::persist::{Persist, PersistRequest};
 use crate::core::rollout::types::outcome::RunOutcome;
 
 impl Persistence {
-    pub(super) fn begun(run: &RunStarted, since: Timestamp) -> Self {
+    pub(super) fn pending(run: &RunStarted, since: Timestamp) -> Self {
         Self { run: run.run, revision: run.revision.clone(), mode: run.policy.persist, since, persisted: None }
     }
 
@@ -63,7 +63,7 @@ impl Record {
         let value_of = |containers: &ContainerResources, name: &String, key: ResourceKey| {
             containers.get(name).and_then(|resources| resources.get(key))
         };
-        let set_by = |name: &String, key: ResourceKey, value: u64| {
+        let aborted_run_of = |name: &String, key: ResourceKey, value: u64| {
             let has_value = |target: &ContainerResources| value_of(target, name, key) == Some(value);
             if self.finished().any(|(run, outcome)| outcome.is_validated() && has_value(&run.target)) {
                 return None;
@@ -76,7 +76,7 @@ impl Record {
         };
         values
             .iter()
-            .find_map(|(name, resources)| resources.present().find_map(|(key, value)| set_by(name, key, value)))
+            .find_map(|(name, resources)| resources.present().find_map(|(key, value)| aborted_run_of(name, key, value)))
     }
 
     /// The values that an admission policy sets on new pods, overriding the template.
@@ -90,13 +90,13 @@ impl Record {
             return;
         };
         let persistence = self.compacted.persistence.take().filter(|persistence| persistence.run == run.run);
-        let mut persistence = persistence.unwrap_or_else(|| Persistence::begun(&run, at));
+        let mut persistence = persistence.unwrap_or_else(|| Persistence::pending(&run, at));
         persistence.persisted.get_or_insert(at);
         self.compacted.persistence = Some(persistence);
         self.update_outcome(run.run, &RunOutcome::Persisted);
     }
 
-    pub(super) fn apply_cleared(&mut self) {
+    pub(super) fn apply_persistence_cleared(&mut self) {
         if let Some(persistence) = self.compacted.persistence.take().filter(Persistence::is_pending) {
             if self.is_of_earlier_run(&persistence) {
                 self.compacted.removed_persistence = Some(persistence.clone());
@@ -105,7 +105,7 @@ impl Record {
         }
     }
 
-    pub(super) fn apply_restored(&mut self) {
+    pub(super) fn apply_persistence_restored(&mut self) {
         if let Some(persistence) = self.compacted.removed_persistence.take() {
             self.update_outcome(persistence.run, &RunOutcome::ValidatedAwaitingPersistence);
             self.compacted.persistence = Some(persistence);
@@ -118,8 +118,8 @@ impl Record {
         self.active().is_some() && self.compacted.runs.iter().any(is_validated)
     }
 
-    /// Whether the active run must remove pending policies before it continues. `is_rollback` is set if the run is
-    /// about to be rolled back.
+    /// Whether the active run must remove pending admission policies before it continues. `is_rollback` is set if
+    /// the run is about to be rolled back.
     pub(crate) fn must_clear_policies(&self, is_rollback: bool) -> bool {
         let (Some(run), Some(persistence)) = (self.active(), self.pending_persistence()) else { return false };
         match run.stage {
@@ -131,7 +131,7 @@ impl Record {
         }
     }
 
-    /// The request that reinstalls an earlier run's policy if the current run is rolled back.
+    /// The request that reinstalls an earlier run's admission policy if the current run is rolled back.
     pub(crate) fn earlier_persist_request(&self, workload: &WorkloadRef) -> Option<PersistRequest> {
         let earlier = self.pending_persistence().filter(|persistence| self.is_of_earlier_run(persistence));
         let persistence = self.compacted.removed_persistence.as_ref().or(earlier)?;

@@ -249,7 +249,7 @@ impl Run {
             Entry::AtTarget { step, pods, generations } => {
                 self.enter(Stage::Pausing { step, since: at });
                 self.settle(&generations, at);
-                let record = self.step(step, at);
+                let record = self.step_record(step, at);
                 (record.at_target, record.pods) = (Some(at), pods);
             }
             Entry::Analyzing { step } => {
@@ -257,7 +257,7 @@ impl Run {
                 self.analysis = Some(AnalysisState::new(at));
             }
             Entry::Measured { step, measurements } => self.add_measurements(step, measurements, at),
-            Entry::Approved { step, by } => self.step(step, at).approval = Some(Approval::Granted { by }),
+            Entry::Approved { step, by } => self.step_record(step, at).approval = Some(Approval::Granted { by }),
             Entry::Passed { step } => {
                 self.enter(Stage::Stepping { step: step + 1 });
                 if let Some(record) = self.steps.iter_mut().find(|record| record.step == step) {
@@ -283,6 +283,7 @@ impl Run {
             }
             Entry::Stopped(reason) => self.stop(reason, at),
             Entry::Ended { ending, not_restored, preempted } => self.end(ending, not_restored, preempted, at),
+            // `Record` applies these itself.
             entry @ (Entry::RunStarted(_)
             | Entry::Denied { .. }
             | Entry::Allowed { .. }
@@ -299,7 +300,7 @@ impl Run {
     fn stop(&mut self, reason: StopReason, at: Timestamp) {
         if let StopReason::AwaitingApproval { step } = reason {
             self.enter(Stage::Pausing { step, since: at });
-            self.step(step, at).approval = Some(Approval::Pending);
+            self.step_record(step, at).approval = Some(Approval::Pending);
         }
         self.stopped = Some(reason);
     }
@@ -376,7 +377,7 @@ impl Run {
     }
 
     fn add_measurements(&mut self, step: usize, measurements: Vec<Measurement>, at: Timestamp) {
-        self.step(step, at).measurements.extend(measurements.iter().cloned());
+        self.step_record(step, at).measurements.extend(measurements.iter().cloned());
         let policy = &self.started.policy.analysis;
         if let Some(analysis) = &mut self.analysis {
             analysis.apply_round(policy, &evaluators(policy), measurements);
@@ -418,7 +419,8 @@ impl Run {
         }
     }
 
-    /// Marks every selected pod as at target. A pod whose generation is unchanged keeps its earlier time.
+    /// Marks every selected pod as at target, unless the entry has no generations. A pod whose generation is unchanged
+    /// keeps its earlier time.
     fn settle(&mut self, generations: &Generations, at: Timestamp) {
         if *generations == Generations::default() {
             return;
@@ -432,7 +434,7 @@ impl Run {
     }
 
     /// The record of a step, created on demand. A step that selects no new pod has one too.
-    fn step(&mut self, step: usize, started: Timestamp) -> &mut StepRecord {
+    fn step_record(&mut self, step: usize, started: Timestamp) -> &mut StepRecord {
         let index = self.steps.iter().position(|record| record.step == step).unwrap_or_else(|| {
             self.steps.push(StepRecord {
                 step,
@@ -461,7 +463,7 @@ impl Run {
         if !self.is_rolling_back() && !matches!(self.stage, Stage::Persisting { .. }) {
             self.stage = Stage::Stepping { step };
         }
-        let record = self.step(step, at);
+        let record = self.step_record(step, at);
         record.pods = record.pods.saturating_add(pods.len());
         // An approval covers the pods that the step had at the time, not their substitutes.
         if record.passed.is_none() {

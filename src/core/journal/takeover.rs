@@ -22,7 +22,7 @@ impl Run {
 
     /// Records a takeover if a different operator resumes or reopens the run.
     pub(super) fn record_takeover(&mut self, entry: &Entry, at: Timestamp, by: &str) {
-        let takes_over = matches!(entry, Entry::Resumed) || self.is_ended() && entry.reopens_run();
+        let takes_over = matches!(entry, Entry::Resumed) || (self.is_ended() && entry.reopens_run());
         if takes_over && self.operator() != by {
             self.takeovers.push(Takeover { at, by: by.to_owned() });
         }

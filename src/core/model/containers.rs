@@ -52,6 +52,7 @@ impl FromIterator<(Arc<str>, ContainerView)> for Containers {
     fn from_iter<I: IntoIterator<Item = (Arc<str>, ContainerView)>>(iter: I) -> Self {
         let mut entries = iter.into_iter().collect::<Vec<_>>();
         entries.sort_by(|a, b| a.0.cmp(&b.0));
+        // `dedup_by` keeps the first of equal entries.
         entries.reverse();
         entries.dedup_by(|a, b| a.0 == b.0);
         entries.reverse();

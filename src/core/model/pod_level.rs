@@ -21,6 +21,7 @@ pub(crate) fn after(
     }
     let (current, projected) = (container_totals(pod, |_, view| view.desired), container_totals(pod, resources_of));
     for (request, limit) in ResourceKey::PAIRS {
+        // A value counts as defaulted if it equals the default and the template does not set it to that value.
         let is_defaulted = |key: ResourceKey, default: Option<u64>| {
             default.is_some() && pod.pod_level.get(key) == default && template.get(key) != default
         };

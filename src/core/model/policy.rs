@@ -257,6 +257,7 @@ impl PolicyPatch {
             return Some(format!("{name}: must be at least 1"));
         }
         let analysis = self.analysis.as_ref();
+        // The field name, its value, and whether it must be positive.
         let durations = [
             ("pause", self.pause.map(Pause::duration), false),
             ("minReady", self.min_ready, false),

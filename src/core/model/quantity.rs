@@ -43,7 +43,7 @@ impl Millicores {
 
     /// Reads a Kubernetes quantity; a fraction of a millicore rounds up (`0.1m` is `1m`).
     pub fn parse(text: &str) -> Result<Self, QuantityError> {
-        Decimal::parse(text)?.scaled_up(3, text).map(Self)
+        Decimal::parse(text)?.scaled_ceil(3, text).map(Self)
     }
 
     /// Rounded for display: from ten cores up, as cores with two decimals.
@@ -52,7 +52,7 @@ impl Millicores {
         if exact.trim_end_matches('m').len() <= MAX_DISPLAY_DIGITS || !exact.ends_with('m') {
             exact
         } else {
-            decimal(self.0, 1000, 2)
+            format_ratio(self.0, 1000, 2)
         }
     }
 }
@@ -68,7 +68,7 @@ impl Bytes {
 
     /// Reads a Kubernetes quantity; a fraction of a byte rounds up.
     pub fn parse(text: &str) -> Result<Self, QuantityError> {
-        Decimal::parse(text)?.scaled_up(0, text).map(Self)
+        Decimal::parse(text)?.scaled_ceil(0, text).map(Self)
     }
 
     /// Parses a quantity from a cluster object, rounding down. The flag is set if a fraction of a byte was dropped.
@@ -89,8 +89,9 @@ impl Bytes {
         }
         let fits = |(size, _): &&(u64, &str)| self.0 >= *size;
         let Some((size, unit)) = BINARY.iter().find(fits) else { return exact };
+        // One decimal place below 100 units, otherwise none.
         let places = u32::from(self.0 / size < 100);
-        format!("{}{unit}", decimal(self.0, *size, places))
+        format!("{}{unit}", format_ratio(self.0, *size, places))
     }
 }
 
@@ -129,7 +130,7 @@ impl fmt::Display for Bytes {
 }
 
 /// `value / unit`, rounded to at most `places` decimals.
-fn decimal(value: u64, unit: u64, places: u32) -> String {
+fn format_ratio(value: u64, unit: u64, places: u32) -> String {
     let scale = 10_u128.pow(places);
     let scaled = (u128::from(value) * scale + u128::from(unit) / 2) / u128::from(unit);
     let (whole, rest) = (scaled / scale, scaled % scale);
@@ -170,7 +171,7 @@ impl Decimal {
             return Err(QuantityError::TooLarge(text.to_owned()));
         }
         let digits = if mantissa.is_empty() { 0 } else { mantissa.parse::<u128>().map_err(|_| malformed())? };
-        let (power_of_ten, power_of_two) = scale(unit).ok_or_else(|| {
+        let (power_of_ten, power_of_two) = unit_scale(unit).ok_or_else(|| {
             if unit.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'+') {
                 QuantityError::UnknownUnit { text: text.to_owned(), unit: unit.to_owned() }
             } else {
@@ -184,14 +185,14 @@ impl Decimal {
         Ok(Self { digits, power_of_ten: power_of_ten.saturating_sub(places), power_of_two })
     }
 
-    /// `self * 10^extra`, rounded up to an integer of at most 2^63-1 (the largest quantity Kubernetes holds).
-    fn scaled_up(&self, extra: i32, text: &str) -> Result<u64, QuantityError> {
+    /// `self * 10^extra_power`, rounded up to an integer of at most 2^63-1 (the largest quantity Kubernetes holds).
+    fn scaled_ceil(&self, extra_power: i32, text: &str) -> Result<u64, QuantityError> {
         let too_large = || QuantityError::TooLarge(text.to_owned());
         if self.digits == 0 {
             return Ok(0);
         }
         let binary = self.digits.checked_mul(1u128 << self.power_of_two).ok_or_else(too_large)?;
-        let exponent = self.power_of_ten.saturating_add(extra);
+        let exponent = self.power_of_ten.saturating_add(extra_power);
         let power = |n: u32| 10u128.checked_pow(n);
         let value = if exponent >= 0 {
             power(exponent.unsigned_abs()).and_then(|p| binary.checked_mul(p)).ok_or_else(too_large)?
@@ -204,7 +205,7 @@ impl Decimal {
 }
 
 /// The power of ten and of two that a unit stands for.
-fn scale(unit: &str) -> Option<(i32, u32)> {
+fn unit_scale(unit: &str) -> Option<(i32, u32)> {
     Some(match unit {
         "" => (0, 0),
         "n" => (-9, 0),

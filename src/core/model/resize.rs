@@ -64,6 +64,11 @@ pub fn classify(view: &PodView, target: &ContainerResources) -> ResizeState {
     classify_by_values(view, target)
 }
 
+/// The state that the pod's phase, generation and conditions show, without comparing any values.
+fn classify_by_conditions(view: &PodView) -> ResizeState {
+    classify(view, &ContainerResources::new())
+}
+
 /// Whether the pod runs with these values, ignoring other pending spec changes.
 pub(crate) fn runs_with(view: &PodView, target: &ContainerResources) -> bool {
     classify_by_values(view, target) == ResizeState::Applied
@@ -78,7 +83,7 @@ pub(crate) fn is_configured(view: &PodView, target: &ContainerResources) -> bool
             is_allocated(container, resources) && actual_difference(name, container, resources).is_none()
         })
     };
-    classify(view, &ContainerResources::new()) == ResizeState::Applied && target.iter().all(reports)
+    classify_by_conditions(view) == ResizeState::Applied && target.iter().all(reports)
 }
 
 /// Whether `to` raises a memory limit that `from` has.
@@ -103,7 +108,7 @@ pub(crate) fn may_keep_pod_memory_limit(view: &PodView, server_minor: u32) -> bo
 
 /// Whether the kubelet has accepted the whole spec and reports no error.
 pub fn is_accepted(view: &PodView) -> bool {
-    let state = classify(view, &ContainerResources::new());
+    let state = classify_by_conditions(view);
     matches!(state, ResizeState::InProgress | ResizeState::Unsettled(_) | ResizeState::Applied)
 }
 
