@@ -13,26 +13,27 @@ pub(crate) fn shorten_capacity_error(message: &str) -> String {
     let start_of_detail = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(position_of);
     let leading_text = &message[..start_of_detail.map_or(start, |at| at.min(start))];
     let prefix = if leading_text.ends_with(" is forbidden: ") { "" } else { leading_text };
-    let shortfalls = message[start..].split("; ").map(parse_shortfall).collect::<Option<Vec<_>>>();
+    let shortfalls = message[start..].split("; ").map(shorten_shortfall).collect::<Option<Vec<_>>>();
     shortfalls.map_or_else(|| message.to_owned(), |shortfalls| format!("{prefix}{}", shortfalls.join("; ")))
 }
 
 /// The kubelet's error for a failed resize. A refused memory decrease gets readable quantities and an explanation.
 pub(crate) fn resize_error(message: &str) -> String {
-    let decrease = message.rsplit_once("attempting to set ").and_then(|(_, last)| {
-        let (subject, rest) = last.split_once(" memory limit (")?;
+    let explained = message.rsplit_once("attempting to set ").and_then(|(_, last_attempt)| {
+        let (subject, rest) = last_attempt.split_once(" memory limit (")?;
         let (limit, rest) = rest.split_once(") below current usage (")?;
-        let (limit, usage) = ResourceKey::LimitsMemory.display_pair(limit.parse().ok()?, rest.split_once(')')?.0.parse().ok()?);
+        let (usage, _) = rest.split_once(')')?;
+        let (limit, usage) = ResourceKey::LimitsMemory.display_pair(limit.parse().ok()?, usage.parse().ok()?);
         Some(format!(
             "{subject} memory limit {limit} is below current usage {usage}. The kubelet counts page cache as usage, so the limit may \
              still be safe: apply it with a restart (resizePolicy RestartContainer) or a rolling update"
         ))
     });
-    decrease.unwrap_or_else(|| message.to_owned())
+    explained.unwrap_or_else(|| message.to_owned())
 }
 
-/// Parses `cpu, requested: 250, used: 1900, capacity: 2000`.
-fn parse_shortfall(part: &str) -> Option<String> {
+/// Turns `cpu, requested: 250, used: 1900, capacity: 2000` into `100m CPU left, 250m requested`.
+fn shorten_shortfall(part: &str) -> Option<String> {
     let key = if part.starts_with("cpu, ") { ResourceKey::RequestsCpu } else { ResourceKey::RequestsMemory };
     let number = |name: &str| part.split(", ").find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok());
     let total = number("capacity: ").or_else(|| number("allocatable: "))?;

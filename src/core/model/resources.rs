@@ -101,7 +101,7 @@ impl Amounts {
         if key.is_cpu() { self.cpu.map(Millicores::get) } else { self.memory.map(Bytes::get) }
     }
 
-    /// Combines both key by key. A key that neither has stays absent.
+    /// Combines both key by key. A key that one lacks counts as 0, and a key that neither has stays absent.
     #[must_use]
     pub(crate) fn combine(self, other: Self, merge: impl Fn(u64, u64) -> u64) -> Self {
         let requests = |amounts| Resources { requests: amounts, limits: Self::default() };
@@ -138,7 +138,7 @@ impl Resources {
         }
     }
 
-    /// Combines both key by key. A key that neither has stays absent.
+    /// Combines both key by key. A key that one lacks counts as 0, and a key that neither has stays absent.
     #[must_use]
     pub(crate) fn combine(&self, other: &Self, merge: impl Fn(u64, u64) -> u64) -> Self {
         let mut out = Self::default();

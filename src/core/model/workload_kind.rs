@@ -72,7 +72,8 @@ impl WorkloadKind {
             let (group, version) = (kind.group(), kind.version());
             let suffixes = [format!(".{version}.{group}"), format!(".{group}")];
             let resource = suffixes.iter().find_map(|suffix| text.strip_suffix(suffix)).unwrap_or(&text);
-            kind.names()[1..4].contains(&resource)
+            let [_, singular, plural, short_name, _] = kind.names();
+            [singular, plural, short_name].contains(&resource)
         })
     }
 

@@ -59,7 +59,8 @@ impl ResourceBlock {
     /// A value in millicores or bytes. Quantities from an API server always parse.
     pub fn value(&self, key: ResourceKey) -> Option<u64> {
         let (section, name) = key.path().split_once('.')?;
-        let text = if section == "requests" { &self.requests } else { &self.limits }.get(name)?;
+        let amounts = if section == "requests" { &self.requests } else { &self.limits };
+        let text = amounts.get(name)?;
         if key.is_cpu() {
             Millicores::parse(text).ok().map(Millicores::get)
         } else {
@@ -78,15 +79,15 @@ impl ResourceBlock {
 
     /// Semantic equality, ignoring the form of quantities, as controllers compare templates.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        let other_resources = |section: &BTreeMap<String, String>| {
-            let others = section.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
-            others
+        let extra_resources = |section: &BTreeMap<String, String>| {
+            let extras = section.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
+            extras
                 .map(|(name, amount)| (name.clone(), Bytes::parse(amount).map_err(|_| amount.clone())))
                 .collect::<BTreeMap<_, _>>()
         };
         self.values() == other.values()
-            && [&self.requests, &self.limits].map(other_resources)
-                == [&other.requests, &other.limits].map(other_resources)
+            && [&self.requests, &self.limits].map(extra_resources)
+                == [&other.requests, &other.limits].map(extra_resources)
             && self.claims == other.claims
     }
 

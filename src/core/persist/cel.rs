@@ -23,16 +23,16 @@ fn map<T>(items: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
 }
 
 fn block_literal(block: &ResourceBlock) -> String {
-    let amounts = |amounts: &BTreeMap<String, String>| map(amounts, |amount| text(amount));
+    let string_map = |entries: &BTreeMap<String, String>| map(entries, |value| text(value));
     let mut fields = Vec::new();
     if !block.requests.is_empty() {
-        fields.push(format!("'requests': {}", amounts(&block.requests)));
+        fields.push(format!("'requests': {}", string_map(&block.requests)));
     }
     if !block.limits.is_empty() {
-        fields.push(format!("'limits': {}", amounts(&block.limits)));
+        fields.push(format!("'limits': {}", string_map(&block.limits)));
     }
     if !block.claims.is_empty() {
-        let claims = block.claims.iter().map(amounts).collect::<Vec<_>>();
+        let claims = block.claims.iter().map(string_map).collect::<Vec<_>>();
         fields.push(format!("'claims': [{}]", claims.join(", ")));
     }
     format!("dyn({{{}}})", fields.join(", "))

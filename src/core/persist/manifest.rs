@@ -85,14 +85,14 @@ impl PolicyManifest {
             ("workload", request.workload.name.clone()),
             ("uid", request.uid.clone()),
             ("revision", request.revision.clone()),
-            ("by", quoted(&request.by)),
+            ("by", escape_yaml(&request.by)),
             ("owners", owners.join(", ")),
             ("want", cel::blocks(&blocks.want)),
             ("from", cel::lists(&blocks.from)),
             ("kept", cel::lists(&blocks.kept)),
-            ("change", changes(blocks, &request.target, |before, after| format!("{before} -> {after}"))),
-            ("values", changes(blocks, &request.target, |_, after| after.to_owned())),
-            ("replaced", changes(blocks, &request.target, |before, _| before.to_owned())),
+            ("change", summary(blocks, &request.target, |before, after| format!("{before} -> {after}"))),
+            ("values", summary(blocks, &request.target, |_, after| after.to_owned())),
+            ("replaced", summary(blocks, &request.target, |before, _| before.to_owned())),
         ];
         let text = fill(policy_type.manifest_template(), &BTreeMap::from(values));
         let (revision, owners) = (request.revision.clone(), request.owners.clone());
@@ -115,7 +115,7 @@ fn fill(text: &str, values: &BTreeMap<&str, String>) -> String {
 }
 
 /// Escapes text for a double-quoted YAML string.
-fn quoted(text: &str) -> String {
+fn escape_yaml(text: &str) -> String {
     let json = Value::from(text).to_string();
     json[1..json.len() - 1].to_owned()
 }
@@ -123,8 +123,9 @@ fn quoted(text: &str) -> String {
 /// Maximum containers listed in a warning.
 const MAX_CONTAINERS: usize = 3;
 
-/// `app: requests.cpu 100m -> 250m`, for a warning. Names and quantities need no escaping.
-fn changes(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
+/// `app: requests.cpu 100m -> 250m`, for a warning. `show` formats the old and new value. Names and quantities need no
+/// escaping.
+fn summary(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
     let base = blocks.base();
     let format_container = |(name, values): (&String, &Resources)| {
         let display = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));

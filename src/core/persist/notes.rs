@@ -27,8 +27,8 @@ fn new_pods_note(
     persist: Persist,
 ) -> String {
     let Persistence { run, revision, .. } = persistence;
-    let new_pod = template_differences(target, &workload.template);
-    let values = if new_pod.is_empty() { "the values".to_owned() } else { format_values(&new_pod) };
+    let from_template = template_differences(target, &workload.template);
+    let values = if from_template.is_empty() { "the values".to_owned() } else { format_values(&from_template) };
     let until = if persist.is_none() {
         "even after this run (use --persist to keep this run's values)"
     } else {

@@ -31,12 +31,12 @@ pub struct ResourceSource {
 
 /// Kinds whose controller sets pod resources.
 struct KnownOperator {
-    by: &'static str,
+    project: &'static str,
     group: &'static str,
     kinds: &'static [&'static str],
     field: &'static str,
     /// The object that has the field; empty for the owner itself.
-    of: &'static str,
+    object: &'static str,
 }
 
 const KNATIVE: &str = "serving.knative.dev";
@@ -91,13 +91,13 @@ const KAFKA_COMPONENTS: [(&str, &str); 3] = [
 ];
 
 const fn known(
-    by: &'static str,
+    project: &'static str,
     group: &'static str,
     kinds: &'static [&'static str],
     field: &'static str,
-    of: &'static str,
+    object: &'static str,
 ) -> KnownOperator {
-    KnownOperator { by, group, kinds, field, of }
+    KnownOperator { project, group, kinds, field, object }
 }
 
 impl OperatorOwner {
@@ -111,7 +111,7 @@ impl OperatorOwner {
             let owner = Self { group: group.to_owned(), kind: kind.to_owned(), name: name.to_owned(), writes };
             (!matches!(group, "apps" | "batch")).then_some((reference["controller"] == true, owner))
         });
-        // Not every operator sets `controller: true`.
+        // Prefer a known operator to the controller reference: not every operator sets `controller: true`.
         references.max_by_key(|(is_controller, owner)| (owner.writes.is_some(), *is_controller)).map(|(_, owner)| owner)
     }
 
@@ -127,18 +127,18 @@ impl OperatorOwner {
     }
 }
 
-fn resource_source(group: &str, kind: &str, name: &str, child: &Value) -> Option<ResourceSource> {
+fn resource_source(group: &str, kind: &str, name: &str, workload_meta: &Value) -> Option<ResourceSource> {
     let known = KNOWN_OPERATORS.iter().find(|known| known.group == group && known.kinds.contains(&kind))?;
-    let label = |key: &str| child["labels"][format!("{KNATIVE}/{key}")].as_str().map(str::to_owned);
-    let service = (group == KNATIVE).then(|| label("service").map(|name| format!("Service {name}"))).flatten();
-    let owner = if known.of.is_empty() { format!("{kind} {name}") } else { known.of.to_owned() };
-    let child = child["name"].as_str().unwrap_or_default();
-    let component =
-        KAFKA_COMPONENTS.iter().find(|(suffix, _)| group == STRIMZI && kind == "Kafka" && child.ends_with(suffix));
+    let service_label = workload_meta["labels"][format!("{KNATIVE}/service")].as_str();
+    let knative_service = service_label.filter(|_| group == KNATIVE).map(|name| format!("Service {name}"));
+    let owner = if known.object.is_empty() { format!("{kind} {name}") } else { known.object.to_owned() };
+    let workload_name = workload_meta["name"].as_str().unwrap_or_default();
+    let is_kafka = group == STRIMZI && kind == "Kafka";
+    let component = KAFKA_COMPONENTS.iter().find(|(suffix, _)| is_kafka && workload_name.ends_with(suffix));
     Some(ResourceSource {
-        by: known.by.to_owned(),
+        by: known.project.to_owned(),
         field: component.map_or(known.field, |(_, field)| field).to_owned(),
-        of: service.unwrap_or(owner),
+        of: knative_service.unwrap_or(owner),
     })
 }
 
@@ -156,8 +156,8 @@ pub(crate) fn managed_type_error(resource_type: &str, name: &str) -> Option<Pref
     let (known, kind) = KNOWN_OPERATORS
         .iter()
         .find_map(|known| known.kinds.iter().find(|kind| matches_type(known, kind)).map(|kind| (known, kind)))?;
-    let of = if known.of.is_empty() { "this object" } else { known.of };
-    let source = ResourceSource { by: known.by.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
+    let of = if known.object.is_empty() { "this object" } else { known.object };
+    let source = ResourceSource { by: known.project.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
     Some(PreflightError::OperatorManagedType { kind, name: name.to_owned(), source })
 }
 

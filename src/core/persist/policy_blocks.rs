@@ -13,7 +13,7 @@ use crate::core::model::resources::ContainerResources;
 pub struct PolicyBlocks {
     /// The complete desired blocks.
     pub want: BTreeMap<String, ResourceBlock>,
-    /// Blocks that `want` may replace. Any other incoming block is the user's choice and is kept.
+    /// Blocks that `want` may replace. Any other incoming block is the user's choice and is left unchanged.
     pub from: BTreeMap<String, Vec<ResourceBlock>>,
     /// Blocks that stay in the template when a stale manifest is applied: the current and earlier `want`.
     pub kept: BTreeMap<String, Vec<ResourceBlock>>,
@@ -23,24 +23,24 @@ pub struct PolicyBlocks {
 const MAX_BLOCKS: usize = 16;
 
 impl PolicyBlocks {
-    /// The blocks for applying `values` to the template. `before` comes from the policy of an earlier revision. Returns
-    /// `None` if a container is not in the template.
-    pub fn new(template: &TemplateResources, values: &ContainerResources, before: Option<&Self>) -> Option<Self> {
+    /// The blocks for applying `values` to the template. `installed` comes from the policy of an earlier revision.
+    /// Returns `None` if a container is not in the template.
+    pub fn new(template: &TemplateResources, values: &ContainerResources, installed: Option<&Self>) -> Option<Self> {
         let mut out = Self::default();
         for (name, values) in values {
             let current = template.get(name)?;
             let want = current.with(values);
-            let earlier = before.and_then(|before| before.of_container(name)).filter(|(previous, from, _)| {
+            let earlier = installed.and_then(|blocks| blocks.of_container(name)).filter(|(old_want, old_from, _)| {
                 // If the user has since set other values, the earlier blocks no longer apply.
-                *previous == current || from.contains(current)
+                *old_want == current || old_from.contains(current)
             });
             let (mut from, mut kept) = (vec![current.clone()], vec![want.clone()]);
-            if let Some((previous, old_from, old_kept)) = earlier {
-                from = [old_from, &[previous.clone(), current.clone()]].concat();
+            if let Some((old_want, old_from, old_kept)) = earlier {
+                from = [old_from, &[old_want.clone(), current.clone()]].concat();
                 kept = [old_kept, std::slice::from_ref(&want)].concat();
             }
             // A stale manifest does not remove keys that it lacks, so admission sees it merged with the live block.
-            let merged = from.iter().flat_map(|from| kept.iter().map(|live| from.applied_over(live)));
+            let merged = from.iter().flat_map(|stale| kept.iter().map(|live| stale.applied_over(live)));
             let merged = merged.collect::<Vec<_>>();
             from.extend(merged);
             let from = dedup_and_cap(from, Some(&want));
@@ -57,7 +57,7 @@ impl PolicyBlocks {
 
     /// The blocks of a policy that keeps the template's current values instead of writing `want`. `None` unless every
     /// container currently has the `want` of an earlier revision.
-    pub(crate) fn holding_current(&self, template: &TemplateResources) -> Option<Self> {
+    pub(crate) fn keeping_current(&self, template: &TemplateResources) -> Option<Self> {
         let mut out = self.clone();
         for (name, want) in &mut out.want {
             let current = template.get(name)?;
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_revision_replaces_and_holds_the_earlier_ones() {
+    fn the_next_revision_replaces_and_keeps_the_earlier_ones() {
         let first =
             PolicyBlocks::new(&template(&json!({"requests": {"cpu": "1"}})), &app("requests.cpu=2"), None).unwrap();
         let updated = template(&json!({"requests": {"cpu": "2"}}));
@@ -156,12 +156,12 @@ mod tests {
         assert_eq!((third.want["app"].clone(), &third.from["app"]), (block("2"), &vec![block("1"), block("3")]));
         // The last revision is withdrawn before it reaches the template: the previous one is kept.
         let updated = template(&json!({"requests": {"cpu": "2"}}));
-        let holding = second.holding_current(&updated).unwrap();
+        let keeping = second.keeping_current(&updated).unwrap();
         assert_eq!(
-            (&holding.want["app"], &holding.from["app"], &holding.kept["app"]),
+            (&keeping.want["app"], &keeping.from["app"], &keeping.kept["app"]),
             (&block("2"), &vec![block("1")], &vec![block("2")])
         );
-        assert_eq!(first.holding_current(&template(&json!({"requests": {"cpu": "1"}}))), None);
+        assert_eq!(first.keeping_current(&template(&json!({"requests": {"cpu": "1"}}))), None);
         // The user set other values in between, which resets the history.
         let overridden = template(&json!({"requests": {"cpu": "9"}}));
         assert_eq!(

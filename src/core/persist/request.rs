@@ -70,7 +70,7 @@ pub fn decide(
     let blocks_for = |policy_type: PolicyType, template: &TemplateResources| {
         // Ignore policies of an earlier workload with the same name.
         let existing = installed.iter().find(|policy| policy.policy_type == policy_type && policy.uid == request.uid);
-        let values = with_validated(&request.target, &request.validated, template);
+        let values = values_to_write(&request.target, &request.validated, template);
         PolicyBlocks::new(template, &values, existing.and_then(|policy| policy.blocks.as_ref()))
     };
     let missing = || PersistDecision::Refused("a container in the recommendation is not in the template".to_owned());
@@ -97,7 +97,7 @@ pub(crate) fn earlier_revision_policy(
     pending: &InstalledPolicy,
     template: &TemplateResources,
 ) -> Option<PolicyManifest> {
-    let blocks = pending.blocks.as_ref()?.holding_current(template)?;
+    let blocks = pending.blocks.as_ref()?.keeping_current(template)?;
     let request = PersistRequest {
         workload: pending.workload.clone(),
         uid: pending.uid.clone(),
@@ -117,9 +117,9 @@ pub(crate) fn validated_values(target: &ContainerResources, baselines: &[Contain
     let mut out = target.clone();
     for (name, values) in &mut out {
         for key in ResourceKey::ALL {
-            let mut previous = baselines.iter().map(|baseline| baseline.get(name).and_then(|block| block.get(key)));
-            let first = previous.next().flatten();
-            if values.get(key).is_none() && previous.all(|other| other == first) {
+            let mut per_pod = baselines.iter().map(|baseline| baseline.get(name).and_then(|block| block.get(key)));
+            let first = per_pod.next().flatten();
+            if values.get(key).is_none() && per_pod.all(|other| other == first) {
                 values.set(key, first);
             }
         }
@@ -140,7 +140,7 @@ pub(crate) fn with_earlier_values(
         for key in ResourceKey::ALL {
             let value = values.get(key);
             let is_set_by_a_run =
-                value_in(target, key).is_some() || earlier.iter().any(|(_, left)| value_in(left, key) == value);
+                value_in(target, key).is_some() || earlier.iter().any(|(_, applied)| value_in(applied, key) == value);
             values.set(key, value.filter(|_| is_set_by_a_run));
         }
     }
@@ -148,7 +148,7 @@ pub(crate) fn with_earlier_values(
 }
 
 /// The recommendation, plus the validated values of the other keys that the template sets.
-pub(crate) fn with_validated(
+pub(crate) fn values_to_write(
     target: &ContainerResources,
     validated: &ContainerResources,
     template: &TemplateResources,

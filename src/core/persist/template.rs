@@ -66,22 +66,23 @@ impl TemplateResources {
         self.containers.iter().find(|container| container.name == name).map(|container| &container.block)
     }
 
-    /// Whether every container has these values, in any form.
+    /// Whether each named container has its values, in any form.
     pub fn has(&self, values: &ContainerResources) -> bool {
         values.iter().all(|(name, values)| self.get(name).is_some_and(|block| block.has(values)))
     }
 
-    /// Whether every container has exactly these blocks.
+    /// Whether each named container has exactly its block.
     pub(crate) fn has_blocks(&self, blocks: &ResourceBlocks) -> bool {
         blocks.iter().all(|(name, block)| self.get(name) == Some(block))
     }
 
-    /// Whether every container has these blocks, in any form of their quantities.
+    /// Whether each named container has its block, in any form of its quantities.
     pub(crate) fn has_equivalent_blocks(&self, blocks: &ResourceBlocks) -> bool {
         blocks.iter().all(|(name, block)| self.get(name).is_some_and(|current| current.is_same(block)))
     }
 
-    /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed.
+    /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed. `None` if the
+    /// manifest is unknown.
     pub(crate) fn manifest_has(&self, blocks: &ResourceBlocks) -> Option<bool> {
         let manifest = self.manifest.as_ref()?;
         Some(blocks.iter().all(|(name, block)| manifest.get(name).map(ResourceBlock::values) == Some(block.values())))

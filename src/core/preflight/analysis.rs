@@ -39,9 +39,9 @@ impl PreflightReport {
     /// The values that the run lowers on any pod. Adding a limit counts as lowering it.
     pub(crate) fn lowered_values(&self, spec: &RunSpec) -> BTreeSet<ResourceKey> {
         let target = spec.recommendation.containers();
-        let shapes = self.plan.eligible().map(|(pod, _)| &pod.before).collect::<BTreeSet<_>>();
+        let distinct_values = self.plan.eligible().map(|(pod, _)| &pod.before).collect::<BTreeSet<_>>();
         let is_lowered = |key: &ResourceKey| {
-            shapes.iter().flat_map(|containers| containers.iter()).any(|(name, before)| {
+            distinct_values.iter().flat_map(|containers| containers.iter()).any(|(name, before)| {
                 let after = target.get(name).and_then(|values| values.get(*key));
                 after.is_some_and(|after| before.get(*key).map_or(key.is_limit(), |before| after < before))
             })

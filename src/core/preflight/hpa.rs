@@ -53,7 +53,7 @@ pub struct TargetShift {
 }
 
 /// The controller's default tolerance, in percent of the target.
-const TOLERANCE: u128 = 10;
+const TOLERANCE_PERCENT: u128 = 10;
 
 impl fmt::Display for Hpa {
     /// The object that the user would edit.
@@ -99,11 +99,11 @@ impl Hpa {
     pub(crate) fn shifted_targets<'a>(
         &'a self,
         pod: &'a PodView,
-        after: impl Fn(&str, &ContainerView) -> Resources + 'a,
+        resources_after: impl Fn(&str, &ContainerView) -> Resources + 'a,
     ) -> impl Iterator<Item = (&'a UtilizationTarget, TargetShift)> + 'a {
         self.targets.iter().filter_map(move |target| {
-            let (before, after) =
-                (target.total_request(pod, |_, view| view.desired), target.total_request(pod, &after));
+            let before = target.total_request(pod, |_, view| view.desired);
+            let after = target.total_request(pod, &resources_after);
             let absolute = |request: u64| request.saturating_mul(target.percent) / 100;
             let pods = target
                 .current_percent
@@ -113,11 +113,12 @@ impl Hpa {
         })
     }
 
-    /// The desired replicas for this target alone, by the controller's formula.
-    fn desired_replicas(&self, percent: u64, used: u64, before: u64, after: u64) -> u64 {
-        let [percent, used, before, after] = [percent, used, before, after].map(u128::from);
-        let (usage, target) = (used * before, (percent * after).max(1));
-        let is_within_tolerance = usage.abs_diff(target) * 100 <= target * TOLERANCE;
+    /// The desired replicas for this target alone, by the controller's formula. `before` and `after` are the pod's
+    /// total requests.
+    fn desired_replicas(&self, target_percent: u64, used_percent: u64, before: u64, after: u64) -> u64 {
+        let usage = u128::from(used_percent) * u128::from(before);
+        let target = (u128::from(target_percent) * u128::from(after)).max(1);
+        let is_within_tolerance = usage.abs_diff(target) * 100 <= target * TOLERANCE_PERCENT;
         let current = u128::from(self.replicas);
         let desired = if is_within_tolerance { current } else { (current * usage).div_ceil(target) };
         u64::try_from(desired).unwrap_or(u64::MAX).clamp(self.min_replicas, self.max_replicas.max(self.min_replicas))
@@ -142,7 +143,7 @@ pub(crate) fn exclude_autoscaled<'a>(
     for (container, resources) in &mut *recommended {
         for (request, limit) in ResourceKey::PAIRS {
             let scales_on =
-                |by: &&Hpa| by.targets.iter().any(|target| target.key == request && target.applies_to(container));
+                |hpa: &&Hpa| hpa.targets.iter().any(|target| target.key == request && target.applies_to(container));
             let Some(by) = hpas.iter().find(scales_on).filter(|_| resources.get(request).is_some()) else { continue };
             let AutoscaledValues { values, .. } =
                 excluded.get_or_insert_with(|| AutoscaledValues { values: ContainerResources::new(), by });

@@ -111,7 +111,7 @@ impl IneligibleReason {
             "minimum memory usage per",
             "max limit to request ratio per",
         ];
-        let matches_any = |plugin: &[&str]| plugin.iter().any(|part| message.contains(part));
+        let matches_any = |phrases: &[&str]| phrases.iter().any(|phrase| message.contains(phrase));
         let words = message.to_owned();
         if matches_any(&QUOTA) {
             Self::ResourceQuota { words }
@@ -205,11 +205,9 @@ impl fmt::Display for IneligibleReason {
             }
             Self::MemoryLimitDecrease { container, from, to } => {
                 let (from, to) = ResourceKey::LimitsMemory.display_pair(*from, *to);
-                write!(f, "container {container:?}: {NOT_ON_133} lower limits.memory ({from} to {to}) {BY_RESTART}")
+                write_requires_restart(f, container, &format!("lower limits.memory ({from} to {to})"))
             }
-            Self::MemoryLimitAdded { container } => {
-                write!(f, "container {container:?}: {NOT_ON_133} add limits.memory {BY_RESTART}")
-            }
+            Self::MemoryLimitAdded { container } => write_requires_restart(f, container, "add limits.memory"),
             Self::FractionOfByte { whole } => write_fractional_bytes(f, whole),
             Self::LimitRemoved { container, key } => write!(f, "container {container:?}: {key}=0 {NO_LIMIT}"),
             Self::Mutated { words } => f.write_str(words),
@@ -229,8 +227,10 @@ const POD_LEVEL_UNSUPPORTED: &str = "has pod-level resources (spec.resources): r
 const VPA_ADVICE: &str = "sets its resources; set its updateMode to Off or Initial first";
 const CHANGE_BOTH: &str = "change both together";
 const NO_LIMIT: &str = "means no limit, but a limit cannot be removed from a running pod";
-const NOT_ON_133: &str = "Kubernetes 1.33 cannot";
-const BY_RESTART: &str = "without resizePolicy RestartContainer";
+
+fn write_requires_restart(f: &mut fmt::Formatter<'_>, container: &str, change: &str) -> fmt::Result {
+    write!(f, "container {container:?}: Kubernetes 1.33 cannot {change} without resizePolicy RestartContainer")
+}
 
 fn write_exceeds_pod_level(
     f: &mut fmt::Formatter<'_>,

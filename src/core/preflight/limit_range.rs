@@ -70,9 +70,10 @@ impl LimitRange {
         ResourceKey::PAIRS.into_iter().find_map(|(request_key, limit_key)| {
             let (request, limit, (min, max)) =
                 (resources.get(request_key), resources.get(limit_key), self.bounds(limit_key));
+            let has_max_ratio = self.min_request(limit_key, 0).is_some();
             let is_limit_valid = match limit {
                 Some(limit) => max.is_none_or(|max| limit <= max),
-                None => max.or(self.default.get(limit_key)).or(self.min_request(limit_key, 0)).is_none(),
+                None => max.is_none() && self.default.get(limit_key).is_none() && !has_max_ratio,
             };
             let min_request = min.max(limit.and_then(|limit| self.min_request(limit_key, limit)));
             if is_limit_valid { (request < min_request).then_some(request_key) } else { Some(limit_key) }
@@ -85,22 +86,22 @@ impl LimitRange {
         current.iter().map(|(name, current)| (name.clone(), defaults.overlaid(current))).collect()
     }
 
-    /// The capped requests, and which of them changed. `current` is the result of
-    /// [`Self::with_defaults`]. Containers in `limits_follow` keep their limit-to-request ratio; the others keep
-    /// their limits, which cap the requests.
+    /// The capped requests, and which of them changed. `current` is the result of [`Self::with_defaults`]. Containers
+    /// in `proportional_limits` keep their limit-to-request ratio; the others keep their limits, which cap the
+    /// requests.
     pub fn cap(
         &self,
         recommended: &ContainerResources,
         current: &ContainerResources,
-        limits_follow: &BTreeSet<String>,
+        proportional_limits: &BTreeSet<String>,
     ) -> (ContainerResources, Vec<CappedRequest>) {
         let (mut out, mut changed) = (recommended.clone(), Vec::new());
         for (name, values) in &mut out {
             let Some(current) = current.get(name) else { continue };
             for (request, limit) in ResourceKey::PAIRS {
                 let Some(recommended) = values.get(request) else { continue };
-                let mut capped = self.allowed(recommended, current, request, limit);
-                if !limits_follow.contains(name) {
+                let mut capped = self.clamp_request(recommended, current, request, limit);
+                if !proportional_limits.contains(name) {
                     capped = capped.min(current.get(limit).filter(|limit| *limit > 0).unwrap_or(capped));
                 }
                 if capped != recommended {
@@ -113,7 +114,7 @@ impl LimitRange {
     }
 
     /// The nearest request whose limit, at the current ratio, is also within the range.
-    fn allowed(&self, recommended: u64, current: &Resources, request: ResourceKey, limit: ResourceKey) -> u64 {
+    fn clamp_request(&self, recommended: u64, current: &Resources, request: ResourceKey, limit: ResourceKey) -> u64 {
         let (min, max) = self.bounds(limit);
         let old_limit = current.get(limit).filter(|value| *value > 0);
         let old_request = current.get(request).filter(|value| *value > 0).or(old_limit);

@@ -241,8 +241,8 @@ impl PreflightReport {
 
     /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
     pub(crate) fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
-        let has_work = self.has_work(spec) || self.plan.pods.is_empty();
-        if self.is_resumed(spec) || !has_work {
+        let is_no_op = !self.has_work(spec) && !self.plan.pods.is_empty();
+        if self.is_resumed(spec) || is_no_op {
             return Vec::new();
         }
         let reference = &self.workload.reference;
@@ -456,7 +456,8 @@ fn persist_error(workload: &WorkloadRef, persist_preflight: &PersistPreflight) -
     if let Some(error) = &persist_preflight.adopt_error {
         return Some(PreflightError::NotAdoptable(Box::new(error.clone())));
     }
-    Some(PreflightError::NewPodsRejected { workload: workload.clone(), message: persist_preflight.rejection.clone()? })
+    let message = persist_preflight.rejection.clone()?;
+    Some(PreflightError::NewPodsRejected { workload: workload.clone(), message })
 }
 
 /// The error if an evicted pod could be recreated from an older template.

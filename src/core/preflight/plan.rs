@@ -84,7 +84,7 @@ pub fn plan<'a>(
             name: pod.name.clone(),
             uid: pod.uid.clone(),
             node: pod.node.clone(),
-            before: interner.before(pod, target),
+            before: interner.current_resources(pod, target),
             eligibility: eligibility::check_eligibility(pod, target, &context),
             effective: BeforeAfter::default(),
             pod_level: None,
@@ -93,7 +93,7 @@ pub fn plan<'a>(
             step: None,
         };
         if let Ok(checked) = &mut planned.eligibility {
-            checked.changes = interner.shared(Arc::clone(&checked.changes));
+            checked.changes = interner.intern(Arc::clone(&checked.changes));
             (planned.effective, planned.pod_level) = effective_resources(pod, &checked.changes, &workload.pod_level);
             planned.irreversible = irreversible_changes(pod, &planned.before, target, server_minor);
             eligible.push(planned);
@@ -114,6 +114,7 @@ pub fn plan<'a>(
 }
 
 /// The pod's effective resources, and its pod-level resources if it has any, before and after the changes.
+/// `template` has the template's pod-level resources.
 pub(super) fn effective_resources(
     pod: &PodView,
     changes: &ContainerResources,
@@ -139,18 +140,18 @@ struct ResourcesInterner {
 
 impl ResourcesInterner {
     /// The pod's current resources for the target containers.
-    fn before(&mut self, pod: &PodView, target: &ContainerResources) -> Arc<ContainerResources> {
+    fn current_resources(&mut self, pod: &PodView, target: &ContainerResources) -> Arc<ContainerResources> {
         let is_same = |last: &&Arc<ContainerResources>| {
             let desired = |name: &String| pod.containers.get(name.as_str()).map(|view| view.desired);
             target.keys().all(|name| desired(name) == last.get(name).copied())
         };
         let same = self.last.as_ref().filter(is_same).map(Arc::clone);
-        let before = same.unwrap_or_else(|| self.shared(Arc::new(pod.desired_of(target.keys()))));
+        let before = same.unwrap_or_else(|| self.intern(Arc::new(pod.desired_of(target.keys()))));
         self.last = Some(Arc::clone(&before));
         before
     }
 
-    fn shared(&mut self, resources: Arc<ContainerResources>) -> Arc<ContainerResources> {
+    fn intern(&mut self, resources: Arc<ContainerResources>) -> Arc<ContainerResources> {
         if let Some(same) = self.interned.get(&resources) {
             return Arc::clone(same);
         }
@@ -225,9 +226,9 @@ impl Plan {
 
     /// The minimum duration of the run. A step that adds no pod takes no time.
     pub(crate) fn min_duration(&self, policy: &Policy) -> Duration {
-        let before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
-        let growing = self.steps.iter().zip(before).filter(|(step, before)| step.pods > *before).count();
-        policy.min_step_duration().saturating_mul(u32::try_from(growing).unwrap_or(u32::MAX))
+        let pods_before = std::iter::once(0).chain(self.steps.iter().map(|step| step.pods));
+        let nonempty_steps = self.steps.iter().zip(pods_before).filter(|(step, before)| step.pods > *before).count();
+        policy.min_step_duration().saturating_mul(u32::try_from(nonempty_steps).unwrap_or(u32::MAX))
     }
 
     /// The distinct changes that cannot be rolled back in place.

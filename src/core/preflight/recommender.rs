@@ -52,9 +52,9 @@ fn scaled_limits(values: &Resources, current: &Resources) -> Resources {
     for (request, limit) in ResourceKey::PAIRS {
         // A limit of 0 means no limit.
         let old_limit = current.get(limit).filter(|limit| *limit > 0);
-        let (Some(new), Some(old_limit)) = (values.get(request), old_limit) else { continue };
-        let old = current.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
-        let scaled = u128::from(old_limit) * u128::from(new) / u128::from(old);
+        let (Some(new_request), Some(old_limit)) = (values.get(request), old_limit) else { continue };
+        let old_request = current.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
+        let scaled = u128::from(old_limit) * u128::from(new_request) / u128::from(old_request);
         // Saturate at 2^63-1, the largest quantity.
         let max = u64::MAX >> 1;
         out.set(limit, Some(u64::try_from(scaled).unwrap_or(max).min(max)));

@@ -29,13 +29,13 @@ impl PreflightReport {
         let too_large = self.too_large();
         let first = *too_large.first()?;
         let pod = &self.plan.pods[first];
-        let reported = || {
+        let dry_run_reason = || {
             self.node_capacity_rejections()
                 .find(|(dry_run, _)| dry_run.pods.contains(&first))
                 .map(|(_, reason)| shorten_capacity_error(reason))
         };
         let node = self.nodes.iter().find(|node| pod.node.as_ref() == Some(&node.name));
-        let reason = node.and_then(|node| node.exceeds_allocatable(&pod.effective.after)).or_else(reported)?;
+        let reason = node.and_then(|node| node.exceeds_allocatable(&pod.effective.after)).or_else(dry_run_reason)?;
         let others = if too_large.len() > 1 { format!(" (and {} more)", too_large.len() - 1) } else { String::new() };
         let consequence = match spec.policy.on_infeasible {
             OnInfeasible::Fail => "the run would fail and roll back",

@@ -133,9 +133,11 @@ pub struct QuotaUsage {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Shortage {
     scope: ShortageScope,
+    /// How many of `pods` fit.
     fits: usize,
     pods: usize,
     key: ResourceKey,
+    /// The sum of the increases.
     requested: u64,
     left: u64,
 }
@@ -232,14 +234,15 @@ pub(crate) fn quota_surge_warnings(
         before = before.combine(&effective.before, u64::saturating_add);
         after = after.combine(&effective.after, u64::saturating_add);
     }
-    let exceeded = |quota: &QuotaUsage| {
+    let warning = |quota: &QuotaUsage| {
         let shortfall = |key: &ResourceKey| {
             let (hard, surge_pod) = (quota.hard.get(*key)?, surge_pod.get(*key)?);
             let amount = |resources: &Resources| resources.get(*key).unwrap_or(0);
             let used = amount(&quota.used);
             let projected = used.saturating_add(amount(&after)).saturating_sub(amount(&before));
-            (used.saturating_add(surge_pod) <= hard && projected <= hard && projected.saturating_add(surge_pod) > hard)
-                .then(|| (hard - projected, surge_pod))
+            let surge_fits = |usage: u64| usage.saturating_add(surge_pod) <= hard;
+            // `over_quota` reports a resize that itself exceeds the quota.
+            (surge_fits(used) && !surge_fits(projected) && projected <= hard).then(|| (hard - projected, surge_pod))
         };
         let (key, (left, surge_pod)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, shortfall(&key)?)))?;
         let (surge_pod, left) = in_one_unit(key, surge_pod, left);
@@ -248,7 +251,7 @@ pub(crate) fn quota_surge_warnings(
             quota.name
         ))
     };
-    quotas.iter().filter_map(exceeded).collect()
+    quotas.iter().filter_map(warning).collect()
 }
 
 /// A warning that decreased requests free capacity that a rollback needs again. `None` if no request decreases.
@@ -277,15 +280,15 @@ pub(crate) fn rollback_capacity_warning(changes: &[PodResize], can_preempt: bool
 /// The shortage of the resource for which the fewest pods fit, if any pod does not fit.
 fn scarcest(scope: &ShortageScope, pods: &[&PodResize], total: Resources, used: Resources) -> Option<Shortage> {
     let shortage_of = |key: ResourceKey| {
-        let sums = pods
-            .iter()
-            .map(|pod| (pod.effective.before.get(key).unwrap_or(0), pod.effective.after.get(key).unwrap_or(0)));
-        let sums = sums.collect::<Vec<_>>();
+        let amount = |resources: &Resources| resources.get(key).unwrap_or(0);
+        let amounts = pods.iter().map(|pod| (amount(&pod.effective.before), amount(&pod.effective.after)));
+        let amounts = amounts.collect::<Vec<_>>();
         // Capacity that some pods free is available to the others.
-        let decreases = sums.iter().map(|(before, after)| before.saturating_sub(*after)).sum::<u64>();
-        let left = total.get(key)?.saturating_add(decreases).saturating_sub(used.get(key).unwrap_or(0));
-        let increases = sums.iter().map(|(before, after)| after.saturating_sub(*before));
+        let decreases = amounts.iter().map(|(before, after)| before.saturating_sub(*after)).sum::<u64>();
+        let left = total.get(key)?.saturating_add(decreases).saturating_sub(amount(&used));
+        let increases = amounts.iter().map(|(before, after)| after.saturating_sub(*before));
         let mut increases = increases.filter(|increase| *increase > 0).collect::<Vec<_>>();
+        // Smallest first, so that as many pods as possible fit.
         increases.sort_unstable();
         let requested = increases.iter().fold(0_u64, |sum, increase| sum.saturating_add(*increase));
         let mut cumulative = 0_u64;
@@ -413,7 +416,7 @@ mod tests {
         list.into_iter().enumerate().map(named_pod).collect()
     }
 
-    /// Checks the message for a full node.
+    /// Checks the message for a node on which `full` is both allocatable and requested.
     fn assert_shortage(pods: &[PodView], target: &[(&str, &str)], full: &str, want: Option<&str>) {
         let plan = plan(&testing::workload(""), pods, &testing::containers(target), &Policy::default(), 37);
         let output = shortages(&plan.changes(), &[node(full, full)]);

@@ -23,8 +23,8 @@ impl fmt::Display for NodeAutoscaler {
 }
 
 impl NodeAutoscaler {
-    /// A warning that rescheduled pods lose the values. `None` if the values are persisted or the pods are not
-    /// rescheduled.
+    /// A warning that rescheduled pods lose the values. `None` if the values are persisted or already in the template,
+    /// or if the workload is a Job.
     pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
         let reference = &workload.reference;
         let from_template = template_differences(target, &workload.template);

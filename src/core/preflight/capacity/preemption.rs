@@ -121,7 +121,8 @@ fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> 
     victims
 }
 
-/// The victims that let `requested` fit. `None` if it cannot fit, in which case no pod is preempted.
+/// Removes the victims that let `requested` fit from `node_pods`, and returns their names. `None` if it cannot fit, in
+/// which case no pod is preempted.
 fn select_victims(
     node: &NodeCapacity,
     node_pods: &mut Vec<NodePod>,
@@ -130,16 +131,16 @@ fn select_victims(
 ) -> Option<Vec<Box<str>>> {
     let add = |sum: Amounts, node_pod: &NodePod| sum.combine(node_pod.requests, u64::saturating_add);
     // Nominated pods count if their priority is at least as high.
-    let counts = |node_pod: &&NodePod| {
+    let is_counted = |node_pod: &&NodePod| {
         !node_pod.is_nominated || preempts_below.is_none_or(|priority| node_pod.priority >= priority)
     };
-    if node.can_hold(node_pods.iter().filter(counts).fold(requested, add)) {
+    if node.can_hold(node_pods.iter().filter(is_counted).fold(requested, add)) {
         return Some(Vec::new());
     }
     let below = preempts_below.filter(|_| !node.disables_preemption)?;
     let is_lower = |node_pod: &NodePod| node_pod.priority < below && !node_pod.is_nominated;
     let (lower, remaining): (Vec<_>, Vec<_>) = node_pods.iter().cloned().partition(is_lower);
-    let mut sum = remaining.iter().filter(counts).fold(requested, add);
+    let mut sum = remaining.iter().filter(is_counted).fold(requested, add);
     if !node.can_hold(sum) {
         return None;
     }
@@ -172,9 +173,9 @@ fn reprieve_order(node: &NodeCapacity, mut node_pods: Vec<NodePod>) -> Vec<NodeP
     let (mut violating, others): (Vec<_>, Vec<_>) = node_pods.into_iter().partition(|node_pod| {
         let mut violates_pdb = false;
         for budget in &node_pod.budgets {
-            let Some(disruptions_allowed) = disruptions_allowed.get_mut(*budget) else { continue };
-            *disruptions_allowed -= 1;
-            violates_pdb |= *disruptions_allowed < 0;
+            let Some(remaining) = disruptions_allowed.get_mut(*budget) else { continue };
+            *remaining -= 1;
+            violates_pdb |= *remaining < 0;
         }
         violates_pdb
     });

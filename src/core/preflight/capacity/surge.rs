@@ -25,13 +25,15 @@ impl PreflightReport {
 
 /// Whether the node can hold a copy of `pod` after the changes.
 fn fits(pod: &PodResize, changes: &[PodResize], node: &NodeCapacity) -> bool {
-    let resized = changes.iter().filter(|change| change.is_on(node));
-    let requested =
-        node.pods.iter().fold(pod.effective.after.requests, |sum, pod| sum.combine(pod.requests, u64::saturating_add));
-    node.can_hold(resized.fold(requested, |sum, PodResize { effective, .. }| {
-        sum.combine(effective.after.requests, u64::saturating_add)
-            .combine(effective.before.requests, u64::saturating_sub)
-    }))
+    let mut requested = pod.effective.after.requests;
+    for node_pod in &node.pods {
+        requested = requested.combine(node_pod.requests, u64::saturating_add);
+    }
+    for change in changes.iter().filter(|change| change.is_on(node)) {
+        requested = requested.combine(change.effective.after.requests, u64::saturating_add);
+        requested = requested.combine(change.effective.before.requests, u64::saturating_sub);
+    }
+    node.can_hold(requested)
 }
 
 /// The warning, if none of `nodes` can hold a copy of `pod`.

@@ -15,7 +15,7 @@ const SHELLS: [&str; 8] = ["sh", "bash", "ash", "dash", "zsh", "ksh", "su", "run
 const PREFIXES: [&str; 12] =
     ["env", "exec", "export", "nohup", "if", "then", "elif", "else", "while", "until", "do", "{"];
 /// Programs that mention a runtime without starting it.
-const INERT: [&str; 6] = ["echo", "printf", "which", "type", "test", "["];
+const MENTION_ONLY: [&str; 6] = ["echo", "printf", "which", "type", "test", "["];
 const SEPARATORS: [char; 6] = [';', '&', '|', '\n', '(', ')'];
 /// Limits on the length of a script or variable, and on nested shells.
 const MAX_LENGTH: usize = 32 << 10;
@@ -29,6 +29,8 @@ pub(super) struct Command {
     pub environment: Values,
 }
 
+/// The commands that the container runs. There is always at least one, possibly without words, to carry the
+/// environment.
 pub(super) fn commands(container: &Value, environment: &Values) -> Vec<Command> {
     let words = items(&container["command"]).chain(items(&container["args"]));
     let words = words.map(|word| expand(text(word), environment)).collect();
@@ -91,7 +93,7 @@ fn resolve(command: Command, depth: usize) -> Vec<Command> {
         let words = words.iter().flat_map(|word| expand_word(word, &environment)).collect();
         let command = Command::new(words, &environment);
         match command.words.first() {
-            Some(first) if INERT.contains(&program(first)) => {}
+            Some(first) if MENTION_ONLY.contains(&program(first)) => {}
             Some(_) => commands.extend(resolve(command, depth + 1)),
             // A conditional assignment leaves the value unknown.
             None if open_blocks > 0 || follows_or => {
@@ -126,7 +128,9 @@ fn statements(script: &str) -> Option<Vec<Statement>> {
     let (mut statements, mut start) = (Vec::new(), 0);
     for (end, separator) in script.match_indices(SEPARATORS) {
         let text = &script[start..end];
+        // Splitting fails if the separator is quoted or escaped.
         let Some(mut words) = shlex::split(text) else { continue };
+        // A comment swallows an appended word.
         let is_in_comment = || shlex::split(&format!("{text} x")).is_some_and(|extended| extended.len() == words.len());
         if separator != "\n" && is_in_comment() {
             continue;
@@ -176,8 +180,9 @@ fn expand_word(word: &str, values: &Values) -> Vec<String> {
             tail.split_at(tail.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(tail.len()))
         });
         let (name, default) = inner.split_once('-').unwrap_or((inner, &unknown));
-        let value = values.get(name.trim_end_matches(':')).filter(|value| !(value.is_empty() && name.ends_with(':')));
-        let default = if is_name(name.trim_end_matches(':')) && !default.contains('$') { default } else { &unknown };
+        let (name, empty_is_unset) = (name.trim_end_matches(':'), name.ends_with(':'));
+        let value = values.get(name).filter(|value| !(empty_is_unset && value.is_empty()));
+        let default = if is_name(name) && !default.contains('$') { default } else { &unknown };
         expanded.extend([before, value.map_or(default, String::as_str)]);
         if expanded.len() > MAX_LENGTH {
             return vec![unknown];

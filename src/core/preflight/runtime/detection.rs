@@ -45,7 +45,7 @@ pub(crate) fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGrou
 }
 
 impl PodGroup<'_> {
-    /// The containers of the manifest whose memory limit changes.
+    /// The containers of the manifest whose memory limit changes, each with its new limit.
     pub(crate) fn containers<'v>(&self, manifest: &'v Value) -> impl Iterator<Item = (&'v Value, u64)> {
         let spec = &manifest["spec"];
         let containers = items(&spec["containers"]).chain(items(&spec["initContainers"]));
@@ -73,7 +73,8 @@ pub(crate) fn detect_heaps(
         let environment = Environment::of(container, maps, limit);
         let mut heaps = heaps(&commands(container, &environment.values), limit);
         let is_explicit = heaps.iter().any(|heap| heap.max.bytes().is_some() && !heap.is_default());
-        if let (false, Some(source)) = (is_explicit, environment.unreadable_source) {
+        // An unreadable `envFrom` source may set the heap, so the default cannot be assumed.
+        if !is_explicit && let Some(source) = environment.unreadable_source {
             let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
             heaps.retain(|heap| !heap.is_default());
             let max = MaxHeap::Unknown(source);

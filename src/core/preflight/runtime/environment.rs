@@ -56,12 +56,13 @@ fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit:
     if key.is_object() {
         let map = maps.get(text(&key["name"]));
         let value = map.and_then(|map| map.as_ref()?.get(text(&key["key"])).cloned());
-        let is_optional = key["optional"] == true && map.is_none_or(Option::is_some);
-        return value.or_else(|| if is_optional { None } else { unknown(UnknownSource::ConfigMap) });
+        let is_unreadable = map.is_some_and(Option::is_none);
+        let may_be_absent = key["optional"] == true && !is_unreadable;
+        return value.or_else(|| if may_be_absent { None } else { unknown(UnknownSource::ConfigMap) });
     }
     if resource.is_object() {
-        let is_own = [&Value::Null, &container["name"]].contains(&&resource["containerName"]);
-        let limit = limit.filter(|_| is_own && resource["resource"] == "limits.memory");
+        let is_this_container = resource["containerName"].is_null() || resource["containerName"] == container["name"];
+        let limit = limit.filter(|_| is_this_container && resource["resource"] == "limits.memory");
         let divisor = Bytes::parse(text(&resource["divisor"])).map_or(1, |unit| unit.get().max(1));
         return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| unknown(UnknownSource::Start));
     }

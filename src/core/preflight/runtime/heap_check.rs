@@ -93,10 +93,10 @@ impl HeapCheck {
         let (setting, limit) = (self.setting(), ResourceKey::LimitsMemory.display(self.after));
         let unknown =
             |why: String| vec![format!("{why}: it is unknown whether {} fits limits.memory {limit}", self.heap())];
-        let is_not_lowered = self.before.is_some_and(|before| before <= self.after);
+        let is_lowered = self.before.is_none_or(|before| self.after < before);
         match self.heap.max {
             // Most Secrets hold no heap settings, so only warn for a decrease.
-            MaxHeap::Unknown(_) if self.heap.setting == "envFrom" && is_not_lowered => Vec::new(),
+            MaxHeap::Unknown(_) if self.heap.setting == "envFrom" && !is_lowered => Vec::new(),
             MaxHeap::Unknown(source) => unknown(format!("{setting} {}", source.explanation())),
             MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
                 unknown(format!("options that cannot be resolved may override {setting}"))
