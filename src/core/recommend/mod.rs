@@ -141,9 +141,8 @@ impl Candidate {
     /// The highest values of the pods' containers and sidecars. Zero means unset.
     fn current(&self) -> ContainerResources {
         let mut current = ContainerResources::new();
-        for (name, view) in
-            self.pods.iter().flat_map(|pod| &pod.containers).filter(|(_, view)| view.role != ContainerRole::Init)
-        {
+        let containers = self.pods.iter().flat_map(|pod| &pod.containers);
+        for (name, view) in containers.filter(|(_, view)| view.role != ContainerRole::Init) {
             let highest = current.entry(name.to_string()).or_default();
             for (key, value) in view.desired.present().filter(|(_, value)| *value > 0) {
                 highest.set(key, highest.get(key).max(Some(value)));
@@ -169,10 +168,8 @@ impl Candidate {
             (summary.cpu_p95, summary.cpu_peak) = (None, None);
         }
         for (pod, view) in self.containers(name) {
-            if view
-                .last_termination()
-                .is_some_and(|end| end.is_oom_kill() && end.finished_at >= Some(usage.period.start()))
-            {
+            let oom_kill = view.last_termination().filter(|termination| termination.is_oom_kill());
+            if oom_kill.is_some_and(|termination| termination.finished_at >= Some(usage.period.start())) {
                 kills += 1;
                 summary.oom_kills = summary.oom_kills.max(Some(kills));
                 // A resized pod may have had another limit.
@@ -194,16 +191,17 @@ impl Candidate {
         if draft.skipped.is_some() {
             return draft;
         }
-        let mut lacks_data = None;
+        let mut no_data_reason = None;
         for (name, current) in self.current() {
             match summaries.get(&name) {
+                // Only the template's containers have a summary.
                 None => {
                     draft.notes.push(format!("container {name} is injected, so its injector sets its values"));
                 }
                 Some(usage) if usage.covered < MIN_HISTORY => {
                     let reason = usage.memory_peak.map_or(SkipReason::NoHistory(span), |_| SkipReason::ShortHistory);
                     draft.notes.push(format!("container {name} is not changed: {reason}"));
-                    lacks_data = Some(reason);
+                    no_data_reason = Some(reason);
                 }
                 Some(usage) => {
                     let container = self.recommend_container(name, current, *usage, constraints, &mut draft.notes);
@@ -211,7 +209,7 @@ impl Candidate {
                 }
             }
         }
-        if let Some(reason) = lacks_data.filter(|_| draft.containers.is_empty()) {
+        if let Some(reason) = no_data_reason.filter(|_| draft.containers.is_empty()) {
             draft.notes.clear();
             draft.skip(reason);
         } else if let Some(run) = constraints.record.active() {

@@ -72,7 +72,8 @@ struct Starvation {
 }
 
 impl Demand {
-    fn never_lowered(&self, current: u64) -> Option<Proposal> {
+    /// A throttled or OOM-killed container keeps at least its current value.
+    fn starvation_floor(&self, current: u64) -> Option<Proposal> {
         self.starvation.map(|starvation| Proposal::new(current, format!("not lowered: it was {}", starvation.label)))
     }
 
@@ -138,9 +139,9 @@ impl Sizing {
         });
         let limit = self.memory_demand().zip(self.current.get(ResourceKey::LimitsMemory));
         let unconstrained = Self { heap_follows_limit: false, ..*self };
-        let is_kept = self.heap_follows_limit
+        let heap_blocks_decrease = self.heap_follows_limit
             && limit.is_some_and(|(demand, limit)| unconstrained.limit(&demand, limit).value < limit);
-        requests.chain(is_kept.then_some((ResourceKey::LimitsMemory, HEAP_FOLLOWS_LIMIT)))
+        requests.chain(heap_blocks_decrease.then_some((ResourceKey::LimitsMemory, HEAP_FOLLOWS_LIMIT)))
     }
 
     fn cpu_demand(&self) -> Option<Demand> {
@@ -178,7 +179,7 @@ impl Sizing {
         let starved_at = demand.starvation.and_then(|starvation| Some((starvation.label, starvation.limit?)));
         let mut proposal = with_margin(demand.highest_label, demand.highest)
             .at_least(starved_at.map(|(label, limit)| with_margin(&format!("{label} at"), limit)))
-            .at_least(demand.never_lowered(current));
+            .at_least(demand.starvation_floor(current));
         let equals_request = self.current.get(demand.request_key) == Some(current);
         // A lower limit frees no capacity, unless the request has to equal it.
         let lower_bounds = if key.is_cpu() {
@@ -189,13 +190,13 @@ impl Sizing {
                 Proposal::new(round_up(key, safe_limit(heap)), format!("the heap may grow to {}", key.display(heap)))
             };
             let denied = |(limit, run)| with_margin(&format!("run {run} was denied for an OOM kill at"), limit);
-            let is_too_short = self.usage.covered < MIN_HISTORY_TO_LOWER_LIMIT && !equals_request;
+            let is_history_short = self.usage.covered < MIN_HISTORY_TO_LOWER_LIMIT && !equals_request;
             let reason = format!("not lowered with less than {} of data", short_duration(MIN_HISTORY_TO_LOWER_LIMIT));
             vec![
                 self.heap_follows_limit.then(|| Proposal::new(current, HEAP_FOLLOWS_LIMIT)),
                 self.heap.map(heap),
                 self.denied_limit.map(denied),
-                is_too_short.then(|| Proposal::new(current, reason)),
+                is_history_short.then(|| Proposal::new(current, reason)),
             ]
         };
         let (min, max) = self.limit_range.bounds(key);
@@ -222,7 +223,7 @@ impl Sizing {
         let min = self.limit_range.bounds(demand.limit_key).0.max(ratio_min);
         let proposal = Proposal::with_margin(key, demand.steady_label, demand.steady, self.margins.request)
             .not_lowered_below(floor(key), current)
-            .at_least(demand.never_lowered(current))
+            .at_least(demand.starvation_floor(current))
             .at_least(min.map(|min| Proposal::new(round_up(key, min), "the lowest that the LimitRange allows")))
             .at_most(ceiling.map(|ceiling| Proposal::new(ceiling, "kept below the limit")));
         if ceiling.is_some_and(|ceiling| current > ceiling) {

@@ -54,12 +54,12 @@ impl RunEffect {
     /// The change that is still in effect: what the scheduler reserves for the pods that have the run's values,
     /// compared with their baselines. `run` has the baseline of each pod, and is known only for the last run.
     pub(crate) fn current(history_entry: &HistoryEntry, run: Option<&Run>, live: &LiveWorkload) -> Self {
-        let resized = match Self::at_end(history_entry) {
+        let resized_count = match Self::at_end(history_entry) {
             Self::Changed(change) => change.pods,
             Self::Unknown(UnknownEffect::MixedBaselines { at_target, .. }) if run.is_some() => at_target,
             effect @ (Self::Unchanged | Self::Lost | Self::Unknown(_)) => return effect,
         };
-        let (pods, template) = match live {
+        let (pods, pod_level_template) = match live {
             LiveWorkload::Present { pods, pod_level, .. } => (pods, pod_level),
             LiveWorkload::Gone => return Self::Lost,
             LiveWorkload::Unreadable(_) => return Self::Unknown(UnknownEffect::PodsNotRead),
@@ -69,8 +69,8 @@ impl RunEffect {
         let mut pods = pods.values().filter(|pod| reserves_values(pod, target)).collect::<Vec<_>>();
         pods.sort_by_key(|pod| recorded(pod).is_none());
         // A replacement pod counts in place of a resized one, with the lowest baseline. Added replicas do not count.
-        let changes = pods.into_iter().take(resized).filter_map(|pod| {
-            let change = |baseline| RequestsChange::of_pod(pod, template, baseline, target);
+        let changes = pods.into_iter().take(resized_count).filter_map(|pod| {
+            let change = |baseline| RequestsChange::of_pod(pod, pod_level_template, baseline, target);
             let lowest = || {
                 let candidates = baselines.iter().map(|(baseline, _)| change(baseline));
                 candidates.min_by_key(|change| (change.before.cpu, change.before.memory))
@@ -139,7 +139,7 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
 
 impl RequestsChange {
     /// The change in one pod's effective requests, so that init containers and pod-level resources count as they do for
-    /// the scheduler.
+    /// the scheduler. `template` is the pod-level resources of the workload's template.
     fn of_pod(pod: &PodView, template: &Resources, baseline: &ContainerResources, target: &ContainerResources) -> Self {
         // Until a resize is complete, the scheduler reserves the largest of the spec and status values.
         let current = |_: &str, container: &ContainerView| {
@@ -201,5 +201,6 @@ fn total_requests(containers: &ContainerResources, pods: usize) -> Amounts {
         sum.combine(resources.with_implied_requests().requests, u64::saturating_add)
     });
     let pods = u64::try_from(pods).unwrap_or(u64::MAX);
+    // Combining a value with itself maps each amount.
     per_pod.combine(per_pod, |amount, _| amount.saturating_mul(pods))
 }

@@ -32,7 +32,6 @@ pub(crate) struct Report {
     pub unread: Vec<(WorkloadRef, String)>,
 }
 
-/// The scope of a report.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum ReportScope {
     Workload,
@@ -70,7 +69,7 @@ impl Report {
         self.runs.first().filter(|_| self.scope == ReportScope::Workload)
     }
 
-    /// The number of runs in this state.
+    /// The number of runs with this status.
     pub(crate) fn count(&self, status: ReportStatus) -> usize {
         self.runs.iter().filter(|run_report| run_report.status == status).count()
     }

@@ -152,11 +152,12 @@ impl RunReport {
         };
         let Some(index) = index else { return Err(numbers) };
         let (history_entry, number) = (entries.remove(index), numbers[index]);
-        let last = inputs.record.run.as_ref().filter(|last| last.started.run == number);
+        // The record has per-pod details only for its last run.
+        let detailed = inputs.record.run.as_ref().filter(|last| last.started.run == number);
         let later = inputs.record.run.as_ref().map(|run| run.started.run).filter(|later| *later > number);
         let targets = target_values(&history_entry);
         let status = ReportStatus::of(&history_entry, inputs.holder);
-        let pods = match last {
+        let pods = match detailed {
             Some(run) => ReportPods::Listed(pod_rows(run, &targets, inputs.live)),
             None => ReportPods::Counted(history_entry.pods()),
         };
@@ -164,7 +165,7 @@ impl RunReport {
         let mut gaps = analysis_gaps(&history_entry, &series);
         gaps.extend(pod_gaps(&pods, status, &targets, inputs.live));
         gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
-        let validated = last.filter(|_| status == ReportStatus::Done);
+        let validated = detailed.filter(|_| status == ReportStatus::Done);
         let unhealthy = match inputs.live {
             LiveWorkload::Present { pods, .. } if validated.is_some() => {
                 recheck::since_validation(inputs.record, pods.values(), now)
@@ -175,13 +176,13 @@ impl RunReport {
             checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
             unhealthy,
             workload: inputs.workload.clone(),
-            effect: RunEffect::current(&history_entry, last, inputs.live),
+            effect: RunEffect::current(&history_entry, detailed, inputs.live),
             gaps,
             new_pods: validated.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
             undo: rollback_option(status, later, inputs),
             until: history_entry
                 .first_ended()
-                .or(last.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
+                .or(detailed.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
             resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload)),
             other_runs: entries.into_iter().rev().map(|entry| (entry.clone(), RunEffect::at_end(&entry))).collect(),

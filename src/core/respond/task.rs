@@ -80,8 +80,8 @@ pub struct ResponderTask {
     /// The last report that the API server accepted.
     last_report: Option<ResponderReport>,
     reported_at: Vec<Timestamp>,
-    failures: u32,
-    backoff_until: Option<Timestamp>,
+    report_failures: u32,
+    report_backoff_until: Option<Timestamp>,
 }
 
 /// Whether `responder` is active in this Eviction and has not reported completion.
@@ -105,8 +105,8 @@ impl ResponderTask {
             message: message.to_owned(),
             last_report: None,
             reported_at: Vec::new(),
-            failures: 0,
-            backoff_until: None,
+            report_failures: 0,
+            report_backoff_until: None,
         }
     }
 
@@ -121,10 +121,11 @@ impl ResponderTask {
         if entry.completed_at.is_some() && self.hook != HookState::Running {
             return ResponderAction::Wait { until: None };
         }
-        if let Some(until) = self.backoff_until.filter(|until| now < *until) {
+        if let Some(until) = self.report_backoff_until.filter(|until| now < *until) {
             return ResponderAction::Wait { until: Some(until) };
         }
         let report = self.report(entry, now);
+        // The hook starts only after the first report is stored.
         let Some(last_report) = &self.last_report else { return ResponderAction::Report(report) };
         match self.hook {
             HookState::Finished { .. } => return ResponderAction::Report(report),
@@ -232,6 +233,7 @@ impl ResponderTask {
         if outcome != HookOutcome::Done {
             message.clone_into(&mut self.message);
         } else if self.message.starts_with("begun") {
+            // Replace the initial message from `new`, but keep the hook's own output.
             "done".clone_into(&mut self.message);
         }
     }
@@ -245,14 +247,14 @@ impl ResponderTask {
     pub(crate) fn on_report_stored(&mut self, report: ResponderReport, now: Timestamp) {
         self.last_report = Some(report);
         self.reported_at.push(now);
-        (self.failures, self.backoff_until) = (0, None);
+        (self.report_failures, self.report_backoff_until) = (0, None);
     }
 
     /// Backs off after a failed report.
     pub(crate) fn on_report_failed(&mut self, now: Timestamp) {
-        let delay = REPORT_BACKOFF.delay(self.failures);
-        self.failures += 1;
-        self.backoff_until = Some(after(now, delay));
+        let delay = REPORT_BACKOFF.delay(self.report_failures);
+        self.report_failures += 1;
+        self.report_backoff_until = Some(after(now, delay));
     }
 }
 

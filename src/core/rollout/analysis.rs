@@ -61,7 +61,7 @@ pub(super) fn advance(
     let policy = rollout.run.started.policy.analysis.clone();
     let evaluators = evaluators(&policy);
     apply_results(rollout, step, &evaluators, observation, out);
-    let mut progress = progress(rollout, observation.now);
+    let mut progress = current_progress(rollout, observation.now);
     if progress.in_flight.is_some() {
         return AnalysisStep::Wait;
     }
@@ -87,7 +87,7 @@ pub(super) fn advance(
 /// The wait reason to display.
 pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observation<'_>) -> Option<WaitingOn> {
     let policy = &rollout.run.started.policy.analysis;
-    let progress = progress(rollout, observation.now);
+    let progress = current_progress(rollout, observation.now);
     let since = progress.state.last_at.unwrap_or(began);
     if let Some(since) = progress.in_flight {
         return Some(WaitingOn { reason: WaitReason::Metrics, since, until: None });
@@ -101,7 +101,7 @@ pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observa
     }
 }
 
-fn progress(rollout: &Rollout, now: Timestamp) -> AnalysisProgress {
+fn current_progress(rollout: &Rollout, now: Timestamp) -> AnalysisProgress {
     let recorded = || rollout.run.analysis.clone().unwrap_or_else(|| AnalysisState::new(now));
     rollout.analysis.clone().unwrap_or_else(|| AnalysisProgress { state: recorded(), in_flight: None })
 }
@@ -115,7 +115,7 @@ fn apply_results(
     out: &mut PendingOutput,
 ) {
     let Some(measured) = &observation.measured else { return };
-    let mut progress = progress(rollout, observation.now);
+    let mut progress = current_progress(rollout, observation.now);
     let Some(queried_at) = progress.in_flight else { return };
     if !measured.iter().any(|completed| !completed.query.is_baseline && completed.query.at == queried_at) {
         return;
@@ -244,12 +244,12 @@ fn server_timing(run: &Run) -> ServerTiming {
 }
 
 fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPods {
-    let resize_restarts = selected_pods(rollout).filter_map(|(uid, _)| {
+    let selected = selected_pods(rollout).filter_map(|(uid, _)| {
         let (recorded, view) = (rollout.run.pods.get(uid)?, observation.pods.get(uid)?);
         Some((uid, recorded, expected_restarts(&rollout.run, recorded, view)))
     });
-    let resize_restarts = resize_restarts.collect::<Vec<_>>();
-    let canary = resize_restarts.iter().map(|(uid, recorded, resize_restarts)| {
+    let selected = selected.collect::<Vec<_>>();
+    let canary = selected.iter().map(|(uid, recorded, resize_restarts)| {
         (*uid, CanaryPod { name: &recorded.name, restarts_before: &recorded.restarts, resize_restarts })
     });
     let canary = canary.collect::<BTreeMap<_, _>>();

@@ -42,8 +42,9 @@ pub(super) fn current_wait(
     match &rollout.run.stage {
         Stage::Pausing { since, .. } => {
             // Disconnected time does not count.
-            let end = if rollout.stage_start.0 == *since {
-                observation.wall_time(rollout.stage_start.1 + policy.pause.duration())
+            let (recorded_start, connected_start) = rollout.stage_start;
+            let end = if recorded_start == *since {
+                observation.wall_time(connected_start + policy.pause.duration())
             } else {
                 after(*since, policy.pause.duration())
             };
@@ -89,9 +90,10 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     let pods = rollout.counts.awaited;
     let policy = &rollout.run.started.policy;
     let (state, message) = pod.state_and_message()?;
-    let is_blocked = blockers.by_unavailable || blockers.by_budget && observation.budget != DisruptionBudget::Unknown;
+    let is_blocked_by_pdb = blockers.by_budget && observation.budget != DisruptionBudget::Unknown;
+    let is_blocked = state == PodState::Chosen && (blockers.by_unavailable || is_blocked_by_pdb);
     let is_restoring = pod.goal != PodGoal::Target;
-    let reason = if state == PodState::Chosen && is_blocked {
+    let reason = if is_blocked {
         let budget =
             if let DisruptionBudget::Limited { name, .. } = &observation.budget { Some(name.clone()) } else { None };
         let unavailable = WaitReason::Unavailable { max_unavailable: policy.max_unavailable };
@@ -107,7 +109,7 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     } else {
         WaitReason::Resizing { pods: rollout.counts.resizing.max(1), pod: name, state: state_label(state), message }
     };
-    Some(observation.waiting_on(reason, *since, pod.deadline.filter(|_| !is_blocked || state != PodState::Chosen)))
+    Some(observation.waiting_on(reason, *since, pod.deadline.filter(|_| !is_blocked)))
 }
 
 /// The wait for patches with lost responses, which the API server may still apply.

@@ -54,7 +54,7 @@ pub(crate) fn inspect_run(
     };
     let mut run = run.clone();
     if let Some((outcome, _)) = &outcome {
-        run.stage = stage_before(outcome, &run);
+        run.stage = stage_before_end(outcome, &run);
     }
     let mut rollout = Rollout::new(workload, run, server_minor).with_history(record);
     let reconciler = PodReconciler {
@@ -88,7 +88,7 @@ pub(crate) fn inspect_run(
     let blockers =
         patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, observation).blockers;
     let waiting = if outcome.is_none() { current_wait(&rollout, observation, &blockers) } else { None };
-    let waiting = waiting.map(|waiting| without_unknown_start(waiting, &rollout.run, observation.now));
+    let waiting = waiting.map(|waiting| with_fallback_start(waiting, &rollout.run, observation.now));
     let touched =
         || rollout.run.pods.iter().filter_map(|(uid, recorded)| Some((uid, recorded, rollout.pods.get(uid)?)));
     let wall = |instant: ConnectedInstant| observation.wall_time(instant);
@@ -113,7 +113,7 @@ pub(crate) fn inspect_run(
 
 /// If a wait has no recorded start, uses the time of the last entry and drops the deadline. Otherwise the wait would
 /// restart at every inspection, and its countdown would never move.
-fn without_unknown_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> WaitingOn {
+fn with_fallback_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> WaitingOn {
     if waiting.since == now && run.last_entry_at < now {
         WaitingOn { since: run.last_entry_at, until: None, ..waiting }
     } else {
@@ -133,7 +133,7 @@ fn as_of_end(mut result: RunResult, at: Timestamp, observation: &Observation<'_>
 }
 
 /// The stage that the run ended from. Its pod goals describe the values that the run left.
-fn stage_before(outcome: &RunOutcome, run: &Run) -> Stage {
+fn stage_before_end(outcome: &RunOutcome, run: &Run) -> Stage {
     if let Some(cause) = outcome.cause() {
         Stage::RollingBack { cause: cause.clone(), since: run.at, is_abort: false }
     } else {
@@ -145,12 +145,12 @@ fn stage_before(outcome: &RunOutcome, run: &Run) -> Stage {
 fn known_readiness(
     run: &Run,
     uid: &PodUid,
-    ready: Option<&Timestamp>,
+    previous_ready_since: Option<&Timestamp>,
     observation: &Observation<'_>,
 ) -> Option<TrackedRunPod> {
     let recorded = run.pods.get(uid)?;
     let was_at_target = step_of(run, recorded).is_some_and(|step| step.at_target.is_some());
-    let since = ready.map(|since| observation.connected_now.before(elapsed(*since, observation.now)));
+    let since = previous_ready_since.map(|since| observation.connected_now.before(elapsed(*since, observation.now)));
     let since = since.or(was_at_target.then_some(observation.connected_now))?;
     let progress =
         PodProgress::AtTarget { ready_since: Some(since), awaiting_ready_since: (!was_at_target).then_some(since) };
@@ -169,9 +169,9 @@ fn with_recorded_times(
     let rollback_start = if let Stage::RollingBack { since, .. } = &run.stage { Some(*since) } else { None };
     let Some(start) = rollback_start.or_else(|| Some(step_of(run, recorded)?.started)) else { return pod };
     let start = run.resumed.map_or(start, |resumed| resumed.max(start)).min(observation.now);
-    let condition = observation.pods.get(uid).and_then(|view| view.resize_pending.as_ref()?.since);
+    let deferred_since = observation.pods.get(uid).and_then(|view| view.resize_pending.as_ref()?.since);
     let is_deferred = pod.state() == Some(PodState::Deferred);
-    let age = elapsed(condition.filter(|_| is_deferred).unwrap_or(start), observation.now);
+    let age = elapsed(deferred_since.filter(|_| is_deferred).unwrap_or(start), observation.now);
     pod.since = observation.connected_now.before(age);
     pod.deadline = if let PodProgress::AtTarget { ready_since, .. } = pod.progress {
         // The time at which the resize completed is not recorded, so use the earliest possible deadline. Once that has

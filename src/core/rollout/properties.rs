@@ -122,8 +122,8 @@ impl FakeCluster {
             command,
             ..Observation::new(self.now, &self.pods, &self.workload)
         };
-        let outcome = reconcile(rollout, &observation);
-        for effect in outcome.effects {
+        let output = reconcile(rollout, &observation);
+        for effect in output.effects {
             match effect {
                 Effect::Record(entries) => self.write(entries),
                 Effect::Resize(resize) => self.patch(&resize),
@@ -136,17 +136,17 @@ impl FakeCluster {
             }
         }
         // The in-memory run must equal the one replayed from the record.
-        let mut live = outcome.rollout.run.clone();
+        let mut live = output.rollout.run.clone();
         let mut replayed = self.record().run.unwrap();
         live.last_entry_at = Timestamp::UNIX_EPOCH;
         replayed.last_entry_at = Timestamp::UNIX_EPOCH;
         assert_eq!(live, replayed);
-        self.conclusion = outcome.conclusion;
-        self.process = Some(outcome.rollout);
-        self.check();
+        self.conclusion = output.conclusion;
+        self.process = Some(output.rollout);
+        self.assert_invariants();
     }
 
-    fn check(&self) {
+    fn assert_invariants(&self) {
         let run = self.record().run.unwrap();
         for (uid, pod) in &self.pods {
             assert!(pod.generation == 1 || run.pods.contains_key(uid), "{} was patched but not recorded", pod.name);
@@ -395,7 +395,7 @@ fn no_timeout_expires_while_disconnected() {
         outage: Some((cluster.now, "connection refused".into())),
         ..Observation::new(cluster.now, &cluster.pods, &cluster.workload)
     };
-    let outcome = reconcile(rollout, &observation);
-    assert_eq!(outcome.effects, []);
-    assert_eq!(outcome.conclusion, None);
+    let output = reconcile(rollout, &observation);
+    assert_eq!(output.effects, []);
+    assert_eq!(output.conclusion, None);
 }

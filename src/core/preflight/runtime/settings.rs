@@ -8,14 +8,18 @@ use super::{Heap, MaxHeap, Runtime, UnknownSource};
 
 const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
 const AFTER_COMMAND: &str = "_JAVA_OPTIONS";
-const NODE: &str = "NODE_OPTIONS";
-const GO: &str = "GOMEMLIMIT";
+const NODE_OPTIONS: &str = "NODE_OPTIONS";
+const GOMEMLIMIT: &str = "GOMEMLIMIT";
 
 /// The variables that the runtimes read.
-pub(super) const VARIABLES: [&str; 5] = [BEFORE_COMMAND[0], BEFORE_COMMAND[1], AFTER_COMMAND, NODE, GO];
+pub(super) const VARIABLES: [&str; 5] = [BEFORE_COMMAND[0], BEFORE_COMMAND[1], AFTER_COMMAND, NODE_OPTIONS, GOMEMLIMIT];
 
 /// The name of the setting if a JVM has no heap option.
 pub(super) const JVM_DEFAULT: &str = "the default, 25% of the limit at startup";
+
+/// The JVM's defaults, in thousandths of a percent.
+const DEFAULT_MAX_RAM_PERCENTAGE: u64 = 25_000;
+const DEFAULT_MIN_RAM_PERCENTAGE: u64 = 50_000;
 
 struct Launcher {
     programs: &'static [&'static str],
@@ -63,9 +67,10 @@ impl Launcher {
         };
         let (mut options, mut words) = (Vec::<RuntimeOption>::new(), arguments.iter());
         while let Some(word) = words.next() {
-            let is_jar = options.last().is_some_and(|(last, _)| last == "-jar");
+            let follows_jar_flag = options.last().is_some_and(|(last, _)| last == "-jar");
             let is_unresolved = word.chars().all(|c| UnknownSource::within(&c.to_string()).is_some());
-            if !word.starts_with(['-', '@']) && (is_jar || !is_unresolved) {
+            // The main class, JAR or script ends the runtime's options. An unresolved word may expand to more of them.
+            if !word.starts_with(['-', '@']) && (follows_jar_flag || !is_unresolved) {
                 break;
             }
             options.push((word.clone(), None));
@@ -78,14 +83,15 @@ impl Launcher {
 
     /// The largest heap of any command, since it is not known which branch of a script runs.
     fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Values) -> Option<Heap>) -> Option<Heap> {
-        let is_started = commands.iter().any(|command| self.arguments(command).is_some());
+        let has_runtime_command = commands.iter().any(|command| self.arguments(command).is_some());
         let empty = Values::new();
         let heap_of = |command: &Command| {
-            let is_other_program = is_started && self.arguments(command).is_none();
+            let is_other_program = has_runtime_command && self.arguments(command).is_none();
             heap(command, if is_other_program { &empty } else { &command.environment })
         };
         let heaps = commands.iter().filter_map(heap_of).collect::<Vec<_>>();
         let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.max.bytes().is_none());
+        // An explicit setting outranks a default.
         let largest =
             heaps.into_iter().max_by_key(|heap| (heap.max.bytes().filter(|_| !heap.is_default()), heap.max.bytes()))?;
         Some(Heap { may_be_larger, ..largest })
@@ -104,7 +110,7 @@ pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
     [jvm, node, go].into_iter().flatten().collect()
 }
 
-/// An option, and the variable that holds it.
+/// An option, and the variable that holds it (`None` on the command line).
 type RuntimeOption = (String, Option<&'static str>);
 
 fn options_in(values: &Values, variable: &'static str) -> Vec<RuntimeOption> {
@@ -116,6 +122,7 @@ fn options_in(values: &Values, variable: &'static str) -> Vec<RuntimeOption> {
 struct Setting {
     name: &'static str,
     variable: Option<&'static str>,
+    /// Bytes, or thousandths of a percent.
     value: Result<u64, UnknownSource>,
 }
 
@@ -153,26 +160,27 @@ fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
     let before = BEFORE_COMMAND.into_iter().flat_map(|variable| options_in(values, variable));
     let options = before.chain(JAVA.options(command)).chain(options_in(values, AFTER_COMMAND));
     let (mut size, mut initial, mut percentage, mut unresolved) = (None, None, None, None);
-    let (mut min_percentage, mut max_ram, mut memory) = (50_000, None, limit);
+    let (mut min_percentage, mut max_ram, mut memory) = (DEFAULT_MIN_RAM_PERCENTAGE, None, limit);
     for option in options {
         let setting = |names: &[&'static str], parse| {
             let (name, text) = names.iter().find_map(|name| Some((name, option.0.strip_prefix(name)?)))?;
             Some(Setting::parse(name.trim_end_matches('='), option.1, text, parse))
         };
-        if let Some(option) = setting(&["-Xmx", "-XX:MaxHeapSize="], jvm_size) {
-            (size, unresolved) = (Some(option), None);
+        if let Some(max_size) = setting(&["-Xmx", "-XX:MaxHeapSize="], jvm_size) {
+            (size, unresolved) = (Some(max_size), None);
         }
         initial = setting(&["-Xms", "-XX:InitialHeapSize="], jvm_size).or(initial);
         max_ram = setting(&["-XX:MaxRAM="], jvm_size).or(max_ram);
         let fraction = setting(&["-XX:MaxRAMFraction="], |text| 100_000_u64.checked_div(text.parse().ok()?));
         percentage = setting(&["-XX:MaxRAMPercentage="], thousandths).or(fraction).or(percentage);
         let minimum = setting(&["-XX:MinRAMPercentage="], thousandths);
-        min_percentage = minimum.and_then(|option| option.value.ok()).unwrap_or(min_percentage);
+        min_percentage = minimum.and_then(|minimum| minimum.value.ok()).unwrap_or(min_percentage);
         memory = memory.filter(|_| option.0 != "-XX:-UseContainerSupport");
         unresolved = Setting::unresolved(&option).or(unresolved);
     }
     let is_jvm = JAVA.arguments(command).is_some() || initial.is_some() || max_ram.is_some();
-    let default = is_jvm.then_some(Setting { name: JVM_DEFAULT, variable: None, value: Ok(25_000) });
+    let default =
+        is_jvm.then_some(Setting { name: JVM_DEFAULT, variable: None, value: Ok(DEFAULT_MAX_RAM_PERCENTAGE) });
     let computed = percentage.or(default).map(|setting| {
         // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
         let memory = max_ram.map_or(memory.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
@@ -210,7 +218,7 @@ fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> 
     const PERCENTAGE: &str = "--max-old-space-size-percentage";
     let mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20).filter(|size| *size > 0);
     let (mut size, mut percentage, mut unresolved) = (None, None, None);
-    for option in options_in(values, NODE).into_iter().chain(NODE_JS.options(command)) {
+    for option in options_in(values, NODE_OPTIONS).into_iter().chain(NODE_JS.options(command)) {
         let (name, text) = option.0.split_once('=').unwrap_or((&option.0, ""));
         match &*name.replace('_', "-") {
             SIZE => (size, unresolved) = (Some(Setting::parse(SIZE, option.1, text, mebibytes)), None),
@@ -226,8 +234,8 @@ fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> 
 }
 
 fn go(values: &Values) -> Option<Heap> {
-    let text = values.get(GO).filter(|text| !["", "off"].contains(&text.as_str()))?;
-    Some(Setting::parse(GO, None, text, go_size).heap(Runtime::Go, MaxHeap::Bytes))
+    let text = values.get(GOMEMLIMIT).filter(|text| !["", "off"].contains(&text.as_str()))?;
+    Some(Setting::parse(GOMEMLIMIT, None, text, go_size).heap(Runtime::Go, MaxHeap::Bytes))
 }
 
 /// `512m`, `1G`, `1073741824`.

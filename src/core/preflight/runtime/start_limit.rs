@@ -27,13 +27,13 @@ pub(super) fn at_start(
 ) -> Option<u64> {
     let (name, current) = (text(&container["name"]), limit_of(container));
     let resizes = items(&manifest["metadata"]["managedFields"]).filter(|entry| entry["subresource"] == "resize");
-    let resized = resizes.map(|entry| text(&entry["time"])).max();
-    let status = &manifest["status"];
-    let mut statuses = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
+    let resized_at = resizes.map(|entry| text(&entry["time"])).max();
+    let pod_status = &manifest["status"];
+    let mut statuses = items(&pod_status["containerStatuses"]).chain(items(&pod_status["initContainerStatuses"]));
     let status = statuses.find(|status| status["name"] == name);
     let started = status.map_or("", |status| text(&status["state"]["running"]["startedAt"]));
     // Both are RFC 3339 in UTC, so they compare as strings.
-    if resized.is_none_or(|resized| resized < started) {
+    if resized_at.is_none_or(|resized_at| resized_at < started) {
         return current;
     }
     let started = started.parse::<Timestamp>().ok()?.as_second();
@@ -41,7 +41,7 @@ pub(super) fn at_start(
     let limit = |values: &ContainerResources| values.get(name)?.get(ResourceKey::LimitsMemory);
     let mut later_runs = runs.iter().filter(|run| last_resize(run) >= started && limit(&run.started.target).is_some());
 
-    if only_runs_changed(pod, runs) {
+    if changed_only_by_runs(pod, runs) {
         let Some(first) = later_runs.clone().next() else { return current };
         let baseline = first.baselines.first().and_then(|(values, _)| limit(values));
         let is_uniform = first.baselines.iter().all(|(values, _)| limit(values) == baseline);
@@ -54,11 +54,11 @@ pub(super) fn at_start(
     // run set it.
     let template = limit(&workload.template);
     let has_all_runs = runs.first().is_none_or(|run| run.started.run == 1 || run.at.as_second() < started);
-    let is_original = workload.revision_annotation.is_none()
+    let template_is_unchanged = workload.revision_annotation.is_none()
         && pod.template_hash.as_deref() == workload.template_hash.as_deref()
         && has_all_runs
         && later_runs.all(|run| limit(&run.started.target) != template);
-    template.filter(|_| is_first_start && is_original)
+    template.filter(|_| is_first_start && template_is_unchanged)
 }
 
 /// The last second in which the run may have resized a pod.
@@ -67,7 +67,7 @@ fn last_resize(run: &RunSummary) -> i64 {
 }
 
 /// Whether the recorded runs account for the pod's generation: one patch per run, and one more per rollback.
-fn only_runs_changed(pod: &PodView, runs: &[RunSummary]) -> bool {
+fn changed_only_by_runs(pod: &PodView, runs: &[RunSummary]) -> bool {
     let created = pod.created_at.map_or(i64::MIN, Timestamp::as_second);
     let runs_since_creation = runs.iter().filter(|run| last_resize(run) >= created);
     let patches = runs_since_creation.map(|run| 1 + i64::from(run.outcome.cause().is_some())).sum::<i64>();

@@ -58,13 +58,13 @@ const FATAL_WAITING_REASONS: [&str; 4] =
 /// kubelet restarts it for a resize.
 pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) -> Option<Unhealthy> {
     for (name, container) in &view.containers {
-        let previous = before.get(&**name).copied().unwrap_or(0);
+        let count_before = before.get(&**name).copied().unwrap_or(0);
         let allowed = expected.get(&**name).copied().unwrap_or(0);
-        let new_restarts = container.restart_count.saturating_sub(previous);
+        let new_restarts = container.restart_count.saturating_sub(count_before);
         let unhealthy = |message: String| Some(Unhealthy { container: name.to_string(), message });
         let termination = match &container.state {
             // The container was already stopped before the resize and has not started since.
-            _ if container.restart_count < previous => None,
+            _ if container.restart_count < count_before => None,
             ContainerState::Terminated(termination) => Some(termination),
             ContainerState::Waiting { reason } if &**reason == "CrashLoopBackOff" => {
                 container.previous_termination.as_ref()
@@ -86,7 +86,7 @@ pub(crate) fn check_pod(view: &PodView, before: &Restarts, expected: &Restarts) 
         }
         if let ContainerState::Waiting { reason } = &container.state
             && FATAL_WAITING_REASONS.contains(&&**reason)
-            && container.restart_count >= previous
+            && container.restart_count >= count_before
         {
             return unhealthy(format!("does not start: {reason}"));
         }

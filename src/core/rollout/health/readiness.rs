@@ -30,7 +30,9 @@ pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Optio
     let (losses, uid) = counts.least_stable.as_ref()?;
     // A shared outage may reach the canary first, so without a stable control group one more loss is required.
     let is_control_stable = counts.control_losses == 0 && counts.selectable > 0;
-    if counts.control_losses >= FLAPPING_THRESHOLD || *losses < FLAPPING_THRESHOLD + u8::from(!is_control_stable) {
+    let required_losses = FLAPPING_THRESHOLD + u8::from(!is_control_stable);
+    let is_control_flapping = counts.control_losses >= FLAPPING_THRESHOLD;
+    if is_control_flapping || *losses < required_losses {
         return None;
     }
     let view = observation.pods.get(uid)?;

@@ -40,8 +40,9 @@ impl Rollout {
 
     /// Whether the pod was OOM-killed before the run raised its limit, and has not restarted since.
     fn crashed_only_at_baseline(&self, pod: &PodView) -> bool {
-        let has_failed = self.pods.get(&pod.uid).is_none_or(|pod| matches!(pod.progress, PodProgress::Failed(..)));
-        !has_failed
+        let is_failed_or_untracked =
+            self.pods.get(&pod.uid).is_none_or(|tracked| matches!(tracked.progress, PodProgress::Failed(..)));
+        !is_failed_or_untracked
             && self.run.pods.get(&pod.uid).is_some_and(|recorded| recovery::is_recovering(&self.run, recorded, pod))
     }
 }

@@ -23,8 +23,9 @@ pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Optio
     }
     let reverted = rollout.pods.iter().filter(|(_, pod)| pod.is_reverted());
     let managers = reverted.filter_map(|(uid, _)| observation.pods.get(uid)?.resized_by.as_deref());
-    let managers = managers.collect::<BTreeSet<_>>().into_iter().map(|name| writer(Some(name))).collect::<Vec<_>>();
-    let writers = if managers.is_empty() { writer(None) } else { managers.join(" and ") };
+    let managers = managers.collect::<BTreeSet<_>>();
+    let names = managers.into_iter().map(|name| describe_manager(Some(name))).collect::<Vec<_>>();
+    let writers = if names.is_empty() { describe_manager(None) } else { names.join(" and ") };
     let pods = if counts.reverted == 1 { "1 pod".to_owned() } else { format!("{} pods", counts.reverted) };
     let message =
         format!("{writers} reverted the resize of {pods}: exclude this workload from that controller, then retry");
@@ -32,6 +33,6 @@ pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Optio
 }
 
 /// Names the client that resized a pod, as the subject of a sentence.
-pub(crate) fn writer(manager: Option<&str>) -> String {
+pub(crate) fn describe_manager(manager: Option<&str>) -> String {
     manager.map_or_else(|| "another client".to_owned(), |name| format!("field manager {name:?}"))
 }

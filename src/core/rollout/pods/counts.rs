@@ -25,7 +25,6 @@ pub(crate) struct PodCounts {
     pub excluded: usize,
     /// Eligible and not selected.
     pub selectable: usize,
-    /// Temporarily ineligible.
     pub temporarily_ineligible: usize,
     /// Pods of the current step that were deleted other than by a template rollout, plus reverted pods.
     pub lost: usize,
@@ -158,8 +157,8 @@ impl PodCounts {
             self.deadline = Some(until);
         }
         // An abort does not wait for pods that it leaves unchanged.
-        let is_settled = pod.goal == PodGoal::Current && pod.is_settled();
-        if let Some(rank) = pod.state().filter(|_| !is_settled).and_then(|state| urgency(state, &pod.progress)) {
+        let is_left_unchanged = pod.goal == PodGoal::Current && pod.is_settled();
+        if let Some(rank) = pod.state().filter(|_| !is_left_unchanged).and_then(|state| urgency(state, &pod.progress)) {
             self.awaited += 1;
             let is_more_urgent =
                 |(top, since, _): &(u8, ConnectedInstant, _)| rank > *top || rank == *top && pod.since < *since;

@@ -8,7 +8,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::rollout::health::Restarts;
-use crate::core::rollout::health::reverts::writer;
+use crate::core::rollout::health::reverts::describe_manager;
 
 /// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
 /// resize is pending, the applied value may satisfy this instead of the spec.
@@ -20,12 +20,13 @@ pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodVie
         let applied = resize::applied_resources(container).without_zero_limits();
         for key in ResourceKey::ALL {
             let current = container.desired.without_zero_limits().get(key);
-            let known = |current| is_known(run, (name, baseline), key, current);
-            if !(known(current) || view.resize_pending.is_some() && known(applied.get(key))) {
+            let known = |value| is_known(run, (name, baseline), key, value);
+            let is_accounted_for = known(current) || (view.resize_pending.is_some() && known(applied.get(key)));
+            if !is_accounted_for {
                 let current_text = current.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
                 return Err(format!(
                     "{} set container {name} {key} to {current_text}",
-                    writer(view.resized_by.as_deref())
+                    describe_manager(view.resized_by.as_deref())
                 ));
             }
         }
@@ -109,25 +110,29 @@ pub(crate) fn unremovable_keys(baseline: &Arc<ContainerResources>, view: &PodVie
 
 /// Whether resizing between the baseline and the target restarts a container.
 pub(crate) fn causes_restart(run: &Run, recorded: &RecordedPod, view: &PodView) -> bool {
-    restarting(run, recorded, view).next().is_some()
+    restarting_containers(run, recorded, view).next().is_some()
 }
 
 /// The restarts that `resizePolicy` explains: one for this run, and one for each superseded run whose resize may still
 /// be applied.
 pub(crate) fn expected_restarts(run: &Run, recorded: &RecordedPod, view: &PodView) -> Restarts {
     let mut expected = Restarts::new();
-    for name in restarting(run, recorded, view) {
+    for name in restarting_containers(run, recorded, view) {
         *expected.entry(name.into()).or_default() += 1;
     }
     expected
 }
 
 /// The containers that restart, once per run that restarts them.
-fn restarting<'a>(run: &'a Run, recorded: &'a RecordedPod, view: &'a PodView) -> impl Iterator<Item = &'a str> {
-    let changes = std::iter::once(&run.started.target).chain(&run.superseded_targets).flatten();
+fn restarting_containers<'a>(
+    run: &'a Run,
+    recorded: &'a RecordedPod,
+    view: &'a PodView,
+) -> impl Iterator<Item = &'a str> {
+    let targets = std::iter::once(&run.started.target).chain(&run.superseded_targets).flatten();
     let restarts = move |(name, resources): &(&String, &Resources)| {
         let before = recorded.baseline.get(*name).copied().unwrap_or_default();
         view.containers.get(name.as_str()).is_some_and(|c| c.restarts_for(&resources.changes_from(&before)))
     };
-    changes.filter(restarts).map(|(name, _)| name.as_str())
+    targets.filter(restarts).map(|(name, _)| name.as_str())
 }

@@ -32,7 +32,7 @@ fn ready(pods: &BTreeMap<PodUid, TrackedRunPod>) -> impl Iterator<Item = &Tracke
 }
 
 /// The workload and its desired replicas; `None` once it is deleted.
-fn workload<'a>(observation: &Observation<'a>) -> Option<(&'a WorkloadView, usize)> {
+fn workload_and_replicas<'a>(observation: &Observation<'a>) -> Option<(&'a WorkloadView, usize)> {
     let ObservedWorkload::Present(workload) = observation.workload else { return None };
     Some((workload, usize::try_from(workload.replicas).unwrap_or(usize::MAX)))
 }
@@ -61,8 +61,9 @@ pub(crate) fn missing_replicas(
     pods: &BTreeMap<PodUid, TrackedRunPod>,
     observation: &Observation<'_>,
 ) -> usize {
-    let replicas = workload(observation).filter(|_| evicted(pods).next().is_some() && run.started.policy.evicts());
-    replicas.map_or(0, |(_, desired)| required_ready(run, pods, desired).saturating_sub(ready(pods).count()))
+    let has_evicted = evicted(pods).next().is_some() && run.started.policy.evicts();
+    let workload = workload_and_replicas(observation).filter(|_| has_evicted);
+    workload.map_or(0, |(_, desired)| required_ready(run, pods, desired).saturating_sub(ready(pods).count()))
 }
 
 pub(crate) fn awaited_eviction<'a>(
@@ -74,21 +75,21 @@ pub(crate) fn awaited_eviction<'a>(
         return None;
     }
     let last_change = |pod: &TrackedRunPod| pod.eviction.map_or(pod.since, |eviction| eviction.at.max(pod.since));
-    let terminating = || evicted(pods).filter(|(_, pod)| !pod.is_gone());
-    if let Some((uid, _)) = terminating()
+    let pending = || evicted(pods).filter(|(_, pod)| !pod.is_gone());
+    if let Some((uid, _)) = pending()
         .filter(|_| !run.is_rolling_back())
         .min_by_key(|(_, pod)| (pod.eviction.is_none(), pod.eviction.map(|eviction| eviction.at)))
     {
         let since = evicted(pods).map(|(_, pod)| last_change(pod)).max()?;
-        return Some(AwaitedEviction { uid, pending: terminating().count(), since });
+        return Some(AwaitedEviction { uid, pending: pending().count(), since });
     }
     let deleted = || evicted(pods).filter(|(_, pod)| pod.is_gone());
     let (uid, last) = deleted().max_by_key(|(_, pod)| last_change(pod))?;
     // Neither a pod from a scale-up nor a pod without the values counts as a replacement.
-    let (_, desired) = workload(observation)?;
-    let available = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
+    let (_, desired) = workload_and_replicas(observation)?;
+    let ready_at_target = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
     let is_missing =
-        ready(pods).count() < required_ready(run, pods, desired) || available < desired.min(deleted().count());
+        ready(pods).count() < required_ready(run, pods, desired) || ready_at_target < desired.min(deleted().count());
     is_missing.then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
 }
 
@@ -117,7 +118,8 @@ pub(crate) fn next_evictions(
     observation: &Observation<'_>,
 ) -> Vec<Target> {
     let policy = &run.started.policy;
-    let Some((workload, desired)) = workload(observation).filter(|_| policy.evicts() && !run.is_rolling_back()) else {
+    let may_evict = policy.evicts() && !run.is_rolling_back();
+    let Some((workload, desired)) = workload_and_replicas(observation).filter(|_| may_evict) else {
         return Vec::new();
     };
     // The template may have changed since the run started.

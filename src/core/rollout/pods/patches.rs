@@ -71,43 +71,43 @@ pub(crate) fn next_patches(
     let mut out = PatchBatch::default();
     let policy = &run.started.policy;
     let request_slots = concurrency.saturating_sub(counts.requests_in_flight);
-    let mut slots = policy.max_in_flight.saturating_sub(counts.in_flight);
+    let mut in_flight_slots = policy.max_in_flight.saturating_sub(counts.in_flight);
     let mut resends = counts.resends;
-    if counts.needs_patch == 0 || request_slots == 0 || slots == 0 && resends == 0 {
+    if counts.needs_patch == 0 || request_slots == 0 || (in_flight_slots == 0 && resends == 0) {
         return out;
     }
     let mut restart_limits = RestartLimits::of(run, pods, counts, observation);
     let mut node_slots = NodeSlots::of(run, pods, observation);
     let template = observation.workload.pod_level();
-    let mut unpatched = counts.unpatched - counts.surplus;
+    let mut first_patches_left = counts.unpatched - counts.surplus;
     for (uid, pod, retry_at) in patch_queue(run, pods) {
-        if out.resizes.len() == request_slots || slots == 0 && resends == 0 {
+        if out.resizes.len() == request_slots || (in_flight_slots == 0 && resends == 0) {
             break;
         }
         let is_resend = pod.observed.resize_outstanding;
-        if pod.is_unpatched() && unpatched == 0 {
+        if pod.is_unpatched() && first_patches_left == 0 {
             continue;
         }
         resends -= usize::from(is_resend);
-        if !is_resend && (slots == 0 || !node_slots.has_slot(pod))
-            || retry_at.is_some_and(|at| at > observation.connected_now)
-        {
+        let has_slot = is_resend || (in_flight_slots > 0 && node_slots.has_slot(pod));
+        let is_backing_off = retry_at.is_some_and(|at| at > observation.connected_now);
+        if !has_slot || is_backing_off {
             continue;
         }
         let Some(view) = observation.pods.get(uid) else {
             continue;
         };
         let Some(changes) = pending_changes(run, uid, pod, view) else { continue };
-        let restarts = restarts(view, &changes);
+        let restarts = restarts_container(view, &changes);
         // Restarting an unready pod is not a disruption.
         if restarts && view.is_ready() && !restart_limits.admit(pod, view, &mut out.blockers) {
             continue;
         }
         if !is_resend {
             node_slots.add(pod);
-            slots -= 1;
+            in_flight_slots -= 1;
         }
-        unpatched -= usize::from(pod.is_unpatched());
+        first_patches_left -= usize::from(pod.is_unpatched());
         out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template) });
     }
     if out.blockers.by_budget {
@@ -159,7 +159,7 @@ fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
 
 /// Whether these changes restart a container. A pending resize is admitted as a whole, so its other values count too,
 /// and reverting it restarts nothing.
-fn restarts(view: &PodView, changes: &ContainerResources) -> bool {
+fn restarts_container(view: &PodView, changes: &ContainerResources) -> bool {
     view.containers.iter().any(|(name, container)| {
         let desired = changes.get(&**name).map_or(container.desired, |changes| container.desired.overlaid(changes));
         let current =

@@ -21,7 +21,7 @@ struct Allowance {
 #[derive(Debug)]
 pub(super) struct RestartLimits {
     /// For a pod with no restart pending. Every pending restart counts, because a Deferred one can begin at any time.
-    available: Allowance,
+    not_pending: Allowance,
     /// For a pod whose restart is Deferred. New values may fit at once, so the limits apply to it again, but Deferred
     /// restarts do not count against each other.
     deferred: Allowance,
@@ -48,13 +48,13 @@ impl RestartLimits {
             budget: allowed.saturating_sub(counts.about_to_restart.saturating_sub(ignored)),
             max_unavailable: restart_slots(run, pods, counts.unavailable.saturating_sub(ignored), observation),
         };
-        Self { available: allowance(0), deferred: allowance(deferred) }
+        Self { not_pending: allowance(0), deferred: allowance(deferred) }
     }
 
-    /// Whether this ready pod may be restarted now. If so, the restart is counted; if not, the limit is noted in `blockers`.
+    /// Whether this ready pod may restart now. Counts the restart if so, and otherwise sets the limit in `blockers`.
     pub(super) fn admit(&mut self, pod: &TrackedRunPod, view: &PodView, blockers: &mut PatchBlockers) -> bool {
         let allowance = match (pod.unavailable, is_restart_deferred(pod, view)) {
-            (false, _) => self.available,
+            (false, _) => self.not_pending,
             (true, true) => self.deferred,
             // Its restart is imminent with or without this patch.
             (true, false) => return true,
@@ -69,7 +69,7 @@ impl RestartLimits {
         }
         self.deferred.spend();
         if !pod.unavailable {
-            self.available.spend();
+            self.not_pending.spend();
         }
         true
     }
@@ -97,16 +97,15 @@ fn restart_slots(
 ) -> usize {
     // No restarts while an evicted pod awaits its replacement.
     let is_replacing = !run.is_rolling_back() && evictions::awaited_eviction(run, pods, observation).is_some();
-    let mut restart_slots =
-        if is_replacing { 0 } else { run.started.policy.max_unavailable.saturating_sub(unavailable) };
+    let mut slots = if is_replacing { 0 } else { run.started.policy.max_unavailable.saturating_sub(unavailable) };
     if run.is_rolling_back() {
         // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
         let missing =
             evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
-        let remaining = restart_slots.saturating_sub(missing);
-        restart_slots = restart_slots.min(remaining.max(usize::from(unavailable == 0)));
+        let remaining = slots.saturating_sub(missing);
+        slots = slots.min(remaining.max(usize::from(unavailable == 0)));
     }
-    restart_slots
+    slots
 }
 
 /// Whether the pod that the startup check evicted has no ready replacement.

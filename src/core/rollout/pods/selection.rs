@@ -45,7 +45,8 @@ pub(crate) fn share(run: &Run, step: usize) -> Share {
 
 /// Whether the last step covers every pod, including pods created later.
 pub(crate) fn covers_all_pods(run: &Run, counts: &PodCounts) -> bool {
-    share(run, usize::MAX).of(counts.eligible() + 1) > counts.eligible()
+    let last_share = share(run, usize::MAX);
+    last_share.of(counts.eligible() + 1) > counts.eligible()
 }
 
 /// The next pods to select: replacements of evicted pods, then pods touched by a superseded run (those with a
@@ -57,6 +58,7 @@ pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, 
     let has_evicted = run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Evicted);
     order.sort_by_key(|uid| {
         let pod = &pods[uid];
+        // `false` sorts first.
         (
             has_evicted && pod.observed.spec != SpecMatches::Target,
             pod.disposition != Some(PodDisposition::Superseded),
@@ -89,12 +91,12 @@ pub(crate) fn entry_with_baselines<'a>(
     let (mut baselines, mut pods) = (Vec::new(), Vec::new());
     let mut indexes = BTreeMap::<ContainerResources, usize>::new();
     for (view, baseline) in selected {
-        let baseline = *indexes.entry(baseline).or_insert_with_key(|baseline| {
+        let index = *indexes.entry(baseline).or_insert_with_key(|baseline| {
             baselines.push(baseline.clone());
             baselines.len() - 1
         });
         let restarts = health::restarts(view);
-        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline, restarts });
+        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: index, restarts });
     }
     Entry::PodsSelected { step, wanted: desired, baselines, pods }
 }

@@ -24,14 +24,14 @@ pub(crate) enum PatchThrottle {
 impl PatchThrottle {
     /// One of `sent` concurrent patches got a 429, with a `Retry-After` that ends at `resume_at`.
     pub(crate) fn throttled(self, sent: usize, now: ConnectedInstant, resume_at: ConnectedInstant) -> Self {
-        let (resume_at, sent) = match self {
+        let (resume_at, accepted) = match self {
             // Another 429 from the same burst.
             Self::Throttled { resume_at: pending_resume, accepted } if now < pending_resume => {
                 (resume_at.max(pending_resume), accepted)
             }
             Self::Throttled { .. } | Self::Unthrottled => (resume_at, sent),
         };
-        Self::Throttled { resume_at, accepted: sent.saturating_sub(1) }
+        Self::Throttled { resume_at, accepted: accepted.saturating_sub(1) }
     }
 
     pub(crate) fn concurrency(self, now: ConnectedInstant, deadlines: &mut Deadlines) -> usize {
@@ -40,6 +40,7 @@ impl PatchThrottle {
             Self::Throttled { resume_at, .. } if !deadlines.reached(resume_at) => 0,
             Self::Throttled { resume_at, accepted } => {
                 let doublings = now.since(resume_at).as_secs() / DOUBLES_AFTER.as_secs();
+                // Seven doublings exceed the maximum from any start.
                 (0..doublings.min(7)).fold((accepted / 2).max(1), |count, _| count * 2).min(MAX_CONCURRENT_PATCHES)
             }
         }

@@ -68,16 +68,15 @@ pub(crate) fn reconcile_pod(
     {
         pod.accepted = Some(reconciler.now);
     }
-    if matches!(
-        (&pod.progress, &progress),
-        (PodProgress::AtTarget { ready_since: Some(_), .. }, PodProgress::AtTarget { ready_since: None, .. })
-    ) && view.and_then(readiness::unready_container).is_some()
-    {
+    let was_ready = matches!(pod.progress, PodProgress::AtTarget { ready_since: Some(_), .. });
+    let is_unready = matches!(progress, PodProgress::AtTarget { ready_since: None, .. });
+    if was_ready && is_unready && view.and_then(readiness::unready_container).is_some() {
         pod.losses.at_target = pod.losses.at_target.saturating_add(1);
     }
     pod.progress = progress;
-    if let Some(view) =
-        view.filter(|view| pod.goal == PodGoal::Target && reconciler.predates_resize(recorded, view, &pod))
+    if let Some(view) = view
+        && pod.goal == PodGoal::Target
+        && reconciler.restart_predates_resize(recorded, view, &pod)
     {
         pod.observed.restarted = health::restarts(view) != recorded.restarts;
     }
@@ -86,7 +85,7 @@ pub(crate) fn reconcile_pod(
 
 impl PodReconciler<'_> {
     /// Whether a restart reported now is attributed to the old values.
-    fn predates_resize(&self, recorded: &RecordedPod, view: &PodView, pod: &TrackedRunPod) -> bool {
+    fn restart_predates_resize(&self, recorded: &RecordedPod, view: &PodView, pod: &TrackedRunPod) -> bool {
         let may_lag = matches!(
             pod.progress,
             PodProgress::Resizing(_) | PodProgress::AtTarget { awaiting_ready_since: Some(_), .. }
@@ -208,8 +207,8 @@ impl PodReconciler<'_> {
         let recorded = self.run.pods.get(uid);
         let observed = self.observe(recorded, view);
         // Pods of a superseded run are exempt: that run's resize may have restarted them.
-        let is_new = recorded.is_none() && observed.spec != SpecMatches::Target;
-        let starting = before.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_new);
+        let is_untouched = recorded.is_none() && observed.spec != SpecMatches::Target;
+        let starting = before.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_untouched);
         let ready_since =
             starting.filter(|_| progress == PodProgress::Eligible).map(|pod| pod.attempt_started.unwrap_or(self.now));
         let attempt_started = ready_since.filter(|since| !deadlines.has_elapsed(*since, required_ready_time));
@@ -218,7 +217,7 @@ impl PodReconciler<'_> {
         let disposition = recorded.map(|recorded| recorded.disposition);
         let restarts = recorded.is_some_and(|recorded| causes_restart(self.run, recorded, view));
         let mut pod = TrackedRunPod::new(disposition, PodGoal::Unchanged, progress, self.now);
-        if let Some(before) = before.filter(|_| is_new) {
+        if let Some(before) = before.filter(|_| is_untouched) {
             let lost = before.observed.ready && !observed.ready;
             pod.losses.before_resize = before.losses.before_resize.saturating_add(lost.into());
         }
@@ -262,6 +261,7 @@ impl PodReconciler<'_> {
             };
         }
         let state = resize::classify(view, &desired);
+        // The spec differs from `desired`: the pod is not patched yet, or its resize was reverted.
         if let ResizeState::Foreign(_) = state {
             let had_values = matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
                 || recorded.settled.is_some();
@@ -269,7 +269,7 @@ impl PodReconciler<'_> {
             if !had_values || pod.goal != PodGoal::Target {
                 return needs_patch(&pod.progress);
             }
-            let writer = reverts::writer(view.resized_by.as_deref());
+            let writer = reverts::describe_manager(view.resized_by.as_deref());
             return PodProgress::Foreign(format!("{writer} reverted the resize").into());
         }
         // An unrelated spec change makes `observedGeneration` lag again, although the values are still applied.
@@ -308,6 +308,7 @@ impl PodReconciler<'_> {
         }
     }
 
+    /// Sets `unavailable` and the pod's next deadline.
     fn with_availability(&self, mut pod: TrackedRunPod, mut deadlines: Deadlines) -> TrackedRunPod {
         pod.unavailable = pod.restarts && self.is_unavailable(&pod, &mut deadlines);
         pod.deadline = deadlines.next();

@@ -44,6 +44,7 @@ impl PodReconciler<'_> {
         let mut deadlines = Deadlines::at(self.now);
         pod.lost_patch_until = pod.lost_patch_until.filter(|at| !deadlines.reached(*at));
         if let PodProgress::NeedsPatch { retry_at: Some(at), .. } = pod.progress {
+            // Called for its side effect: it schedules a reconcile at the end of the backoff.
             deadlines.reached(at);
         }
         if let Some(view) = view {
@@ -94,7 +95,7 @@ impl PodReconciler<'_> {
         let policy = &self.run.started.policy;
         let name = view.name.clone();
         if matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
-            && !self.predates_resize(recorded, view, pod)
+            && !self.restart_predates_resize(recorded, view, pod)
             && let Some(unhealthy) =
                 health::check_pod(view, &recorded.restarts, &expected_restarts(self.run, recorded, view))
         {
