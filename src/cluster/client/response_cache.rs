@@ -10,28 +10,33 @@ use kube::client::Body;
 
 use crate::cluster::cache::ttl_cache::DEFAULT_TTL;
 
-const ACCESS_REVIEWS: &str = "/selfsubjectaccessreviews";
+const ACCESS_REVIEWS: &str = "selfsubjectaccessreviews";
 
-/// Path fragments of resources that are not specific to a workload.
-const CACHED_PATHS: &[&str] = &[
-    ACCESS_REVIEWS,
-    "/horizontalpodautoscalers",
-    "/verticalpodautoscalers",
-    "/resourcequotas",
-    "/limitranges",
-    "/api/v1/nodes/",
-    "/cluster-autoscaler-status",
-];
-/// Paths that are cached as lists only, not per object.
-const CACHED_LISTS: &[&str] = &[
-    "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies",
-    "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings",
-];
+/// Whether the response for this path is the same for every workload.
+fn is_shared(path: &str) -> bool {
+    matches!(
+        resource_path(path)[..],
+        [ACCESS_REVIEWS | "horizontalpodautoscalers" | "verticalpodautoscalers" | "resourcequotas" | "limitranges", ..]
+            | ["mutatingadmissionpolicies" | "mutatingadmissionpolicybindings"]
+            | ["nodes", _]
+            | ["configmaps", "cluster-autoscaler-status"]
+    )
+}
+
+/// The resource, name and subresource in a request path, without the API group and the namespace.
+fn resource_path(path: &str) -> Vec<&str> {
+    match &path.split('/').collect::<Vec<_>>()[..] {
+        ["", "api", _, rest @ ..] | ["", "apis", _, _, rest @ ..] => match rest {
+            ["namespaces", _, namespaced @ ..] => namespaced.to_vec(),
+            _ => rest.to_vec(),
+        },
+        _ => Vec::new(),
+    }
+}
 
 /// The cache key, or `None` if the request is not cacheable.
 pub(crate) fn cache_key(request: &Request<Body>) -> Option<String> {
-    let path = request.uri().path();
-    if !CACHED_LISTS.contains(&path) && !CACHED_PATHS.iter().any(|part| path.contains(part)) {
+    if !is_shared(request.uri().path()) {
         return None;
     }
     // The body is part of the key. It is already buffered.
@@ -41,7 +46,7 @@ pub(crate) fn cache_key(request: &Request<Body>) -> Option<String> {
 
 /// Access reviews have a long TTL: they are numerous, and a revoked permission fails the request that needs it anyway.
 pub(crate) fn ttl(request: &Request<Body>) -> Duration {
-    if request.uri().path().contains(ACCESS_REVIEWS) { Duration::from_mins(10) } else { DEFAULT_TTL }
+    if resource_path(request.uri().path()) == [ACCESS_REVIEWS] { Duration::from_mins(10) } else { DEFAULT_TTL }
 }
 
 /// Clones a cacheable response: a success, a 404 or a 403.
@@ -53,4 +58,24 @@ pub(crate) fn clone_cacheable(response: &Response<Body>) -> Option<Response<Body
     *copy.status_mut() = response.status();
     *copy.headers_mut() = response.headers().clone();
     Some(copy)
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::is_shared;
+
+    #[rstest]
+    #[case("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", true)]
+    #[case("/api/v1/namespaces/shop/limitranges", true)]
+    #[case("/api/v1/nodes/a", true)]
+    #[case("/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status", true)]
+    #[case("/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies", true)]
+    #[case("/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies/kapr-web", false)]
+    #[case("/api/v1/namespaces/limitranges/pods/web-0", false)]
+    #[case("/apis/apps/v1/namespaces/shop/deployments/resourcequotas-exporter", false)]
+    fn the_resource_decides_what_is_cached_and_not_a_name(#[case] path: &str, #[case] want: bool) {
+        assert_eq!(is_shared(path), want);
+    }
 }
