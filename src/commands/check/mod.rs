@@ -25,7 +25,7 @@ use crate::cluster::errors::OperationError;
 use crate::cluster::rbac::{RbacFeature, grant_yaml, user_name};
 use crate::core::exit::Exit;
 use crate::core::persist::supports_policies;
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::{sanitize, sanitize_json};
 
 /// Check that the cluster, your permissions and this machine are ready for a rollout
@@ -139,8 +139,13 @@ pub(crate) async fn run(
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), ..Invocation::default() };
     let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
     let metrics = metrics_group(&connection, &args.prometheus).await;
-    let report = report(&connection, metrics, args.grant.unwrap_or(RbacFeature::Rollout)).await;
+    let (report, grant_error) = report(&connection, metrics, args.grant.unwrap_or(RbacFeature::Rollout)).await;
     if args.grant.is_some() {
+        // Empty output would mean that no permission is missing.
+        if let Some(reason) = grant_error {
+            return Err(CommandError::refused(format!("cannot determine the missing permissions: {reason}"))
+                .hint("run `kubectl kapr check` for details"));
+        }
         out.write_all(report.grant.as_deref().unwrap_or_default().as_bytes())?;
     } else if output.output == OutputFormat::Json {
         let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
@@ -153,22 +158,25 @@ pub(crate) async fn run(
     Ok(exit(report.success))
 }
 
-/// Checks the cluster and this machine.
-async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature) -> Report {
+/// Checks the cluster and this machine. Also returns why the permissions of `grant_for` could not be checked.
+async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature) -> (Report, Option<String>) {
     let (server, version) = server_group(connection).await;
     let mut groups = vec![server];
-    let mut grant = None;
+    let mut missing = Err("the API server is not reachable".to_owned());
     if let Some(version) = version {
-        let (permissions, missing) = permissions_group(connection, supports_policies(version.minor), grant_for).await;
-        groups.push(permissions);
-        if !missing.is_empty() {
-            let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
-            grant = Some(grant_yaml(&missing, &connection.namespace, &user));
-        }
-        groups.push(metrics);
+        let permissions;
+        (permissions, missing) = permissions_group(connection, supports_policies(version.minor), grant_for).await;
+        groups.extend([permissions, metrics]);
     }
     groups.push(machine_group(connection));
-    Report::new(groups, grant)
+    let mut grant = None;
+    if let Ok(missing) = &missing
+        && !missing.is_empty()
+    {
+        let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
+        grant = Some(grant_yaml(missing, &connection.namespace, &user));
+    }
+    (Report::new(groups, grant), missing.err())
 }
 
 /// Checks the API server. Also returns its version if it is reachable.

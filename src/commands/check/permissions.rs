@@ -24,18 +24,18 @@ pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
     }
 }
 
-/// Checks the permissions of every feature. Also returns those that `grant_for` is missing.
+/// Checks the permissions of every feature. Also returns those that `grant_for` is missing, or why they are unknown.
 pub(crate) async fn permissions_group(
     connection: &Connection,
     supports_persistence: bool,
     grant_for: RbacFeature,
-) -> (Group, Vec<Permission>) {
+) -> (Group, Result<Vec<Permission>, String>) {
     let mut features = vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
     if supports_persistence {
         features.push(RbacFeature::Persist);
     }
     let mut checks = Vec::new();
-    let mut to_grant = Vec::new();
+    let mut to_grant = Err(format!("this server does not support {}", feature_name(grant_for)));
     let absent = absent_groups(connection).await;
     for feature in features {
         let mut permissions = permissions_for(feature);
@@ -45,13 +45,16 @@ pub(crate) async fn permissions_group(
             Ok(denied) => {
                 checks.extend(feature_checks(feature, &denied, &connection.namespace));
                 if feature == grant_for {
-                    to_grant.extend(denied);
+                    to_grant = Ok(denied);
                 }
             }
             Err(failure) => {
                 let id = format!("rights-{}", feature_name(feature));
                 let hint = "any missing permission is reported by the first request that needs it";
                 checks.push(Check::warn(id, failure.to_string(), hint));
+                if feature == grant_for {
+                    to_grant = Err(failure.to_string());
+                }
             }
         }
     }
@@ -59,11 +62,11 @@ pub(crate) async fn permissions_group(
     (Group { name: "rights", checks }, to_grant)
 }
 
-/// The optional API groups that this server does not serve.
+/// The optional API groups that this server is known not to serve.
 async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
     let mut absent = Vec::new();
     for group in ["lifecycle.k8s.io", "autoscaling.k8s.io", "argoproj.io"] {
-        if !served_versions(&connection.read, group).await.is_ok_and(|versions| !versions.is_empty()) {
+        if served_versions(&connection.read, group).await.is_ok_and(|versions| versions.is_empty()) {
             absent.push(group);
         }
     }

@@ -1,6 +1,8 @@
 //! Missing permissions, as reported by `check` and the preflight together with the RBAC manifests that grant them.
 
-use kapr::sandbox::DenyRule;
+use std::sync::Arc;
+
+use kapr::sandbox::{DenyRule, Fault, StatusError};
 
 use super::process::{Cluster, TestDir};
 
@@ -91,4 +93,15 @@ async fn a_missing_namespace_fails_the_check() {
     assert_eq!(checked.code, Some(7), "{checked:?}");
     assert!(checked.stdout.contains("✖ there is no namespace nosuch\n"), "{}", checked.stdout);
     assert!(workdir.run(&["check", "-n", "shop"]).stdout.contains("✔ namespace shop exists\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grant_fails_if_the_permissions_cannot_be_checked() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    cluster.sandbox.intercept(Some(Arc::new(|_, request| {
+        let is_review = request.path.ends_with("/selfsubjectaccessreviews");
+        if is_review { Fault::Error(StatusError::new(403, "Forbidden", "no reviews")) } else { Fault::None }
+    })));
+    workdir.run(&["check", "-n", "shop", "--grant"]).assert_error(7, &["cannot determine the missing permissions"]);
 }
