@@ -124,6 +124,14 @@ async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine
 
 /// Lists the records of one or all namespaces, then prints each one that changes.
 pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
+    tokio::select! {
+        result = print_changed_records(session, all_namespaces) => result,
+        _ = tokio::signal::ctrl_c() => Ok(Exit::Interrupted),
+    }
+}
+
+/// Returns only on an error.
+async fn print_changed_records(session: &Session, all_namespaces: bool) -> CommandResult {
     let (mut printed, mut is_first_list) = (BTreeMap::new(), true);
     loop {
         let needs_header = printed.is_empty();
@@ -140,10 +148,7 @@ pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> Co
             write_stderr(&format!("{none_recorded}; waiting for one (Ctrl-C to stop)\n"));
         }
         is_first_list = false;
-        tokio::select! {
-            () = tokio::time::sleep(LIST_INTERVAL) => {}
-            _ = tokio::signal::ctrl_c() => return Ok(Exit::Interrupted),
-        }
+        tokio::time::sleep(LIST_INTERVAL).await;
     }
 }
 
