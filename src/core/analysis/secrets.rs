@@ -176,11 +176,12 @@ impl PrometheusSource {
             url = url.map(|url| url.replacen(&format!("{REDACTED}@"), "", 1));
         }
         let is_given = |name: &str| given_headers().any(|other| other.eq_ignore_ascii_case(name));
+        let is_replaced = |name: &String| is_given(name) || (has_new_credentials && is_authorization(name));
         let mut headers = self.headers.clone();
-        headers.retain(|name, _| !(is_given(name) || has_new_credentials && is_authorization(name)));
+        headers.retain(|name, _| !is_replaced(name));
         headers.extend(given.headers.clone());
         let mut header_files = self.header_files.clone();
-        header_files.retain(|name, _| !is_given(name));
+        header_files.retain(|name, _| !is_replaced(name));
         header_files.extend(given.header_files.clone());
         let or = |given: &Option<String>, stored: &Option<String>| given.clone().or_else(|| stored.clone());
         // New credentials replace the stored ones.
@@ -275,5 +276,13 @@ mod tests {
         assert_eq!(again.missing_secret_flags(), ["--prometheus-header-file X-Api-Key=FILE"]);
         // A different server inherits nothing.
         assert_eq!(redacted.merged_for_resume(&source("https://other.example")), source("https://other.example"));
+    }
+
+    #[test]
+    fn new_credentials_replace_a_stored_authorization_file() {
+        let header_files = BTreeMap::from([("Authorization".to_owned(), "old".to_owned())]);
+        let stored = PrometheusSource { header_files, ..source("https://p.example") };
+        let given = PrometheusSource { bearer_token_file: Some("new".to_owned()), ..PrometheusSource::default() };
+        assert_eq!(stored.merged_for_resume(&given).header_files, BTreeMap::new());
     }
 }
