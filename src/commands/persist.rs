@@ -285,7 +285,8 @@ async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {
         return Ok(Exit::Done);
     }
     let names = inert.iter().map(|policy| policy.installed.name.clone());
-    let prompt = Prompt::new(format!("Remove {} unused admission policies.", inert.len())).fields("policies", names);
+    let noun = if inert.len() == 1 { "policy" } else { "policies" };
+    let prompt = Prompt::new(format!("Remove {} unused admission {noun}.", inert.len())).fields("policies", names);
     if !confirm(prompt, args.yes)? {
         return Ok(Exit::Done);
     }
