@@ -154,7 +154,7 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     }
     let waiting = current_wait(&rollout, observation, &blockers);
     let deadlines = rollout.counts.deadline.into_iter().chain(out.deadlines.next());
-    let until = deadlines.filter(|until| *until > observation.connected_now).min();
+    let next_deadline = deadlines.filter(|deadline| *deadline > observation.connected_now).min();
     let mut effects = Vec::new();
     if !out.entries.is_empty() {
         effects.push(Effect::Record(out.entries));
@@ -174,9 +174,9 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     if let Some(conclusion) = &conclusion {
         out.events.push(Event::Result(Box::new(result(&rollout, conclusion, observation))));
     }
-    let wake_after = until
+    let wake_after = next_deadline
         .filter(|_| conclusion.is_none() && observation.outage.is_none())
-        .map(|until| until.since(observation.connected_now));
+        .map(|deadline| deadline.since(observation.connected_now));
     ReconcileOutput { rollout, effects, events: out.events, waiting, wake_after, conclusion }
 }
 
@@ -329,14 +329,15 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) {
-        let due = |(uid, pod): (&PodUid, &TrackedRunPod)| {
+        let uid_if_due = |(uid, pod): (&PodUid, &TrackedRunPod)| {
             let is_due = pod.deadline.is_some_and(|until| until <= observation.connected_now);
             is_due.then(|| uid.clone())
         };
+        // The first reconcile tracks no pods yet, so it covers all of them.
         let mut uids = match observation.changed.filter(|_| !self.pods.is_empty()) {
             None => self.run.pods.keys().chain(observation.pods.keys()).chain(self.pods.keys()).cloned().collect(),
             Some(changed) if self.counts.deadline.is_some_and(|until| until <= observation.connected_now) => {
-                changed.iter().cloned().chain(self.pods.iter().filter_map(due)).collect()
+                changed.iter().cloned().chain(self.pods.iter().filter_map(uid_if_due)).collect()
             }
             Some(changed) => changed.clone(),
         };
@@ -362,13 +363,13 @@ impl Rollout {
         let mut excluded = BTreeMap::<ExclusionReason, Vec<PodUid>>::new();
         for uid in uids {
             let view = observation.pods.get(&uid);
-            let before = self.pods.get(&uid);
-            let Some(pod) = pod_reconciler::reconcile_pod(reconciler, &uid, view, before) else {
+            let previous = self.pods.get(&uid);
+            let Some(pod) = pod_reconciler::reconcile_pod(reconciler, &uid, view, previous) else {
                 self.pods.remove(&uid);
                 continue;
             };
-            let shown = before.and_then(TrackedRunPod::state_and_message);
-            out.events.extend(self.pod_event(&uid, &pod, shown.as_ref(), observation));
+            let before = previous.and_then(TrackedRunPod::state_and_message);
+            out.events.extend(self.pod_event(&uid, &pod, before.as_ref(), observation));
             if let Some(reason) = pod.unrecorded_exclusion() {
                 excluded.entry(reason).or_default().push(uid.clone());
             }
@@ -380,6 +381,7 @@ impl Rollout {
             self.record(out, Entry::PodsExcluded { why: reason, pods });
         }
         self.counts = PodCounts::of(&self.pods, &self.run);
+        // Recording an exclusion changes the disposition of these pods.
         self.reconcile_pods(excluded_uids, observation, out);
     }
 
@@ -412,7 +414,7 @@ impl Rollout {
         batch.blockers
     }
 
-    /// Records the restart counts of pods that restarted before their resize, which did not cause those restarts.
+    /// Updates the recorded restart counts of pods that restarted before their patch, so that the resize is not blamed.
     fn record_early_restarts(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let Stage::Stepping { step } = self.run.stage else { return };
         if self.counts.restarted == 0 {

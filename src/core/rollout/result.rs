@@ -43,21 +43,20 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         rollout.run.pods.iter().map(|(uid, recorded)| pod_result(rollout, uid, recorded)).collect::<Vec<_>>();
     let validated = conclusion.is_validated();
     if validated && selection::covers_all_pods(&rollout.run, &rollout.counts) {
-        pods.extend(ineligible_pods(rollout, observation).chain(replacements(rollout, observation)));
+        pods.extend(unresized_pods(rollout, observation).chain(replacements(rollout, observation)));
     }
     // An adoption can end before it has patched the new pods that it selected.
-    for pod in
-        pods.iter_mut().filter(|pod| validated && rollout.run.adoption.is_some() && pod.state == PodState::Chosen)
-    {
-        (pod.state, pod.message) = (PodState::Skipped, "was not resized".to_owned());
+    if validated && rollout.run.adoption.is_some() {
+        for pod in pods.iter_mut().filter(|pod| pod.state == PodState::Chosen) {
+            (pod.state, pod.message) = (PodState::Skipped, "was not resized".to_owned());
+        }
     }
-    let (old_values, template) = old_values(rollout, conclusion, &pods, observation);
-    let restored_policy =
-        rollout.removed_policy.as_ref().filter(|removed_policy| removed_policy.state == RestoreState::Restored);
-    let policy_sets_values = restored_policy.is_some_and(|removed_policy| removed_policy.request.mode == Persist::Pods);
+    let (old_values, template_values) = old_values(rollout, conclusion, &pods, observation);
+    let restored_policy = rollout.removed_policy.as_ref().filter(|policy| policy.state == RestoreState::Restored);
+    let policy_sets_values = restored_policy.is_some_and(|policy| policy.request.mode == Persist::Pods);
     let new_pod_values = match conclusion {
         Conclusion::Ended(_) if policy_sets_values => ContainerResources::new(),
-        Conclusion::Ended(RunOutcome::RolledBack { .. }) => template,
+        Conclusion::Ended(RunOutcome::RolledBack { .. }) => template_values,
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence)
             if rollout.run.started.policy.persist == Persist::Pods =>
         {
@@ -82,9 +81,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         old_values,
         template_restored: rollout.adopting.is_restored,
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
-        restored_persistence: restored_policy
-            .map(|removed_policy| removed_policy.request.target.clone())
-            .unwrap_or_default(),
+        restored_persistence: restored_policy.map(|policy| policy.request.target.clone()).unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
     }
 }
@@ -94,18 +91,15 @@ fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> E
     let validated = conclusion.is_validated();
     let lacks_values = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
     let needs_attention = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks_values(pod.state);
-    let is_partial = pods.iter().any(needs_attention)
-        || rollout.adopting.has_outdated_pods
-        || !rollout.run.unrestored_template.is_empty();
+    let is_template_unrestored = !rollout.run.unrestored_template.is_empty();
+    if is_template_unrestored && matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. })) {
+        return Exit::PartiallyDone;
+    }
+    let is_partial = pods.iter().any(needs_attention) || rollout.adopting.has_outdated_pods || is_template_unrestored;
     let adopts = rollout.run.adoption.is_some() || rollout.adopting.has_failed;
     let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
     let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
     match &rollout.adopting.deferred_stop {
-        _ if matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. }))
-            && !rollout.run.unrestored_template.is_empty() =>
-        {
-            Exit::PartiallyDone
-        }
         Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), is_partial),
         _ => match rollout.run.startup.as_ref().filter(|_| validated) {
             None | Some(StartupCheck::Passed) => exit_of(conclusion, is_partial || persist_failed),
@@ -229,9 +223,9 @@ fn next_commands(
     rollout: &Rollout,
     conclusion: &Conclusion,
     new_pod_values: &ContainerResources,
-    workload: &ObservedWorkload,
+    observed: &ObservedWorkload,
 ) -> Vec<String> {
-    let managed_by = workload.managed_by();
+    let managed_by = observed.managed_by();
     let workload = format!("{} -n {}", rollout.workload, rollout.workload.namespace);
     let command = |verb: &str| format!("kubectl kapr {verb} {workload}");
     let history = format!("kubectl kapr history {workload} --run {}", rollout.run.started.run);
@@ -356,7 +350,7 @@ fn replacements<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> i
 
 /// Existing pods that were ineligible, or were created after the last step. Pods of an older template are excluded on
 /// purpose and not listed.
-fn ineligible_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
+fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
     // Pods created from an adopted template already have the values.
     let has_values =
         move |pod: &TrackedRunPod| rollout.run.adoption.is_some() && pod.observed.spec == SpecMatches::Target;
@@ -364,7 +358,7 @@ fn ineligible_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -
         pod.progress == PodProgress::Eligible && pod.disposition.is_none() && pod.observed.spec != SpecMatches::Target
     };
     let unresized = rollout.pods.iter().filter(move |(_, pod)| {
-        matches!(pod.progress, PodProgress::Ineligible { .. }) && !has_values(pod) || is_late(pod)
+        (matches!(pod.progress, PodProgress::Ineligible { .. }) && !has_values(pod)) || is_late(pod)
     });
     unresized.filter_map(|(uid, pod)| {
         let (view, ObservedWorkload::Present(workload)) = (observation.pods.get(uid)?, observation.workload) else {
@@ -403,6 +397,7 @@ fn exit_of(conclusion: &Conclusion, is_partial: bool) -> Exit {
         | Conclusion::Stopped(StopReason::Inconclusive { .. }) => Exit::Inconclusive,
         Conclusion::Ended(RunOutcome::RolledBack { .. }) => Exit::RolledBack,
         Conclusion::Ended(RunOutcome::RollbackIncomplete { .. }) => Exit::RollbackIncomplete,
+        // SIGINT.
         Conclusion::Stopped(StopReason::Interrupted { signal: 2 }) => Exit::Interrupted,
         Conclusion::Stopped(StopReason::Interrupted { .. }) => Exit::Terminated,
         Conclusion::Stopped(StopReason::TimedOut) => Exit::TimedOut,

@@ -161,15 +161,15 @@ impl Rollout {
         let pause_start = self.stage_since(since, observation);
         let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
         let has_elapsed = out.deadlines.has_elapsed(pause_start, self.run.started.policy.pause.duration());
-        let is_empty =
-            !self.run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Selected { step });
-        let is_over = has_passed || is_empty || has_elapsed;
+        let has_pods = self.run.pods.values().any(|recorded| recorded.disposition == PodDisposition::Selected { step });
+        let skips_pause = has_passed || !has_pods;
+        let is_over = skips_pause || has_elapsed;
         if !is_over || self.counts.ready < self.counts.selected {
             return false;
         }
         if self.run.awaited_approval().is_some() {
             self.stop(StopReason::AwaitingApproval { step }, observation);
-        } else if has_passed || is_empty {
+        } else if skips_pause {
             self.pass_step(step, out);
         } else if !self.run.started.policy.analysis.is_enabled() {
             self.pass_if_approved(step, observation, out);
@@ -185,11 +185,11 @@ impl Rollout {
     /// and metrics are checked again however long the approval took.
     fn pass_if_approved(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) {
         let policy = &self.run.started.policy;
-        let pods = self.counts.eligible() + self.counts.temporarily_ineligible;
-        let adds_pods = policy.steps.shares().iter().skip(step + 1).any(|share| share.of(pods) > self.counts.touched());
+        let (total, touched) = (self.counts.eligible() + self.counts.temporarily_ineligible, self.counts.touched());
+        let later_step_adds_pods = policy.steps.shares().iter().skip(step + 1).any(|share| share.of(total) > touched);
         let is_approved =
             |record: &StepRecord| record.step == step && matches!(record.approval, Some(Approval::Granted { .. }));
-        if policy.pause == Pause::Manual && adds_pods && !self.run.steps.iter().any(is_approved) {
+        if policy.pause == Pause::Manual && later_step_adds_pods && !self.run.steps.iter().any(is_approved) {
             self.stop(StopReason::AwaitingApproval { step }, observation);
         } else {
             self.pass_step(step, out);
@@ -215,9 +215,11 @@ impl Rollout {
         }
         let recorded_pods = self.run.steps.iter().find(|record| record.step == step).map_or(0, |record| record.pods);
         if self.counts.selected < recorded_pods && self.select_pods(step, observation, out).is_none() {
+            // Too many pods were lost, and the rollback has started.
             return Some(true);
         }
         if matches!(self.run.stage, Stage::Stepping { .. }) {
+            // A substitute was selected.
             return Some(true);
         }
         if self.counts.selected == 0 {
@@ -354,7 +356,7 @@ impl Rollout {
         }
         if !is_policy_restored
             || self.counts.restoring > 0
-            || !is_abort && !self.is_replacement_wait_over(observation, out)
+            || (!is_abort && !self.is_replacement_wait_over(observation, out))
         {
             return false;
         }
@@ -377,8 +379,8 @@ impl Rollout {
     /// `NotRestored`.
     fn is_replacement_wait_over(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
-        let (uid, timed_out) =
-            (awaited.uid.clone(), out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout));
+        let uid = awaited.uid.clone();
+        let timed_out = out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout);
         if let Some(pod) = self.pods.get_mut(&uid).filter(|_| timed_out) {
             pod.progress = PodProgress::NotRestored("it was evicted, and no replacement is ready".into());
         }

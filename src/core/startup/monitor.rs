@@ -9,7 +9,7 @@ use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodP
 use crate::core::model::policy::Policy;
 use crate::core::time::{ConnectedInstant, Deadlines};
 
-/// Waiting reasons that CPU and memory cannot cause.
+/// Container waiting reasons that CPU and memory values cannot cause.
 const UNRELATED_REASONS: [&str; 5] =
     ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"];
 /// How long an unrelated waiting reason is tolerated: enough for the kubelet to retry a failed image pull twice.
@@ -62,7 +62,8 @@ impl StartupMonitor {
         if pod.terminating {
             return Some(StartupVerdict::Blocked(format!("pod {} was deleted", pod.name)));
         }
-        let crashes = pod.containers.iter().filter_map(|(name, container)| Some(failure(pod, name, crash(container)?)));
+        let crashes =
+            pod.containers.iter().filter_map(|(name, container)| Some(failure(pod, name, crash_message(container)?)));
         // Report an OOM kill first, because it explains the exit of the other containers.
         if let Some(failure) = crashes.min_by_key(|failure| !failure.is_oom_kill()) {
             return Some(StartupVerdict::Failed(failure));
@@ -81,7 +82,7 @@ impl StartupMonitor {
         now: ConnectedInstant,
         deadlines: &mut Deadlines,
     ) -> Option<StartupVerdict> {
-        let since = |timer: Option<ConnectedInstant>, condition: bool| condition.then(|| timer.unwrap_or(now));
+        let update_timer = |timer: Option<ConnectedInstant>, condition: bool| condition.then(|| timer.unwrap_or(now));
         let long_running = || pod.containers.iter().filter(|(_, container)| container.role != ContainerRole::Init);
         let unready = || {
             long_running()
@@ -93,8 +94,8 @@ impl StartupMonitor {
             matches!(container.state, ContainerState::Running { .. }) || container.previous_termination.is_some()
         };
 
-        self.ready_since = since(self.ready_since, unready().next().is_none());
-        self.blocked_since = since(self.blocked_since, blocker.is_some());
+        self.ready_since = update_timer(self.ready_since, unready().next().is_none());
+        self.blocked_since = update_timer(self.blocked_since, blocker.is_some());
         if pod.phase == PodPhase::Running {
             self.running_since.get_or_insert(now);
         }
@@ -131,7 +132,7 @@ fn waiting_reason(container: &ContainerView) -> Option<&str> {
 }
 
 /// How the container crashed, if it did. Even exit code 0 counts: a server exits cleanly when a failed probe stops it.
-fn crash(container: &ContainerView) -> Option<String> {
+fn crash_message(container: &ContainerView) -> Option<String> {
     let termination = container.last_termination()?;
     match (termination.is_oom_kill(), termination.exit_code) {
         (true, _) => Some("ran out of memory while starting (OOMKilled)".to_owned()),

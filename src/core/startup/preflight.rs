@@ -137,7 +137,7 @@ impl TrialContext {
     }
 }
 
-/// Why no pod can be evicted now.
+/// Refuses `replace` mode if a PDB currently allows no eviction.
 pub(crate) fn replace_refusal(workload: &WorkloadRef, budget: &DisruptionBudget) -> Option<PreflightError> {
     match budget {
         DisruptionBudget::Limited { name, allowed: 0 } | DisruptionBudget::NeverAllows { name, .. } => {

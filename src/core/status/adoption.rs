@@ -18,6 +18,7 @@ pub enum AdoptionBlocker {
     Workload(Box<PreflightError>),
 }
 
+/// `Pods` if the preflight of `adopt` would refuse the current pods.
 pub(super) fn pods_blocker(
     record: &Record,
     observation: &Observation<'_>,

@@ -45,7 +45,7 @@ pub struct Status {
     /// Shared, because a watch builds several snapshots per second from one record.
     pub record: Arc<Record>,
     pub inspection: Option<RunInspection>,
-    /// The values shown for each pod, in order: those in the recommendation, and any that have drifted.
+    /// The container and key of each value shown for a pod, in order: the recommendation's, and any that have drifted.
     pub values: Vec<(String, ResourceKey)>,
     /// The run's pods in step order, then the others. Ties are sorted by name.
     pub pods: Vec<PodStatus>,
@@ -329,7 +329,7 @@ fn gone_pod(uid: &PodUid, event: &PodEvent, value_count: usize) -> PodStatus {
     }
 }
 
-/// Why the run stopped, if that is its state: it has neither ended nor started to roll back, and no process drives it.
+/// Why the run stopped. `None` if it has ended, is rolling back, or has a live lease holder.
 fn stop_reason<'a>(run: &'a Run, holder: &LeaseHolder) -> Option<&'a StopReason> {
     run.stopped.as_ref().filter(|_| !holder.is_alive() && !run.is_ended() && !run.is_rolling_back())
 }

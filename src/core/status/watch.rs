@@ -68,15 +68,15 @@ impl RunWatcher {
             let pods = run.pods.values().filter(|recorded| recorded.disposition != PodDisposition::Foreign).count();
             events.push((*since, Event::RollbackStarted { cause: cause.clone(), pods }));
         }
-        let rollback_ahead = self.report_pods(inspection, now, &mut events);
+        let rollback_unrecorded = self.report_pods(inspection, now, &mut events);
         if run.stopped != self.stopped {
             self.stopped.clone_from(&run.stopped);
-            if let (Some(stop), false) = (&run.stopped, run.is_ended()) {
-                events.push((now, notice(stop)));
+            if let Some(stop) = run.stopped.as_ref().filter(|_| !run.is_ended()) {
+                events.push((now, stop_notice(stop)));
             }
         }
         let waiting = waiting(run, inspection);
-        if waiting != self.waiting && !rollback_ahead {
+        if waiting != self.waiting && !rollback_unrecorded {
             self.waiting.clone_from(&waiting);
             events.push((now, Event::Waiting { on: waiting }));
         }
@@ -104,22 +104,23 @@ impl RunWatcher {
         now: Timestamp,
         events: &mut Vec<(Timestamp, Event)>,
     ) -> bool {
-        let mut rollback_ahead = false;
+        let mut rollback_unrecorded = false;
         for (uid, pod) in &inspection.pods {
             let reported = self.pods.get(uid);
             if reported == Some(pod) {
                 continue;
             }
             let is_unpatched = |pod: &PodEvent| pod.state == PodState::Chosen && !pod.restoring;
+            // A patched pod looks unpatched again only if a rollback has restored its baseline.
             if is_unpatched(pod) && reported.is_some_and(|reported| !is_unpatched(reported)) {
-                rollback_ahead = true;
+                rollback_unrecorded = true;
                 continue;
             }
             let since = inspection.since.get(uid).copied().filter(|_| reported.is_none());
             self.pods.insert(uid.clone(), pod.clone());
             events.push((since.unwrap_or(now), Event::Pod(pod.clone())));
         }
-        rollback_ahead
+        rollback_unrecorded
     }
 
     fn report_steps(&mut self, run: &Run, now: Timestamp, events: &mut Vec<(Timestamp, Event)>) {
@@ -141,8 +142,8 @@ impl RunWatcher {
             {
                 events.push((at, Event::StepAtTarget { step: record.step, pods: record.pods }));
             }
-            let known = reported.map_or(0, |reported| reported.measurements.len());
-            for measurement in record.measurements.iter().skip(known) {
+            let already_reported = reported.map_or(0, |reported| reported.measurements.len());
+            for measurement in record.measurements.iter().skip(already_reported) {
                 let event = Event::Measured { step: record.step, measurement: Box::new(measurement.clone()) };
                 events.push((measurement.at, event));
             }
@@ -191,7 +192,7 @@ fn started(watched: &WatchedWorkload, run: &Run) -> Started {
     }
 }
 
-fn notice(stop: &StopReason) -> Event {
+fn stop_notice(stop: &StopReason) -> Event {
     let why = match stop {
         StopReason::Interrupted { signal } => format!("on signal {signal}"),
         StopReason::TimedOut => "because --timeout expired".to_owned(),

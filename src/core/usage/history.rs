@@ -64,7 +64,9 @@ pub struct UsageHistory {
     pub incomplete: Option<String>,
     /// Number of CPU usage samples. Each is the usage of the busiest pod at that time.
     pub samples: Option<u64>,
+    /// Number of those samples above the new CPU request.
     pub above_request: Option<u64>,
+    /// Number of those samples above the new CPU limit.
     pub above_limit: Option<u64>,
     pub cpu: Option<Peak>,
     pub cpu_line: PeakSeries,
@@ -73,6 +75,7 @@ pub struct UsageHistory {
     pub restarts: Option<u64>,
     /// Number of pods that were OOM-killed.
     pub oom_kills: Option<u64>,
+    /// The new values.
     pub wanted: Resources,
 }
 

@@ -128,9 +128,9 @@ impl WorkloadUsage {
             UsageQuery::Memory => {
                 // A running container always uses memory, so zero means that the exporter is broken.
                 for point in points.filter(|point| point.value > 0.0) {
-                    if let Some(index) =
-                        point.at.checked_sub(period.alignment()).ok().and_then(|at| period.index_of(at))
-                    {
+                    // The query is evaluated `alignment` later than the data that it covers.
+                    let data_time = point.at.checked_sub(period.alignment()).ok();
+                    if let Some(index) = data_time.and_then(|at| period.index_of(at)) {
                         usage.memory.add(period, index, round_to_u64(point.value), pod);
                     }
                 }
@@ -156,6 +156,7 @@ impl WorkloadUsage {
             UsageQuery::CpuCoverage => add_count(&mut usage.cpu_intervals),
             UsageQuery::ChildOomKills => add_count(&mut usage.child_oom_kills),
             UsageQuery::Restarts => add_count(&mut usage.restarts),
+            // A series shows only that OOM kills are measurable; `OomKills` counts them.
             UsageQuery::OomReason => usage.summary.oom_kills = usage.summary.oom_kills.or(Some(0)),
             UsageQuery::OomKills => add_count(&mut usage.summary.oom_kills),
         }
@@ -190,17 +191,17 @@ impl WorkloadUsage {
     pub fn history(&self, container: &str, target: &Resources) -> UsageHistory {
         let (summary, unmeasured) = (self.summary(container), ContainerUsage::default());
         let usage = self.containers.get(container).unwrap_or(&unmeasured);
-        let samples_from = |millicores: u64| {
+        let samples_at_least = |millicores: u64| {
             let count = usage.cpu_histogram.range(millicores..).map(|(_, count)| count).sum();
             (!usage.cpu_histogram.is_empty()).then_some(count)
         };
-        let above = |key| samples_from(target.without_zero_limits().get(key)?.saturating_add(1));
+        let above = |key| samples_at_least(target.without_zero_limits().get(key)?.saturating_add(1));
         UsageHistory {
             container: container.to_owned(),
             span: self.period.span,
             covered: summary.covered,
             incomplete: self.incomplete.clone(),
-            samples: samples_from(0),
+            samples: samples_at_least(0),
             above_request: above(ResourceKey::RequestsCpu),
             above_limit: above(ResourceKey::LimitsCpu),
             cpu: usage.cpu.peak().cloned(),

@@ -29,13 +29,13 @@ impl Period {
         let windows = span.as_secs() / CPU_RATE_WINDOW.as_secs();
         let columns = windows.clamp(1, MAX_COLUMNS);
         let per_column = (windows / columns).clamp(1, MAX_INTERVALS_PER_COLUMN);
-        let count = |count: u64| usize::try_from(count).unwrap_or(1);
+        let to_usize = |count: u64| usize::try_from(count).unwrap_or(1);
         Self {
             end: Timestamp::from_second(now.as_second()).unwrap_or(now),
             span,
             interval: Duration::from_secs(span.as_secs().div_ceil(columns * per_column).max(1)),
-            intervals: count(columns * per_column),
-            intervals_per_column: count(per_column),
+            intervals: to_usize(columns * per_column),
+            intervals_per_column: to_usize(per_column),
         }
     }
 
@@ -55,8 +55,8 @@ impl Period {
 
     /// The interval that contains `at`. An interval includes its end, as a `PromQL` range does.
     pub(super) fn index_of(&self, at: Timestamp) -> Option<usize> {
-        let back = u64::try_from(self.end.as_second() - at.as_second()).ok()? / self.interval.as_secs();
-        (self.intervals - 1).checked_sub(usize::try_from(back).ok()?)
+        let from_end = u64::try_from(self.end.as_second() - at.as_second()).ok()? / self.interval.as_secs();
+        (self.intervals - 1).checked_sub(usize::try_from(from_end).ok()?)
     }
 
     /// Subqueries are evaluated at multiples of their step. This is the time from the period's end to the next

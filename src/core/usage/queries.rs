@@ -104,6 +104,7 @@ impl<'a> QueryWriter<'a> {
     pub(super) fn evaluation_time(&self) -> Timestamp {
         let end = self.period.end_of(&self.batch.intervals);
         if self.batch.query == UsageQuery::Memory {
+            // Evaluate at a multiple of the subquery's step. The expression's `offset` shifts the data back to `end`.
             end.checked_add(self.period.alignment()).unwrap_or(end)
         } else {
             end
@@ -186,7 +187,7 @@ impl<'a> QueryWriter<'a> {
     }
 
     /// The highest limit at which `condition` held. If a resize falls into the same `window`, the lower limit is
-    /// blamed.
+    /// blamed. `subquery` is `RANGE:STEP`.
     fn limit_during(&self, resource: &str, condition: &str, window: &str, subquery: &str) -> String {
         let limit = format!("min_over_time({LIMITS}{{{},resource=\"{resource}\"}}[{window}])", self.matchers);
         self.by_workload(

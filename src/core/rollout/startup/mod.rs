@@ -57,10 +57,12 @@ impl StartupState {
         self.phase = PhaseState::default();
     }
 
+    /// Whether the current phase has lasted for `timeout`. The first call in a phase starts its timer.
     fn timed_out(&mut self, timeout: Duration, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         out.deadlines.has_elapsed(*self.phase.since.get_or_insert(observation.connected_now), timeout)
     }
 
+    /// The pod's monitor. A different pod gets a new one.
     fn monitor(&mut self, pod: &PodView, now: ConnectedInstant) -> &mut StartupMonitor {
         self.phase.monitor.take_if(|monitor| monitor.uid != pod.uid);
         self.phase.monitor.get_or_insert_with(|| StartupMonitor::new(pod, now))
@@ -149,7 +151,7 @@ impl Rollout {
 
 /// A message if the pod was not created with `values`, for example because of a mutating webhook. Such a pod cannot
 /// test them.
-fn wrong_values(pod: &PodView, values: &ContainerResources) -> Option<String> {
+fn values_mismatch(pod: &PodView, values: &ContainerResources) -> Option<String> {
     let actual = pod.desired_of(values.keys());
     (!contains_values(&actual, values)).then(|| {
         format!(

@@ -1,7 +1,7 @@
 //! `--verify-startup=replace`: evicts one pod after the adoption and watches its replacement. If the replacement does
 //! not start, the run is rolled back.
 
-use super::{notice, wrong_values};
+use super::{notice, values_mismatch};
 use crate::core::eviction::objects::Target;
 use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
@@ -64,7 +64,7 @@ impl Rollout {
         let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
         let old = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
         let verdict = match (new_pods(replacement, observation).first(), old) {
-            (Some(pod), _) => match wrong_values(pod, &self.run.started.target) {
+            (Some(pod), _) => match values_mismatch(pod, &self.run.started.target) {
                 Some(message) => Some(StartupVerdict::Blocked(message)),
                 None => self.startup.monitor(pod, now).observe(pod, &policy, now, &mut out.deadlines),
             },
@@ -131,7 +131,7 @@ impl Rollout {
     }
 
     fn has_new_values(&self, pod: &PodView) -> bool {
-        wrong_values(pod, &self.run.started.target).is_none()
+        values_mismatch(pod, &self.run.started.target).is_none()
     }
 
     /// Extends the rollback to pods that were created with the new values. Under GitOps, the template keeps creating
@@ -168,16 +168,15 @@ impl Rollout {
         }
         let action = Action::DeleteReplacement(target(pod));
         if !self.startup.phase.has_acted {
-            let was_affected = self.run.pods.contains_key(&pod.uid) || self.has_new_values(pod);
-            if !was_affected
-                || pod.is_ready()
-                || contains_values(&current_template(self, observation), &self.run.started.target)
-            {
+            let had_new_values = self.run.pods.contains_key(&pod.uid) || self.has_new_values(pod);
+            let is_template_restored = !contains_values(&current_template(self, observation), &self.run.started.target);
+            if !had_new_values || pod.is_ready() || !is_template_restored {
                 return false;
             }
             self.startup.phase.has_acted = true;
             out.events.push(notice(&format!("deleting pod {}, so that it is recreated with the old values", pod.name)));
         } else if self.startup.last_request.as_ref().is_none_or(|(last, _)| *last != action) {
+            // The one deletion of this phase was rejected, or was for another pod.
             return false;
         }
         self.request(action, observation, out);
@@ -217,11 +216,12 @@ impl Rollout {
         }
         // An older kubelet may keep the lower memory limit of a crash-looping pod (docs/internals/resize.md), so its
         // failure with the old values proves nothing.
-        let raises_limit = self.run.pods.get(&pod.uid).is_some_and(|recorded| {
+        let rollback_raises_limit = self.run.pods.get(&pod.uid).is_some_and(|recorded| {
             let change = self.run.started.target.get(&failure.container).zip(recorded.baseline.get(&failure.container));
             change.is_some_and(|(new, old)| resize::raises_memory_limit(new, old))
         });
-        Some(if raises_limit && failure.is_oom_kill() && resize::may_keep_pod_memory_limit(pod, self.server_minor) {
+        let may_keep_lower_limit = rollback_raises_limit && resize::may_keep_pod_memory_limit(pod, self.server_minor);
+        Some(if may_keep_lower_limit && failure.is_oom_kill() {
             StartupCheck::Failed(failure.clone())
         } else {
             StartupCheck::control_failed(failure, &problem)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{notice, wrong_values};
+use super::{notice, values_mismatch};
 use crate::core::adopt::{AdoptionState, with_live_requests};
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::{ContainerResources, contains_values};
@@ -68,7 +68,7 @@ impl Rollout {
         let blocked = |message| Some(StartupVerdict::Blocked(message));
         match self.startup.response.take() {
             Some(Response::Found { pod, unschedulable }) => {
-                if let Some(message) = wrong_values(&pod, &self.run.started.target).filter(|_| !is_control) {
+                if let Some(message) = values_mismatch(&pod, &self.run.started.target).filter(|_| !is_control) {
                     return blocked(message);
                 }
                 let monitor = self.startup.monitor(&pod, observation.connected_now);
@@ -88,12 +88,13 @@ impl Rollout {
             Some(Response::NotFound) => self.create_trial(is_control, observation, out),
             Some(Response::Terminating) if timed_out => return blocked(format!("pod {name} is still terminating")),
             Some(Response::Retry(message) | Response::Lost(message)) => {
-                if timed_out && !is_created || self.startup.timed_out(max_duration(&policy), observation, out) {
+                if (timed_out && !is_created) || self.startup.timed_out(max_duration(&policy), observation, out) {
                     return blocked(message);
                 }
             }
             Some(Response::Terminating) | None => {}
         }
+        // Not sent if `create_trial` has just sent its request: at most one is in flight.
         let action = if self.startup.phase.monitor.is_some() { Action::GetTrial } else { Action::DeleteTrial };
         self.request(action, observation, out);
         None
