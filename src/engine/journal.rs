@@ -54,7 +54,7 @@ impl Journal {
         mut on_error: impl FnMut(&StoreError),
     ) -> Result<AppendResult, StoreError> {
         let append = Append::new(at, self.by.clone(), entries).with_schema_for(&self.record);
-        let starts_run = match append.entries.first() {
+        let new_run = match append.entries.first() {
             Some(Entry::RunStarted(started)) => Some((started.run, started.supersedes)),
             _ => None,
         };
@@ -62,7 +62,7 @@ impl Journal {
         self.record.clone().append(append.clone()).map_err(|error| self.unreadable(error.to_string()))?;
         loop {
             // Recomputed on each attempt, so that a concurrently removed denial is not restored.
-            let compacted = match starts_run {
+            let compacted = match new_run {
                 Some((run, supersedes)) => self.compaction(run, supersedes, at),
                 None => (self.needs_recreate() || self.should_redact(&append)).then(|| self.record.snapshot()),
             };
@@ -96,11 +96,11 @@ impl Journal {
     /// an active run, because an older version would mistake the rewrite for a takeover. Not for `SupersedeRequested`
     /// or `Persisted`, because their writers cannot show the warning.
     fn should_redact(&self, append: &Append) -> bool {
-        let is_bookkeeping = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
-        let is_incidental = |entry: &Entry| matches!(entry, Entry::SupersedeRequested { .. } | Entry::Persisted { .. });
+        let is_allow_or_clear = |entry: &Entry| matches!(entry, Entry::Allowed { .. } | Entry::PersistenceCleared);
+        let cannot_warn = |entry: &Entry| matches!(entry, Entry::SupersedeRequested { .. } | Entry::Persisted { .. });
         let entries = &append.entries;
-        let may_rewrite = !entries.iter().any(is_incidental)
-            && (self.record.active().is_none() || !entries.iter().all(is_bookkeeping));
+        let may_rewrite = !entries.iter().any(cannot_warn)
+            && (self.record.active().is_none() || !entries.iter().all(is_allow_or_clear));
         self.record.had_secrets && may_rewrite
     }
 
@@ -164,11 +164,11 @@ impl Journal {
     ) -> Result<Option<AppendResult>, StoreError> {
         let stored = store.read(&self.subject).await?;
         // If the record equals the expected result, our write succeeded and its response was lost.
-        let mut with_ours = self.record.clone().append(append.clone()).ok();
-        if let Some(merged) = &mut with_ours {
-            merged.had_secrets = stored.record.had_secrets;
+        let mut expected = self.record.clone().append(append.clone()).ok();
+        if let Some(expected) = &mut expected {
+            expected.had_secrets = stored.record.had_secrets;
         }
-        if with_ours.as_ref() == Some(&stored.record) {
+        if expected.as_ref() == Some(&stored.record) {
             if !stored.record.had_secrets {
                 self.mark_redacted();
             }
@@ -194,7 +194,7 @@ impl Journal {
 /// Whether `after` differs from `before` only by writes that need no lease: a supersede request, an allowed revision or
 /// a persistence update.
 fn only_lease_free_changes(before: &Record, after: &Record) -> bool {
-    let run = |record: &Record| {
+    let comparable_run = |record: &Record| {
         let mut run = record.run.clone();
         if let Some(run) = &mut run {
             run.last_entry_at = Timestamp::UNIX_EPOCH;
@@ -204,7 +204,7 @@ fn only_lease_free_changes(before: &Record, after: &Record) -> bool {
         }
         run
     };
-    let runs = |record: &Record| {
+    let comparable_history = |record: &Record| {
         let mut runs = record.compacted.runs.clone();
         for run in &mut runs {
             run.outcome = before_persistence(&run.outcome);
@@ -214,7 +214,9 @@ fn only_lease_free_changes(before: &Record, after: &Record) -> bool {
     let denied = &before.compacted.denied;
     let has_no_new_denials =
         after.compacted.denied.iter().all(|(revision, denial)| denied.get(revision) == Some(denial));
-    has_no_new_denials && runs(after) == runs(before) && run(after) == run(before)
+    has_no_new_denials
+        && comparable_history(after) == comparable_history(before)
+        && comparable_run(after) == comparable_run(before)
 }
 
 /// The outcome without its persistence state, which any process may update.

@@ -38,7 +38,7 @@ pub(crate) struct HeldLease {
     identity: String,
     version: String,
     /// Shared by all clones, so that a request in the background sees later renewals.
-    renewed: Arc<Mutex<DualInstant>>,
+    renewed_at: Arc<Mutex<DualInstant>>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -78,13 +78,14 @@ pub(crate) async fn acquire(
 ) -> Result<HeldLease, LeaseError> {
     let started = DualInstant::now();
     let mut watch = LeaseWatch::default();
-    let held = |version: String, renewed: DualInstant| HeldLease {
+    let held = |version: String, renewed_at: DualInstant| HeldLease {
         owner: owner.clone(),
         identity: holder.identity.clone(),
         version,
-        renewed: Arc::new(Mutex::new(renewed)),
+        renewed_at: Arc::new(Mutex::new(renewed_at)),
     };
     loop {
+        // Only the first attempt skips the read.
         let expected_claim = expected_claim.take();
         let lease = if expected_claim.is_some() { None } else { store.read_lease(owner).await? };
         let claim = lease.as_ref().map_or(LeaseClaim::New, |lease| LeaseClaim::Acquire(&lease.version));
@@ -104,6 +105,7 @@ pub(crate) async fn acquire(
                     Err(error) => return Err(error.into()),
                 }
             }
+            // Our own write succeeded and its response was lost.
             (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
                 return Ok(held(lease.version.clone(), started));
             }
@@ -148,13 +150,13 @@ impl RenewResult {
 }
 
 impl HeldLease {
-    fn renewed(&self) -> MutexGuard<'_, DualInstant> {
-        self.renewed.lock().unwrap_or_else(PoisonError::into_inner)
+    fn renewed_at(&self) -> MutexGuard<'_, DualInstant> {
+        self.renewed_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether new work may start: the last renewal is recent enough to rule out a takeover.
     pub(crate) fn is_valid(&self) -> bool {
-        self.renewed().elapsed() < RENEW_DEADLINE
+        self.renewed_at().elapsed() < RENEW_DEADLINE
     }
 
     /// Runs `work` for as long as the lease is valid, so that a process that wakes from a suspension sends no further
@@ -187,7 +189,7 @@ impl HeldLease {
     }
 
     pub(crate) fn next_renewal(&self) -> Instant {
-        self.renewed().instant + RENEW_INTERVAL
+        self.renewed_at().instant + RENEW_INTERVAL
     }
 
     /// Renews the lease. Validity counts from before the request, so a slow response does not extend it.
@@ -200,7 +202,7 @@ impl HeldLease {
         match version {
             Ok(version) => {
                 self.version = version;
-                *self.renewed() = sent_at;
+                *self.renewed_at() = sent_at;
                 RenewResult::Renewed
             }
             Err(failed) => failed,

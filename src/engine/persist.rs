@@ -61,7 +61,7 @@ async fn try_install(policies: &dyn PolicyClient, request: &PersistRequest) -> R
     let manifests = match persist::decide(request, &template, new_pod.as_ref(), &installed) {
         PersistDecision::InTemplate => return Ok(PersistOutcome::InTemplate),
         PersistDecision::Refused(message) => return Ok(fail(policies, request, message).await),
-        PersistDecision::Write { drafts: manifests } => manifests,
+        PersistDecision::Write { drafts } => drafts,
     };
     for manifest in &manifests {
         if let Err(AdmissionRejection(message)) = policies.put(manifest).await? {
@@ -79,7 +79,7 @@ async fn try_install(policies: &dyn PolicyClient, request: &PersistRequest) -> R
     Ok(if is_in_template { PersistOutcome::InTemplate } else { PersistOutcome::Pending })
 }
 
-/// Cleans up after a failure, because an unverified policy might become active later.
+/// Returns a failed outcome after removing the pending policy, because an unverified policy might become active later.
 async fn fail(policies: &dyn PolicyClient, request: &PersistRequest, message: String) -> PersistOutcome {
     match remove_pending_policy(policies, &request.workload, None).await {
         Ok(_) => PersistOutcome::Failed { message, leftovers: false },
@@ -113,6 +113,7 @@ async fn verify_active(
 
 type ProbeFuture<'a> = AdmissionFuture<'a, TemplateResources>;
 
+/// Dry-runs a template update with the base values of `blocks`, to see whether a policy mutates it.
 fn probe<'a>(policies: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: &'a PolicyBlocks) -> ProbeFuture<'a> {
     Box::pin(async move {
         let Some(template) = policies.template(workload).await? else {
@@ -122,33 +123,34 @@ fn probe<'a>(policies: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: 
     })
 }
 
-/// Probes until the responses satisfy `is_expected`. Returns `AdmissionRejection` on timeout.
+/// Probes until consecutive responses satisfy `is_expected`. Returns `AdmissionRejection` on timeout.
 async fn probe_until<'a>(
     send_probe: impl Fn() -> ProbeFuture<'a>,
     is_expected: impl Fn(&TemplateResources) -> bool,
 ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
     let until = Instant::now() + ACTIVATION_TIMEOUT;
-    let mut successes = 0;
+    let mut consecutive_matches = 0;
     loop {
         match send_probe().await? {
-            Ok(response) if is_expected(&response) => successes += 1,
-            Ok(_) => successes = 0,
+            Ok(response) if is_expected(&response) => consecutive_matches += 1,
+            Ok(_) => consecutive_matches = 0,
             Err(refused) => return Ok(Err(refused)),
         }
-        if successes >= REQUIRED_MATCHES {
+        if consecutive_matches >= REQUIRED_MATCHES {
             return Ok(Ok(()));
         }
         if Instant::now() >= until {
             let message = format!("dry runs did not show the change within {}s", ACTIVATION_TIMEOUT.as_secs());
             return Ok(Err(AdmissionRejection(message)));
         }
-        if successes == 0 {
+        if consecutive_matches == 0 {
             tokio::time::sleep(PROBE_INTERVAL).await;
         }
     }
 }
 
 /// A workload's policies. Without read permission, assumes there are none, but fails if a dry run shows a pending one.
+/// `recorded` is the pending revision according to the record.
 pub(crate) async fn read_policies(
     policies: &dyn PolicyClient,
     workload: &WorkloadRef,

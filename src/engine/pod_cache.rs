@@ -12,7 +12,7 @@ use crate::core::rollout::types::observation::ObservedWorkload;
 /// The workload, its pods, and the health of the pod watch.
 #[derive(Debug)]
 pub(super) struct PodCache {
-    uid: String,
+    workload_uid: String,
     pub workload: ObservedWorkload,
     pub pods: BTreeMap<PodUid, PodView>,
     /// Pods added, changed or deleted since the last reconcile; `None` means all.
@@ -23,6 +23,7 @@ pub(super) struct PodCache {
     pub has_new_unowned: bool,
     /// Ready pods that were deleted or became unready since this counter was last reset.
     pub disruptions: usize,
+    /// Since when the watch has been disconnected, and why.
     pub outage: Option<(Timestamp, String)>,
     /// The first complete list has arrived.
     pub listed: bool,
@@ -33,7 +34,7 @@ pub(super) struct PodCache {
 impl PodCache {
     pub(super) fn new(workload: WorkloadView) -> Self {
         Self {
-            uid: workload.uid.clone(),
+            workload_uid: workload.uid.clone(),
             workload: ObservedWorkload::Present(Box::new(workload)),
             pods: BTreeMap::new(),
             changed: None,
@@ -138,7 +139,7 @@ impl PodCache {
         let gone = |reason: &str| ObservedWorkload::Gone(reason.to_owned());
         let observed = match observed {
             None => gone("the workload was deleted"),
-            Some(workload) if workload.uid != self.uid => gone("the workload was deleted and recreated"),
+            Some(workload) if workload.uid != self.workload_uid => gone("the workload was deleted and recreated"),
             Some(workload) if workload.terminating => gone("the workload is being deleted"),
             Some(mut workload) => {
                 // Conflicting controllers are loaded only once, before the run.

@@ -66,13 +66,14 @@ impl<'a> UsageReader<'a> {
                 groups.entry((query, PodNames::of(&target.workload).suffix)).or_default().push(index);
             }
         }
-        let scale = usize::try_from(period.span.as_secs().div_ceil(FULL_BATCH_SPAN.as_secs())).unwrap_or(1);
+        let span_factor = usize::try_from(period.span.as_secs().div_ceil(FULL_BATCH_SPAN.as_secs())).unwrap_or(1);
         let mut pending = Vec::<Batch>::new();
         for ((query, _), mut indices) in groups {
             indices.sort_by_key(|index| &targets[*index].workload.namespace);
+            // Zero, so that each group starts a new batch.
             let mut capacity = 0;
             for index in indices {
-                let weight = targets[index].pods.max(MIN_PODS_PER_WORKLOAD).saturating_mul(scale.max(1));
+                let weight = targets[index].pods.max(MIN_PODS_PER_WORKLOAD).saturating_mul(span_factor.max(1));
                 if let Some(batch) = pending.last_mut().filter(|_| weight <= capacity) {
                     batch.targets.push(index);
                 } else {
@@ -118,16 +119,16 @@ impl<'a> UsageReader<'a> {
         if let Some(warning) = result.warnings.first() {
             self.mark_incomplete(batch, &format!("Prometheus returned a partial result: {warning}"));
         }
-        let mut highest = BTreeMap::<usize, u64>::new();
+        let mut max_percent = BTreeMap::<usize, u64>::new();
         for index in &batch.targets {
             let (workload, usage) = (&self.targets[*index].workload, &mut self.usage[*index]);
             let (stem, mut clusters) = (PodNames::of(workload).stem, BTreeSet::new());
             for (position, series) in result.series.iter().enumerate() {
-                let is_own = matches!(batch.query, UsageQuery::MemoryPeakTime { .. })
+                let is_for_workload = matches!(batch.query, UsageQuery::MemoryPeakTime { .. })
                     || (*series.labels.namespace == workload.namespace && *series.labels.workload == stem);
-                if is_own {
+                if is_for_workload {
                     usage.add(&batch.query, series, result.points.get(position).map_or(&[], Vec::as_slice));
-                    let percent = highest.entry(*index).or_default();
+                    let percent = max_percent.entry(*index).or_default();
                     *percent = round_to_u64(series.summary.max * 100.0).max(*percent);
                     clusters.extend(Some(&series.labels.cluster).filter(|cluster| !cluster.is_empty()));
                 }
@@ -137,23 +138,23 @@ impl<'a> UsageReader<'a> {
                 usage.incomplete = Some(reason.to_owned());
             }
         }
-        self.follow_up(batch, &highest);
+        self.follow_up(batch, &max_percent);
     }
 
-    /// Queues the queries that only some results call for. `highest` is each target's highest value, times 100.
-    fn follow_up(&mut self, batch: &Batch, highest: &BTreeMap<usize, u64>) {
-        let (query, threshold) = match (&batch.query, &self.usage[..]) {
+    /// Queues the queries that only some results call for. `max_percent` is each target's maximum, times 100.
+    fn follow_up(&mut self, batch: &Batch, max_percent: &BTreeMap<usize, u64>) {
+        let (query, min_percent) = match (&batch.query, &self.usage[..]) {
             (UsageQuery::OomReason, _) => (UsageQuery::OomKills, 1),
             (UsageQuery::OomKills, _) => (UsageQuery::OomLimit, 1),
             (UsageQuery::Throttling, _) => (UsageQuery::ThrottledLimit, HEAVY_THROTTLING),
             // Finding the peak's time takes one query per container, so it is done only when reading a single workload.
             (UsageQuery::Memory, [usage]) => {
-                let in_interval = |(query, index)| Batch { query, targets: vec![0], intervals: index..index + 1 };
+                let in_interval = |(query, peak)| Batch { query, targets: vec![0], intervals: peak..peak + 1 };
                 return self.pending.extend(usage.peak_time_queries().map(in_interval));
             }
             _ => return,
         };
-        let targets = highest.iter().filter(|(_, value)| **value >= threshold).map(|(index, _)| *index);
+        let targets = max_percent.iter().filter(|(_, value)| **value >= min_percent).map(|(index, _)| *index);
         let next = Batch { query, targets: targets.collect(), intervals: batch.intervals.clone() };
         self.pending.extend((!next.targets.is_empty()).then_some(next));
     }

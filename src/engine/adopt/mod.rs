@@ -60,7 +60,11 @@ impl DeployGate {
 
     /// Sets whether applying the manifest is safe. Only the first call has an effect.
     pub(crate) fn set_ready(&self, is_ready: bool) {
-        self.readiness.send_if_modified(|ready| ready.is_none() && ready.replace(is_ready).is_none());
+        self.readiness.send_if_modified(|readiness| {
+            let is_first = readiness.is_none();
+            readiness.get_or_insert(is_ready);
+            is_first
+        });
     }
 
     /// Cancels the wait for the manifest.
@@ -105,13 +109,13 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         }
     }
 
-    async fn plan(&self, request: &AdoptionRequest, until: Option<Timestamp>) -> AdoptionOutcome {
+    async fn plan(&self, request: &AdoptionRequest, hold_until: Option<Timestamp>) -> AdoptionOutcome {
         // A persistence policy would also mutate the template. If the user cannot list policies, the dry run detects
         // the mutation.
         if let Err(error @ ClusterError::Unknown { .. }) = remove_policies(self.cluster, &request.workload).await {
             return AdoptionOutcome::Refused(error.to_string());
         }
-        self.plan_when_observed(request, |snapshot| Some(plan_adoption(snapshot, &request.values, until))).await
+        self.plan_when_observed(request, |snapshot| Some(plan_adoption(snapshot, &request.values, hold_until))).await
     }
 
     /// Plans once the controller has observed the current generation.
@@ -120,9 +124,9 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         request: &AdoptionRequest,
         plan: impl Fn(&WorkloadSnapshot) -> Option<AdoptionPlan>,
     ) -> AdoptionOutcome {
-        let mut until = Instant::now() + CONTROLLER_TIMEOUT;
+        let mut deadline = Instant::now() + CONTROLLER_TIMEOUT;
         loop {
-            let snapshot = match self.snapshot(request, &mut until).await {
+            let snapshot = match self.snapshot(request, &mut deadline).await {
                 Ok(snapshot) => snapshot,
                 Err(outcome) => return outcome,
             };
@@ -132,7 +136,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                     return AdoptionOutcome::Refused(format!("{} {why}", request.workload));
                 }
                 Some(AdoptionPlan::Adoption(adoption)) => return self.dry_run(request, *adoption, &snapshot).await,
-                Some(AdoptionPlan::NotObserved) if Instant::now() < until => tokio::time::sleep(POLL_INTERVAL).await,
+                Some(AdoptionPlan::NotObserved) if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,
                 Some(AdoptionPlan::NotObserved) => {
                     let why = format!("the controller of {} has not observed the latest generation", request.workload);
                     return AdoptionOutcome::Refused(why);
@@ -238,15 +242,15 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         }
     }
 
-    /// Performs `write` until it returns `None`, and returns the state at that point.
+    /// Performs the writes that `next_write` returns until there is none, and returns the state at that point.
     async fn write_until_done(
         &self,
         request: &AdoptionRequest,
-        write: impl Fn(&WorkloadSnapshot) -> Option<AdoptionWrite>,
+        next_write: impl Fn(&WorkloadSnapshot) -> Option<AdoptionWrite>,
     ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
         for _ in 0..MAX_ROUNDS {
             let snapshot = self.snapshot(request, &mut Instant::now()).await?;
-            let Some(write) = write(&snapshot) else { return Ok(snapshot) };
+            let Some(write) = next_write(&snapshot) else { return Ok(snapshot) };
             if !self.write(request, vec![write]).await.map_err(AdoptionOutcome::Stuck)? {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
@@ -290,19 +294,19 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         Ok(all_done)
     }
 
-    /// Reads the state, retrying during an outage. Advances `since` by the time taken, so that an outage does not count
-    /// toward the controller timeout.
+    /// Reads the state, retrying during an outage. Shifts `timer`, the start or end of the controller timeout, by the
+    /// time taken, so that an outage does not count.
     async fn snapshot(
         &self,
         request: &AdoptionRequest,
-        since: &mut Instant,
+        timer: &mut Instant,
     ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
         let started = Instant::now();
         let timeout = || if self.gate.is_cancelled() { CANCELLED_OUTAGE_TIMEOUT } else { OUTAGE_TIMEOUT };
         loop {
             match self.cluster.snapshot(&request.workload).await {
                 Ok(Some(snapshot)) if snapshot.uid() == request.uid => {
-                    *since += started.elapsed();
+                    *timer += started.elapsed();
                     return Ok(snapshot);
                 }
                 Ok(_) => return Err(AdoptionOutcome::Refused(format!("{} is gone", request.workload))),

@@ -17,7 +17,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
-use crate::core::startup::preflight;
+use crate::core::startup::preflight as startup;
 use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
 /// A workload that has passed the preflight checks.
@@ -52,14 +52,14 @@ impl PreflightRunner<'_> {
         // Unhealthy pods have the values, but would be reported as ineligible.
         let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
         let plan = plan(&workload, owned.clone(), target, &Policy::default(), self.version.minor);
-        let new =
-            owned.filter(|pod| adoption::is_created_since(&record, pod)).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
-        let new_pods = adoption::check_pods(&plan, reference, &validated, |uid| new.contains(uid))
+        let created_since_run = owned.filter(|pod| adoption::is_created_since(&record, pod));
+        let new_uids = created_since_run.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let new_pods = adoption::check_pods(&plan, reference, &validated, |uid| new_uids.contains(uid))
             .map_err(PreflightFailure::Refused)?;
-        let warning = preflight::warning(options.verify_startup, &workload, target, &pods);
-        let warning =
-            warning.filter(|_| options.verify_startup.is_some() || !has_passed_startup(&record, &validated.revision));
-        let mut warnings = warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
+        let is_startup_verified = options.verify_startup.is_none() && has_passed_startup(&record, &validated.revision);
+        let startup_warning =
+            startup::warning(options.verify_startup, &workload, target, &pods).filter(|_| !is_startup_verified);
+        let mut warnings = startup_warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
         if options.until.is_some() {
             warnings.extend(adoption::hold_warnings(&workload, &validated.values, &pods));
         }

@@ -33,7 +33,7 @@ pub(super) struct PodSlot {
     failures: u32,
     /// When writes started failing with 403.
     pub forbidden_since: Option<Timestamp>,
-    /// When the controllers stopped making progress.
+    /// When the controllers stopped making progress, plus any [`SLOW_CONTROLLER_GRACE`], so it may be in the future.
     pub stalled_since: Option<Timestamp>,
     pub budgets: Vec<BudgetView>,
     /// When the PDBs were last requested.
@@ -64,7 +64,6 @@ impl PodSlot {
         self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(after(observation.now, grace)));
     }
 
-    /// Whether to reconcile now.
     pub(super) fn is_due(&self, now: Timestamp) -> bool {
         let is_backing_off = self.backoff_until.is_some_and(|until| now < until);
         !self.is_writing && !is_backing_off && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
@@ -80,7 +79,7 @@ impl PodSlot {
         matches!(&self.eviction.desired, DesiredEviction::Finished(outcome) if outcome.is_evicted())
     }
 
-    /// The next requeue time.
+    /// When the next reconcile is due; `Timestamp::MIN` means at once.
     pub(super) fn next_reconcile(&self) -> Option<Timestamp> {
         if self.is_writing {
             return None;

@@ -73,7 +73,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
                 }
             }
         });
-        // This task is short and cannot be cancelled.
+        // This task is short and cannot be cancelled, so its stop sender has no receiver.
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).push((mpsc::unbounded_channel().0, task));
     }
 

@@ -14,8 +14,9 @@ pub(super) struct Watches {
     pub pods: BoxStream<'static, WatchEvent<TargetPod>>,
     pub requests: BoxStream<'static, WatchEvent<RequestView>>,
     pub evictions: BoxStream<'static, WatchEvent<EvictionView>>,
-    /// Which of the three initial lists are outstanding. Nothing is written until all have arrived.
-    pub unsynced: [bool; 3],
+    pub pods_synced: bool,
+    pub requests_synced: bool,
+    pub evictions_synced: bool,
 }
 
 impl Watches {
@@ -29,7 +30,14 @@ impl Watches {
             pods: lifecycle.watch_targets(namespace, &TargetPodFilter { labels: String::new(), name: pod_name }),
             requests: if uses_lifecycle_api { lifecycle.watch_requests(namespace) } else { pending().boxed() },
             evictions: if uses_lifecycle_api { lifecycle.watch_evictions(namespace) } else { pending().boxed() },
-            unsynced: [true, uses_lifecycle_api, uses_lifecycle_api],
+            pods_synced: false,
+            requests_synced: !uses_lifecycle_api,
+            evictions_synced: !uses_lifecycle_api,
         }
+    }
+
+    /// Whether all initial lists have arrived. Nothing is written until then.
+    pub(super) const fn has_synced(&self) -> bool {
+        self.pods_synced && self.requests_synced && self.evictions_synced
     }
 }

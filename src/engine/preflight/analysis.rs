@@ -103,24 +103,24 @@ impl PreflightRunner<'_> {
         if policy.selects(auto::NAME) || policy.uses_request_metrics() {
             policy.http_metrics = probe.http_source(&policy).await.map_err(query_failed)?.map(HttpSource::to_stored);
         }
-        let mut accept = |checked: &MetricsPreflight, warnings: &mut Vec<String>| {
+        let mut merge_result = |checked: &MetricsPreflight, warnings: &mut Vec<String>| {
             server.interval = server.interval.max(checked.server.interval);
             let new =
                 checked.warnings.iter().filter(|warning| !warnings.contains(warning)).cloned().collect::<Vec<_>>();
             warnings.extend(new);
         };
-        for named in &policy.evaluators {
-            for checked in probe.check(&policy, named).await.map_err(query_failed)? {
+        for evaluator in &policy.evaluators {
+            for checked in probe.check(&policy, evaluator).await.map_err(query_failed)? {
                 let checked = checked.map_err(unusable)?;
-                accept(&checked, &mut report.warnings);
-                report.warnings.extend(checked.availability_warning(&named.name));
+                merge_result(&checked, &mut report.warnings);
+                report.warnings.extend(checked.availability_warning(&evaluator.name));
             }
         }
         if policy.selects(auto::NAME) {
             let mut results = Vec::new();
             for candidate in auto::candidates(&policy, &report.lowered_values(spec)) {
                 for checked in probe.check(&policy, &candidate.spec).await.map_err(query_failed)? {
-                    let checked = checked.inspect(|checked| accept(checked, &mut report.warnings));
+                    let checked = checked.inspect(|checked| merge_result(checked, &mut report.warnings));
                     let availability = checked.map_or_else(Availability::Unavailable, |checked| checked.availability);
                     results.push((candidate.clone(), availability));
                 }

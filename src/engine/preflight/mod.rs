@@ -73,11 +73,12 @@ pub enum PreflightDepth {
 /// Why preflight could not finish.
 #[derive(Debug)]
 pub enum PreflightFailure {
-    /// An error that prevents the remaining checks.
+    /// A refusal that prevents the remaining checks.
     Refused(PreflightError),
     /// The workload does not exist.
     NotFound(PreflightError),
     Engine(EngineError),
+    /// A request of a check failed, such as an access review or a dry run.
     Failure(OperationError),
 }
 
@@ -138,14 +139,14 @@ impl PreflightRunner<'_> {
             async { if is_plan_or_run { self.dry_runs(&workload, &plan, &pods).await } else { Ok(Vec::new()) } };
         let (dry_runs, nodes, quotas, node_autoscaler, (runtimes, oversized_volumes)) = tokio::join!(
             dry_runs,
-            self.nodes(namespace, &plan),
+            self.node_capacity(namespace, &plan),
             quotas(read, namespace),
             node_autoscalers::of_cluster(read, self.clock.now()),
             self.runtimes(&workload, &plan, &pods, &record, &mut warnings)
         );
         let mut preflight = PreflightReport {
             dry_runs: dry_runs?,
-            safety: self.safety(&workload, &record, &pods, spec).await?,
+            safety: self.safety_checks(&workload, &record, &pods, spec).await?,
             workload,
             plan,
             record,
@@ -176,7 +177,7 @@ impl PreflightRunner<'_> {
         Ok((preflight, version))
     }
 
-    async fn nodes(&self, namespace: &str, plan: &Plan) -> Vec<NodeCapacity> {
+    async fn node_capacity(&self, namespace: &str, plan: &Plan) -> Vec<NodeCapacity> {
         let detail = NodeDetail::of(&plan.changes(), self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
         let names = plan.busiest_nodes(detail.max_nodes());
         self.cluster.capacity.read(&self.connection.read, namespace, names, detail).await
@@ -192,9 +193,9 @@ impl PreflightRunner<'_> {
         let manifest = pod_config::pod(read, namespace, name).await.ok()??;
         let nodes = nodes.iter().filter(|node| surge::is_schedulable(&manifest, node));
         let names = nodes.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
-        let count = names.len();
+        let candidate_count = names.len();
         let nodes = self.cluster.capacity.read(read, namespace, names, NodeDetail::Pods).await;
-        surge::warning(&pod, &preflight.plan.changes(), &nodes).filter(|_| nodes.len() == count)
+        surge::warning(&pod, &preflight.plan.changes(), &nodes).filter(|_| nodes.len() == candidate_count)
     }
 
     /// Checks node capacity for a rollback of the run.
@@ -247,10 +248,12 @@ impl PreflightRunner<'_> {
         Ok(())
     }
 
+    /// Opens the workload's record for writing.
     pub(super) async fn open(&self, workload: &WorkloadView) -> Result<Journal, StoreError> {
         Journal::open(self.store, RecordOwner::of(workload), self.operator).await
     }
 
+    /// Reads the workload's record. Returns an empty one and a warning if `depth` tolerates a forbidden read.
     pub(super) async fn record(
         &self,
         workload: &WorkloadView,
@@ -353,7 +356,7 @@ impl PreflightRunner<'_> {
             preflight.missing_permissions.extend(missing);
             let drive_permissions = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
             // Only the first eviction reveals whether the cluster has eviction controllers.
-            if let Some(first) = self.missing(namespace, &drive_permissions).await?.first() {
+            if let Some(first) = self.missing_permissions(namespace, &drive_permissions).await?.first() {
                 preflight.warnings.push(format!(
                     "evictions will fail unless the cluster runs eviction controllers: no permission to {first}"
                 ));

@@ -49,11 +49,11 @@ impl PreflightRunner<'_> {
         permissions: &[Permission],
         purpose: PermissionPurpose,
     ) -> Result<Option<MissingPermissions>, PreflightFailure> {
-        let missing = self.missing(namespace, permissions).await?;
+        let missing = self.missing_permissions(namespace, permissions).await?;
         Ok(if missing.is_empty() { None } else { Some(self.describe_missing(namespace, &missing, purpose).await) })
     }
 
-    pub(super) async fn missing(
+    pub(super) async fn missing_permissions(
         &self,
         namespace: &str,
         permissions: &[Permission],

@@ -17,7 +17,7 @@ use crate::core::preflight::{PermissionPurpose, RunSpec};
 use crate::core::startup::{StartupMode, preflight};
 
 impl PreflightRunner<'_> {
-    pub(crate) async fn safety(
+    pub(crate) async fn safety_checks(
         &self,
         workload: &WorkloadView,
         record: &Record,
@@ -48,7 +48,7 @@ impl PreflightRunner<'_> {
         self.require_permissions(namespace, &permissions, PermissionPurpose::Run).await
     }
 
-    /// Why the check cannot run in this mode.
+    /// Why the startup check cannot run in this mode.
     pub(crate) async fn startup_refusal(
         &self,
         workload: &WorkloadView,

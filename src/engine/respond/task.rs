@@ -65,7 +65,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
         mut shutdown: watch::Receiver<ShutdownPhase>,
     ) -> ResponderTaskResult {
         let mut state = None;
-        if let Some(pod) = self.pod(&mut shutdown).await {
+        if let Some(pod) = self.read_pod(&mut shutdown).await {
             state = self.serve(pod, &mut updates, &mut shutdown).await;
         }
         let Assignment { namespace, eviction } = &self.assignment;
@@ -73,7 +73,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
     }
 
     /// The target pod, if it still exists and matches the selector.
-    async fn pod(&self, shutdown: &mut watch::Receiver<ShutdownPhase>) -> Option<TargetPod> {
+    async fn read_pod(&self, shutdown: &mut watch::Receiver<ShutdownPhase>) -> Option<TargetPod> {
         let Assignment { namespace, eviction } = &self.assignment;
         let filter =
             TargetPodFilter { labels: self.responder.selector.clone(), name: Some(eviction.target.name.to_string()) };
@@ -95,6 +95,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
     ) -> Option<ResponderTaskState> {
         let mut task = ResponderTask::new(self.responder.name, self.assignment.eviction.clone());
         let mut running = None;
+        // `Retrying` also stands for a hook that has not started yet; `has_started` distinguishes the two.
         let (mut state, mut has_started) = (ResponderTaskState::Retrying, false);
         loop {
             let phase = *shutdown.borrow();
@@ -118,7 +119,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
                     return (state != ResponderTaskState::Retrying).then_some(state);
                 }
                 ResponderAction::Stop { reason } => {
-                    self.stop(running.take()).await;
+                    self.stop_hook(running.take()).await;
                     task.on_hook_stopped();
                     state = ResponderTaskState::Stopped;
                     self.emit(state, &reason);
@@ -127,7 +128,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
                     let is_idle = running.is_none() && !task.has_unreported_completion();
                     if phase == ShutdownPhase::Stopping || (phase == ShutdownPhase::Draining && is_idle) {
                         if running.is_some() {
-                            self.stop(running.take()).await;
+                            self.stop_hook(running.take()).await;
                             self.emit(ResponderTaskState::Stopped, "shutting down; the responder is still active");
                         }
                         return Some(state);
@@ -175,7 +176,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
     ) -> Wakeup {
         let wait = until.map_or(Duration::from_hours(1), |until| elapsed(self.responder.clock.now(), until));
         let wake = Instant::now() + wait;
-        let future = async {
+        let hook_wakeup = async {
             match running {
                 Some(RunningHook { future, lines, .. }) => tokio::select! {
                     biased;
@@ -186,14 +187,15 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
             }
         };
         tokio::select! {
-            wakeup = future => wakeup,
+            wakeup = hook_wakeup => wakeup,
+            // `changed` marks the update as seen, but `serve` still has to read it.
             _ = updates.changed() => { updates.mark_changed(); Wakeup::Reconcile }
             _ = shutdown.changed() => Wakeup::Reconcile,
             () = tokio::time::sleep_until(wake) => Wakeup::Reconcile,
         }
     }
 
-    async fn stop(&self, running: Option<RunningHook<'_>>) {
+    async fn stop_hook(&self, running: Option<RunningHook<'_>>) {
         let Some(RunningHook { mut future, stop, mut lines }) = running else { return };
         drop(stop);
         // Log the remaining output locally only: the status entry can no longer be updated.

@@ -8,7 +8,7 @@ use crate::core::time::ConnectedInstant;
 
 #[derive(Debug)]
 pub(crate) struct ConnectedClock {
-    last: Instant,
+    advanced_at: Instant,
     elapsed: Duration,
     /// Time counted before an outage was detected, to be deducted later.
     overcounted: Duration,
@@ -17,18 +17,18 @@ pub(crate) struct ConnectedClock {
 
 impl ConnectedClock {
     pub(crate) fn new() -> Self {
-        Self { last: Instant::now(), elapsed: Duration::ZERO, overcounted: Duration::ZERO, disconnected: false }
+        Self { advanced_at: Instant::now(), elapsed: Duration::ZERO, overcounted: Duration::ZERO, disconnected: false }
     }
 
     /// Advances the clock, once per reconcile. `is_disconnected` is set during an outage, which began at
-    /// `last_contact`. A gap of `longest_gap` or more means that the process was suspended, and does not count.
-    pub(crate) fn advance(&mut self, is_disconnected: bool, last_contact: Instant, longest_gap: Duration) {
+    /// `last_contact`. A gap of `suspension_gap` or more means that the process was suspended, and does not count.
+    pub(crate) fn advance(&mut self, is_disconnected: bool, last_contact: Instant, suspension_gap: Duration) {
         let now = Instant::now();
-        let gap = now.duration_since(std::mem::replace(&mut self.last, now));
+        let gap = now.duration_since(std::mem::replace(&mut self.advanced_at, now));
         if is_disconnected && !self.disconnected {
-            self.overcounted += now.saturating_duration_since(last_contact).min(longest_gap);
+            self.overcounted += now.saturating_duration_since(last_contact).min(suspension_gap);
         }
-        if !is_disconnected && !self.disconnected && gap < longest_gap {
+        if !is_disconnected && !self.disconnected && gap < suspension_gap {
             let deducted = self.overcounted.min(gap);
             self.overcounted -= deducted;
             self.elapsed += gap.saturating_sub(deducted);

@@ -13,7 +13,6 @@ use crate::core::rollout::types::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal, WRITE_RETRY_DELAY};
 use crate::store::{RecordOwner, Store, StoreError};
 
-/// The probe interval.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A probe that is pending for this long indicates an outage. Together with [`PROBE_INTERVAL`], this reports an outage
@@ -32,7 +31,7 @@ pub(crate) type ApiOutage = (Timestamp, String);
 pub(crate) struct ApiHealthProbe {
     /// When the pending probe was sent.
     sent_at: Option<Instant>,
-    next: Instant,
+    due: Instant,
     /// When the API server last responded.
     pub last_response: Instant,
     pub outage: Option<ApiOutage>,
@@ -41,23 +40,22 @@ pub(crate) struct ApiHealthProbe {
 impl ApiHealthProbe {
     pub(crate) fn new() -> Self {
         let now = Instant::now();
-        Self { sent_at: None, next: now + PROBE_INTERVAL, last_response: now, outage: None }
+        Self { sent_at: None, due: now + PROBE_INTERVAL, last_response: now, outage: None }
     }
 
     /// Whether to probe now. If so, the probe counts as sent.
     pub(crate) fn try_start(&mut self) -> bool {
         let now = Instant::now();
-        let is_due = self.sent_at.is_none() && now >= self.next;
+        let is_due = self.sent_at.is_none() && now >= self.due;
         if is_due {
             self.sent_at = Some(now);
         }
         is_due
     }
 
-    /// Handles the probe's result.
     pub(crate) fn handle_result<T>(&mut self, response: &Result<T, StoreError>, now: Timestamp) {
         self.sent_at = None;
-        self.next = Instant::now() + PROBE_INTERVAL;
+        self.due = Instant::now() + PROBE_INTERVAL;
         match response {
             // The error may not have come from the API server.
             Err(error @ StoreError::Unknown { .. }) => {
@@ -87,7 +85,6 @@ impl ApiHealthProbe {
     }
 }
 
-/// Sends one probe.
 pub(crate) async fn send_probe(store: &impl Store, subject: &RecordOwner) -> Result<(), StoreError> {
     let response = tokio::time::timeout(PROBE_TIMEOUT, store.probe(subject)).await;
     let timed_out =

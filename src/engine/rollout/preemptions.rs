@@ -10,12 +10,12 @@ use crate::core::model::pod::PodUid;
 use crate::core::rollout::Rollout;
 
 /// Timeout for the last read of preempted pods, when the run ends.
-const FINAL_COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(crate) struct PreemptionTracker {
-    /// Pods preempted before this process resized anything; `None` until that has been read.
-    before: Option<BTreeSet<PodUid>>,
+    /// Pods that were preempted before this process resized anything and do not count; `None` until read.
+    ignored: Option<BTreeSet<PodUid>>,
     /// Preemption events before this time belong to other runs.
     pub since: Timestamp,
     /// The pods that the run has resized.
@@ -28,19 +28,20 @@ impl PreemptionTracker {
     /// too.
     pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, workload_pods: &[PodUid]) -> Self {
         let resized = rollout.run.pods.keys().cloned().collect();
+        // Event timestamps may have a resolution of one second.
         let started = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
-        let (since, before) = if rollout.forbids_preemption() {
+        let (since, ignored) = if rollout.forbids_preemption() {
             let before = cluster.preempted(&rollout.workload.namespace, workload_pods, Timestamp::MIN).await;
             (Timestamp::MIN, before.ok().map(|pods| pods.into_keys().collect()))
         } else {
             (started, Some(BTreeSet::new()))
         };
-        Self { before, since, resized, preempted: BTreeMap::new() }
+        Self { ignored, since, resized, preempted: BTreeMap::new() }
     }
 
     pub(crate) fn update(&mut self, preempted: BTreeMap<PodUid, String>) {
-        let before = self.before.get_or_insert_with(|| preempted.keys().cloned().collect());
-        self.preempted.extend(preempted.into_iter().filter(|(uid, _)| !before.contains(uid)));
+        let ignored = self.ignored.get_or_insert_with(|| preempted.keys().cloned().collect());
+        self.preempted.extend(preempted.into_iter().filter(|(uid, _)| !ignored.contains(uid)));
     }
 
     /// The preempted pods, as `namespace/name`.
@@ -54,7 +55,7 @@ impl PreemptionTracker {
     pub(crate) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
         let lookup = cluster.preempted(namespace, &self.resized, self.since);
         if !self.resized.is_empty()
-            && let Ok(Ok(preempted)) = tokio::time::timeout(FINAL_COUNT_TIMEOUT, lookup).await
+            && let Ok(Ok(preempted)) = tokio::time::timeout(FINAL_READ_TIMEOUT, lookup).await
         {
             self.update(preempted);
         }

@@ -98,7 +98,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     async fn run(&mut self, watches: &mut Watches) {
         loop {
             let now = self.runner.clock.now();
-            let synced = !watches.unsynced.contains(&true);
+            let synced = watches.has_synced();
             self.check_read_permission(now);
             if synced {
                 self.reconcile(now);
@@ -113,16 +113,16 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 () = until(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
                 Some(response) = self.in_flight.next() => self.on_response(response),
                 Some(change) = watches.pods.next() => {
-                    watches.unsynced[0] &= !matches!(change, WatchEvent::Listed(_));
+                    watches.pods_synced |= matches!(change, WatchEvent::Listed(_));
                     self.on_pod_event(change);
                 }
                 Some(change) = watches.requests.next() => {
-                    watches.unsynced[1] &= !matches!(change, WatchEvent::Listed(_));
+                    watches.requests_synced |= matches!(change, WatchEvent::Listed(_));
                     let (list, update) = (EvictionCache::replace_requests, EvictionCache::update_request);
                     self.on_object_event(change, list, update, |request| &request.target.uid);
                 }
                 Some(change) = watches.evictions.next() => {
-                    watches.unsynced[2] &= !matches!(change, WatchEvent::Listed(_));
+                    watches.evictions_synced |= matches!(change, WatchEvent::Listed(_));
                     let (list, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
                     self.on_object_event(change, list, update, |eviction| &eviction.target.uid);
                 }
@@ -142,26 +142,26 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn is_done(&self, now: Timestamp, synced: bool) -> bool {
         let all_finished = self.pods.values().all(PodSlot::is_finished);
         // Nothing is written before the caches sync, so there is nothing to withdraw.
-        let not_started = self.stopped.is_some() && !synced;
+        let stopped_before_sync = self.stopped.is_some() && !synced;
         let has_timed_out = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= WITHDRAWAL_TIMEOUT);
-        (synced && all_finished) || not_started || has_timed_out
+        (synced && all_finished) || stopped_before_sync || has_timed_out
     }
 
     /// The delay until the next timer fires.
     fn requeue_after(&self, now: Timestamp) -> Option<Duration> {
-        let slots = self.pods.values().filter_map(PodSlot::next_reconcile);
-        let stopped = self.stopped.as_ref().map(|(_, since)| after(*since, WITHDRAWAL_TIMEOUT));
+        let pod_requeues = self.pods.values().filter_map(PodSlot::next_reconcile);
+        let withdrawal_deadline = self.stopped.as_ref().map(|(_, since)| after(*since, WITHDRAWAL_TIMEOUT));
         // After a stop, only the withdrawal's timers matter.
         let is_running = self.stopped.is_none();
-        let forbidden = self.forbidden_since.filter(|_| is_running).map(|since| after(since, FORBIDDEN_GRACE));
+        let permission_check = self.forbidden_since.filter(|_| is_running).map(|since| after(since, FORBIDDEN_GRACE));
         let stalled_since = self.pods.values().filter(|_| is_running).filter_map(|slot| slot.stalled_since);
         let stall_deadlines = stalled_since.map(|since| after(since, CONTROLLER_TIMEOUT));
         let next = stall_deadlines
-            .chain(slots)
+            .chain(pod_requeues)
             .chain(self.budgets_due)
             .chain(self.replica_poll.requeue_at())
-            .chain(forbidden)
-            .chain(stopped)
+            .chain(permission_check)
+            .chain(withdrawal_deadline)
             .min()?;
         // Anything due now was just reconciled, so do not spin.
         Some(elapsed(now, next).max(Duration::from_millis(10)))
@@ -213,7 +213,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
         // An evicted pod counts as unavailable even if the availability tracker has not seen that yet.
         let is_unavailable = |uid: &PodUid, slot: &PodSlot| {
-            slot.eviction.is_in_flight() || slot.is_evicted() && self.availability.is_ready(uid)
+            slot.eviction.is_in_flight() || (slot.is_evicted() && self.availability.is_ready(uid))
         };
         let evicting = self.pods.iter().filter(|(uid, slot)| is_unavailable(uid, slot)).map(|(uid, _)| uid);
         let mut unavailable = self.availability.unavailable(evicting);
@@ -229,7 +229,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             let observation = self.cache.observe(&slot.eviction.target, now);
             // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
             // evicting.
-            let is_exempt = observation.is_terminated() || has_request && self.spec.mode == Mode::Request;
+            let is_exempt = observation.is_terminated() || (has_request && self.spec.mode == Mode::Request);
             let reduces_availability = self.availability.reduces_availability(&uid);
             let is_allowed = self.spec.max_unavailable.is_none_or(|max| unavailable.allows(reduces_availability, max));
             if !is_exempt && !is_allowed {
@@ -273,6 +273,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 return;
             }
             let Some(write) = step.next.write else { return };
+            // Without the lifecycle API, its objects exist only in the cache.
             if self.spec.mode == Mode::Api && in_memory::apply(&mut self.cache, &write, now) {
                 continue;
             }

@@ -27,6 +27,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Poll interval for values that rarely change.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
+/// Postpones the next poll while one is in flight. Its response sets the actual time.
+const IN_FLIGHT_POSTPONEMENT: Duration = Duration::from_secs(50);
+
 /// How long to wait for a replacement pod to become ready before telling the user.
 const REPLACEMENT_NOTICE_DELAY: Duration = Duration::from_secs(30);
 
@@ -42,7 +45,7 @@ pub(super) enum ApiResponse {
     ReadPermission(Result<(), ClusterError>),
 }
 
-/// Polling state for the pods' workloads.
+/// The poll of the workloads' desired replicas, and the notice about a shortage of ready pods.
 #[derive(Default)]
 pub(super) struct ReplicaPoll {
     /// Desired replicas were read, or reading them is forbidden.
@@ -88,8 +91,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if self.stopped.is_some() || self.forbidden_since.is_none_or(|since| elapsed(since, now) < FORBIDDEN_GRACE) {
             return;
         }
-        // A future time postpones the next check. Reset when the response arrives.
-        self.forbidden_since = Some(after(now, POLL_INTERVAL * 10));
+        self.forbidden_since = Some(after(now, IN_FLIGHT_POSTPONEMENT));
         let (runner, uses_lifecycle_api) = (self.runner, self.spec.mode != Mode::Api);
         let name = self.spec.targets.first().map(|target| target.name.to_string());
         let read = async move {
@@ -118,8 +120,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             return;
         };
         slot.budgets_polled_at = Some(now);
-        // Reset when the response arrives.
-        self.budgets_due = Some(after(now, POLL_INTERVAL * 10));
+        self.budgets_due = Some(after(now, IN_FLIGHT_POSTPONEMENT));
         let (runner, uid) = (self.runner, slot.eviction.target.uid.clone());
         self.in_flight.push(Box::pin(async move {
             let budgets = runner.lifecycle.budgets(&runner.namespace, &labels).await;
@@ -147,7 +148,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if self.replica_poll.due.is_some_and(|due| now < due) {
             return;
         }
-        // Reset when the response arrives.
+        // Postpones the next poll while this one is in flight. Its response sets the actual time.
         self.replica_poll.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
         let (runner, controllers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
         self.in_flight.push(Box::pin(async move {

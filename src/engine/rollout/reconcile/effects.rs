@@ -60,7 +60,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     let message = LEASE_NOT_RENEWED.to_owned();
                     self.responses.push((resize.uid, ResizePatchResult::Retryable { message }));
                 }
-                Effect::Resize(resize) => self.send(resize),
+                Effect::Resize(resize) => self.send_resize(resize),
                 Effect::ReadBudgets => self.read_budgets(),
                 Effect::Evict(target) => {
                     self.runner.evictor.into_iter().for_each(|evictor| evictor.begin(target.clone()));
@@ -78,6 +78,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         Ok(true)
     }
 
+    /// Appends entries to the record. Returns `false` if the process must stop.
     async fn record(
         &mut self,
         entries: Vec<Entry>,
@@ -105,12 +106,12 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         journal: &mut Journal,
         report: RunEventSink<'_>,
     ) -> Option<Result<AppendResult, StoreError>> {
-        let (now, store, mut reported) = (self.runner.clock.now(), self.runner.store, None);
+        let (now, store, mut reported_wait) = (self.runner.clock.now(), self.runner.store, None);
         let report_wait = |on: WaitingOn| {
             report(now, &Event::Waiting { on: Some(on.clone()) });
-            reported = Some(on);
+            reported_wait = Some(on);
         };
-        let (mut deferred, mut requested) = (Vec::new(), None::<(Instant, Command)>);
+        let (mut deferred, mut first_command) = (Vec::new(), None::<(Instant, Command)>);
         let written = {
             let append = append_reporting_outage(journal, store, entries, now, OnWebhookOutage::Wait, report_wait);
             tokio::pin!(append);
@@ -120,7 +121,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     biased;
                     written = &mut append => break Some(written),
                     Some(command) = self.commands.recv() => {
-                        requested.get_or_insert((Instant::now(), command));
+                        first_command.get_or_insert((Instant::now(), command));
                     }
                     Some(input) = self.inputs.next(), if !self.inputs.is_empty() => match input {
                         Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
@@ -129,19 +130,19 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
                 }
                 if let Some(passed) = self.deadline.take_if(|deadline| Instant::now() >= *deadline) {
-                    requested.get_or_insert((passed, Command::TimedOut));
+                    first_command.get_or_insert((passed, Command::TimedOut));
                 }
-                let overdue = requested.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
+                let overdue = first_command.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
                 self.stop = self.stop.take().or_else(|| overdue.and_then(|(_, command)| command.stop_reason()));
                 if self.stop.is_some() {
                     break None;
                 }
             }
         };
-        if reported.is_some() {
-            self.waiting = reported;
+        if reported_wait.is_some() {
+            self.reported_wait = reported_wait;
         }
-        if let Some((_, command)) = requested {
+        if let Some((_, command)) = first_command {
             self.command = Some(command);
         }
         for input in deferred {
@@ -242,7 +243,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         }
     }
 
-    fn send(&mut self, resize: Resize) {
+    fn send_resize(&mut self, resize: Resize) {
         if resize.restarts {
             self.pdb_cache.record_disruptions(1);
         }

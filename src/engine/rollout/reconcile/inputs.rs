@@ -34,7 +34,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
             Input::Measured(measured) => self.measured = Some(measured),
             Input::Persisted(outcome) => self.persist_outcome = Some(outcome),
-            Input::Startup(response) => self.startup = Some(response),
+            Input::Startup(response) => self.startup_response = Some(response),
             Input::Probe(result) => self.probe.handle_result(&result, self.runner.clock.now()),
             Input::Budget(requested_at, budget) => self.pdb_cache.store(requested_at, budget),
             Input::Workload(workload, preempted) => {
@@ -47,9 +47,11 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 }
                 if let Ok(workload) = *workload {
                     self.cache.update_workload(workload);
-                    if self.record_gone && self.cache.known_workload().is_some() && self.namespace_terminating {
+                    let has_outlived_record = self.record_gone && self.cache.known_workload().is_some();
+                    if has_outlived_record && self.namespace_terminating {
+                        // The workload is about to be deleted too.
                         self.workload_poll.due = Instant::now() + RECONCILE_INTERVAL;
-                    } else if self.record_gone && self.cache.known_workload().is_some() {
+                    } else if has_outlived_record {
                         let message = "the record was deleted during the run".to_owned();
                         self.stop = Some(StopReason::Refused { message });
                     }
@@ -80,16 +82,16 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
 
     /// After a suspension, relists the pods. Nothing is evaluated or sent until that completes.
     pub(super) fn detect_suspension(&mut self) {
-        let (last_instant, since) =
+        let (last_instant, last_timestamp) =
             std::mem::replace(&mut self.last_reconcile, (DualInstant::now(), self.runner.clock.now()));
         let gap = last_instant.elapsed();
         if gap >= SUSPENSION_THRESHOLD
             && let Some(workload) = self.cache.known_workload()
         {
-            self.pods = self.runner.cluster.watch(&workload, None);
+            self.pod_watch = self.runner.cluster.watch(&workload, None);
             let message = format!("no pod updates were processed for {}s; relisting pods", gap.as_secs());
-            self.cache.apply(WatchEvent::Disconnected(message), since);
-            self.listing_until = Some(Instant::now() + RELIST_GRACE);
+            self.cache.apply(WatchEvent::Disconnected(message), last_timestamp);
+            self.relist_grace_until = Some(Instant::now() + RELIST_GRACE);
         }
     }
 

@@ -103,16 +103,19 @@ enum Input {
 struct ReconcileLoop<'a, C, S> {
     runner: &'a Runner<'a, C, S>,
     reference: WorkloadRef,
-    pods: BoxStream<'static, WatchEvent>,
+    pod_watch: BoxStream<'static, WatchEvent>,
     /// Commands for the running process, such as an interrupt signal.
     commands: mpsc::UnboundedReceiver<Command>,
     cache: PodCache,
+    /// The requests in flight.
     inputs: FuturesUnordered<BoxFuture<'a, Input>>,
+    // The results and the command that are queued for the next reconcile.
     responses: Vec<(PodUid, ResizePatchResult)>,
     measured: Option<Vec<CompletedQuery>>,
     persist_outcome: Option<PersistOutcome>,
-    startup: Option<trial::Response>,
+    startup_response: Option<trial::Response>,
     command: Option<Command>,
+
     pdb_cache: PdbCache,
     /// `None` if resizes cannot preempt in this cluster, or before the first read.
     preemptions: Option<PreemptionTracker>,
@@ -126,13 +129,12 @@ struct ReconcileLoop<'a, C, S> {
     /// The start of the last reconcile, in local and in cluster time.
     last_reconcile: (DualInstant, Timestamp),
     /// Until this time, a relist in progress is not reported as a wait.
-    listing_until: Option<Instant>,
+    relist_grace_until: Option<Instant>,
     workload_poll: PeriodicTask,
     record_poll: PeriodicTask,
     deadline: Option<Instant>,
     wake_at: Option<Instant>,
     debounce: Debounce,
-    /// The clock for timeouts.
     connected_clock: ConnectedClock,
     /// The record was deleted, and its workload has not been checked yet.
     record_needs_restore: bool,
@@ -143,7 +145,7 @@ struct ReconcileLoop<'a, C, S> {
     namespace_terminating: bool,
     /// This process must stop without writing.
     stop: Option<StopReason>,
-    waiting: Option<WaitingOn>,
+    reported_wait: Option<WaitingOn>,
 }
 
 /// Reconciles a run until it ends or this process must stop. Returns the lease for the caller to release. `listing` is
@@ -185,7 +187,7 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
         let changed = if connected { state.cache.take_changed() } else { None };
         let (measured, persist_outcome) =
             if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
-        let (changed, startup) = (changed.as_ref(), state.startup.take());
+        let (changed, startup) = (changed.as_ref(), state.startup_response.take());
         let started = Instant::now();
         let observed =
             Observation { changed, measured, persist_outcome, startup, ..state.observation(command, responses) };
@@ -227,14 +229,14 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         Self {
             runner,
             reference: workload.reference.clone(),
-            pods: runner.cluster.watch(&workload, Some(listing)),
+            pod_watch: runner.cluster.watch(&workload, Some(listing)),
             commands,
             cache: PodCache::new(workload),
             inputs: FuturesUnordered::new(),
             responses: Vec::new(),
             measured: None,
             persist_outcome: None,
-            startup: None,
+            startup_response: None,
             command: initial_command,
             pdb_cache: PdbCache::new(),
             preemptions: None,
@@ -243,7 +245,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             lease_expired: None,
             probe: ApiHealthProbe::new(),
             last_reconcile: (DualInstant::now(), runner.clock.now()),
-            listing_until: None,
+            relist_grace_until: None,
             lease,
             workload_poll: PeriodicTask::at(read_at.map_or(now, |at| at + WORKLOAD_POLL_INTERVAL)),
             record_poll: PeriodicTask::at(now + RECORD_POLL_INTERVAL),
@@ -255,7 +257,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             record_gone: false,
             namespace_terminating: false,
             stop: None,
-            waiting: None,
+            reported_wait: None,
         }
     }
 
@@ -267,7 +269,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             biased;
             Some(command) = self.commands.recv() => self.command = Some(command),
             Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
-            Some(change) = self.pods.next() => self.handle_pod_change(change),
+            Some(change) = self.pod_watch.next() => self.handle_pod_change(change),
             () = tokio::time::sleep_until(until) => {}
         }
         self.detect_suspension();
@@ -277,7 +279,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             tokio::select! {
                 biased;
                 Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
-                Some(change) = self.pods.next() => self.handle_pod_change(change),
+                Some(change) = self.pod_watch.next() => self.handle_pod_change(change),
                 () = &mut debounced => break,
                 () = std::future::ready(()), if self.has_response_batch() => break,
             }
@@ -296,7 +298,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
     }
 
     fn has_response_batch(&self) -> bool {
-        self.responses.len() >= RESPONSE_BATCH || !self.responses.is_empty() && self.inputs.is_empty()
+        self.responses.len() >= RESPONSE_BATCH || (!self.responses.is_empty() && self.inputs.is_empty())
     }
 
     fn next_reconcile(&self) -> Instant {
@@ -320,15 +322,15 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             let reference = self.reference.clone();
             // The shared cache may lag behind what this run has already observed.
             let bypass_cache = self.cache.has_new_unowned || self.record_gone;
-            let resized = self.preemptions.as_ref().filter(|tracker| !tracker.resized.is_empty());
-            let resized = resized.map(|tracker| (tracker.resized.clone(), tracker.since));
+            let tracker = self.preemptions.as_ref().filter(|tracker| !tracker.resized.is_empty());
+            let preemption_query = tracker.map(|tracker| (tracker.resized.clone(), tracker.since));
             let read = async move {
                 let workload = if bypass_cache {
                     cluster.workload(&reference).await
                 } else {
                     cluster.get_cached(&reference).await
                 };
-                let preempted = match resized {
+                let preempted = match preemption_query {
                     Some((resized, since)) => cluster.preempted(&reference.namespace, &resized, since).await.ok(),
                     None => None,
                 };
@@ -363,8 +365,9 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
 
     fn outage(&self) -> Option<&ApiOutage> {
         let api_outage = self.cache.outage.as_ref().or(self.probe.outage.as_ref());
+        let lease_outage = self.renewal_outage.as_ref().or(self.lease_expired.as_ref());
         // Once the record is deleted with its workload, the lease no longer matters.
-        api_outage.or(self.renewal_outage.as_ref().or(self.lease_expired.as_ref()).filter(|_| !self.record_gone))
+        api_outage.or(lease_outage.filter(|_| !self.record_gone))
     }
 
     fn outage_wait(&self) -> Option<WaitingOn> {
@@ -373,13 +376,13 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
     }
 
     fn report_wait(&mut self, waiting: Option<WaitingOn>, report: RunEventSink<'_>) {
-        let is_listing = self.listing_until.is_some_and(|until| Instant::now() < until);
-        if is_listing && matches!(&waiting, Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. })) {
+        let is_relisting = self.relist_grace_until.is_some_and(|until| Instant::now() < until);
+        if is_relisting && matches!(&waiting, Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. })) {
             return;
         }
-        if !is_same_wait(waiting.as_ref(), self.waiting.as_ref()) {
+        if !is_same_wait(waiting.as_ref(), self.reported_wait.as_ref()) {
             report(self.runner.clock.now(), &Event::Waiting { on: waiting.clone() });
-            self.waiting = waiting;
+            self.reported_wait = waiting;
         }
     }
 }
