@@ -56,7 +56,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
     /// The status of an existing workload.
     pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
         let owner = RecordOwner::of(workload);
-        let (stored, pods) = tokio::join!(self.read_record(&owner, None), self.cluster.pods(workload));
+        let (stored, pods) = tokio::join!(self.read_record_and_lease(&owner, None), self.cluster.pods(workload));
         let (stored, pods) = (stored?, pods?.pods);
         let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
         let observed = ObservedWorkload::Present(Box::new(workload.clone()));
@@ -87,8 +87,8 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
         let (reference, owner) = (workload.reference.clone(), RecordOwner::of(&workload));
         let mut changes = self.cluster.watch(&workload, None);
         let mut cache = PodCache::new(workload);
-        let mut stored = self.read_record(&owner, None).await?;
-        // An outage of record reads. The pod watch tracks its own.
+        let mut stored = self.read_record_and_lease(&owner, None).await?;
+        // When and why reads of the record began to fail. `cache.outage` is the same for the pod watch.
         let mut record_outage = None;
         let mut ready_since = BTreeMap::new();
         let (mut record_due, mut workload_due) =
@@ -97,7 +97,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
             tokio::select! {
                 biased;
                 () = sleep_until(record_due) => {
-                    match self.read_record(&owner, Some(&stored)).await {
+                    match self.read_record_and_lease(&owner, Some(&stored)).await {
                         Ok(read) => (stored, record_outage) = (read, None),
                         Err(StoreError::Unknown { operation, reason }) => {
                             record_outage = record_outage.or_else(|| Some((self.clock.now(), format!("{operation}: {reason}"))));
@@ -129,8 +129,8 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
             if !cache.listed {
                 continue;
             }
-            let (pods, observed, outage) =
-                (&cache.pods, &cache.workload, cache.outage.clone().or_else(|| record_outage.clone()));
+            let (pods, observed) = (&cache.pods, &cache.workload);
+            let outage = cache.outage.clone().or_else(|| record_outage.clone());
             let status = self.build_status(&reference, stored.clone(), pods, observed, outage, &ready_since);
             ready_since =
                 status.inspection.as_ref().map(|inspection| inspection.ready_since.clone()).unwrap_or_default();
@@ -141,7 +141,7 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
         }
     }
 
-    async fn read_record(
+    async fn read_record_and_lease(
         &self,
         owner: &RecordOwner,
         previous: Option<&RecordAndLease>,

@@ -57,7 +57,7 @@ impl PreflightRunner<'_> {
         let scope = match (workloads.next(), workloads.next()) {
             (None, _) => return Ok(vec![WorkloadUsage::new(period); targets.len()]),
             (Some(only), None) => SelectorScope::Workload(only),
-            // One workload without series must not hide the server from the others.
+            // Discovery probes the whole namespace, because the first workload may have no series.
             (Some(first), Some(_)) => SelectorScope::Namespace(&first.namespace),
         };
         let source = &self.find_prometheus(source, scope, "usage history", notices).await?;
@@ -68,7 +68,7 @@ impl PreflightRunner<'_> {
     }
 }
 
-/// Sends the reader's queries. `connect` gets the namespace of a query, or an empty string for several.
+/// Sends the reader's queries. `connect` gets the namespace of a query, or an empty string if it spans several.
 pub async fn read_usage(
     mut reader: UsageReader<'_>,
     connect: impl Fn(&str) -> Result<Prometheus, MetricsError>,

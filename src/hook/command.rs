@@ -54,11 +54,12 @@ impl Hook for Command {
             group.signal(true);
             std::future::pending::<()>().await;
         });
-        let mut last_stderr = None;
+        // `Some` once both streams have ended.
+        let mut read_result = None;
         let status = loop {
             tokio::select! {
                 status = child.wait() => break status,
-                (_, line) = &mut reading, if last_stderr.is_none() => last_stderr = Some(line),
+                (_, line) = &mut reading, if read_result.is_none() => read_result = Some(line),
                 () = &mut stopping => {}
             }
         };
@@ -66,7 +67,7 @@ impl Hook for Command {
         let remaining_grace = stopped_at.get().map_or(Duration::ZERO, |at| GRACE_PERIOD.saturating_sub(at.elapsed()));
         let group_exited = tokio::time::timeout(remaining_grace, group.wait_empty());
         let read_output = async {
-            if let Some(last_stderr) = last_stderr {
+            if let Some(last_stderr) = read_result {
                 return last_stderr;
             }
             let (_, last_stderr) =

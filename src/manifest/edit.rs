@@ -44,9 +44,9 @@ pub(crate) fn read(container: &Node) -> Result<Resources, InputError> {
     let mut current = Resources::default();
     let Some(block) = field(container, "resources")? else { return Ok(current) };
     for (section, keys) in SECTIONS {
-        let Some(amounts) = field(block, section)? else { continue };
+        let Some(quantities) = field(block, section)? else { continue };
         for key in keys {
-            let text = field(amounts, resource_name(key))?.and_then(Node::text);
+            let text = field(quantities, resource_name(key))?.and_then(Node::text);
             current.set(key, text.and_then(|text| parse_quantity(key, text)));
         }
     }
@@ -106,6 +106,7 @@ impl Writer<'_> {
         }
     }
 
+    /// `json` selects JSON syntax for new text, here and below; see [`uses_json_style`].
     fn edit_resources(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
         self.reject_if_aliased(&block.value)?;
         if block.value.entries().is_empty() {
@@ -120,7 +121,7 @@ impl Writer<'_> {
                 None => additions.push(self.insert_section(&block.value, section, &values, json)),
                 Some(entry) => {
                     self.reject_if_aliased(&entry.value)?;
-                    edits.extend(self.edit_amounts(entry, &values, json)?);
+                    edits.extend(self.edit_quantities(entry, &values, json)?);
                 }
             }
         }
@@ -140,14 +141,14 @@ impl Writer<'_> {
     }
 
     /// Updates and adds quantities in an existing `requests` or `limits`.
-    fn edit_amounts(
+    fn edit_quantities(
         &self,
         section: &Entry,
         values: &[(ResourceKey, u64)],
         json: bool,
     ) -> Result<Vec<Edit>, InputError> {
         if section.value.entries().is_empty() {
-            return Ok(vec![self.replace_empty(section, &flow_amounts(values, json))]);
+            return Ok(vec![self.replace_empty(section, &flow_quantities(values, json))]);
         }
         // Additions go last, because after an empty value both edits start at the same offset.
         let (mut edits, mut additions) = (Vec::new(), Vec::new());
@@ -191,7 +192,7 @@ impl Writer<'_> {
 
     fn insert_section(&self, block: &Node, section: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
         if block.is_flow_map() {
-            return self.append(block, &flow_entry(section, &flow_amounts(values, json), json));
+            return self.append(block, &flow_entry(section, &flow_quantities(values, json), json));
         }
         let indent = column(block) + INDENT;
         self.append(block, &block_section(section, values, indent, self.newline()))
@@ -217,6 +218,7 @@ impl Writer<'_> {
 
     /// Appends an entry to a non-empty map.
     pub(super) fn append(&self, map: &Node, entry: &str) -> Edit {
+        // An entry without a value ends after the colon that follows its key.
         let end = map.entries().last().and_then(|last| last.value.end().or_else(|| last.key.end().map(|end| end + 1)));
         let end = end.unwrap_or(map.bytes.end);
         if map.is_flow_map() {
@@ -273,11 +275,11 @@ pub(super) fn in_flow_maps(keys: &[&str], value: String, json: bool) -> String {
 
 fn flow_resources(changes: &Resources, json: bool) -> String {
     let entries =
-        changed_sections(changes).map(|(section, values)| flow_entry(section, &flow_amounts(&values, json), json));
+        changed_sections(changes).map(|(section, values)| flow_entry(section, &flow_quantities(&values, json), json));
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 
-fn flow_amounts(values: &[(ResourceKey, u64)], json: bool) -> String {
+fn flow_quantities(values: &[(ResourceKey, u64)], json: bool) -> String {
     let entries = values
         .iter()
         .map(|&(key, value)| flow_entry(resource_name(key), &quote_if_json(&key.exact(value), json), json));

@@ -61,11 +61,11 @@ impl TemplateLayout {
             let names = items.iter().map(|item| item.get("name").and_then(Node::text).unwrap_or_default().to_owned());
             (list, names.collect())
         };
-        Ok(Some(Self { recommended, order: LISTS.map(names).into() }))
+        Ok(Some(Self { recommended, order: CONTAINER_LISTS.map(names).into() }))
     }
 }
 
-const LISTS: [&str; 2] = ["containers", "initContainers"];
+const CONTAINER_LISTS: [&str; 2] = ["containers", "initContainers"];
 
 fn is_map(node: &Node) -> bool {
     matches!(node.value, Value::Map { .. })
@@ -94,14 +94,14 @@ impl Export<'_> {
     /// A strategic merge patch, which is also a partial manifest for server-side apply.
     pub fn object(&self, unchanged: UnchangedContainers) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
-        // A base often has no namespace; kustomize matches by the patch's target.
+        // `Named` is for kustomize, which matches by the patch's target. Its base often has no namespace.
         let metadata = match unchanged {
             UnchangedContainers::Omitted => json!({"name": name, "namespace": namespace}),
             UnchangedContainers::Named => json!({"name": name}),
         };
         let mut pod_spec = json!({});
-        for list in LISTS {
-            let entries = self.list(list, unchanged);
+        for list in CONTAINER_LISTS {
+            let entries = self.list_entries(list, unchanged);
             if !entries.is_empty() {
                 pod_spec[list] = entries.into();
             }
@@ -131,7 +131,7 @@ impl Export<'_> {
     }
 
     /// The entries of one container list, in the template's order if it is known.
-    fn list(&self, list: &'static str, unchanged: UnchangedContainers) -> Vec<Json> {
+    fn list_entries(&self, list: &'static str, unchanged: UnchangedContainers) -> Vec<Json> {
         let target = self.recommendation.containers();
         let entry = |name: &String| match target.get(name) {
             Some(values) => json!({"name": name, "resources": resources_json(values)}),
@@ -142,8 +142,8 @@ impl Export<'_> {
         };
         let order = template.order.get(list).map(Vec::as_slice).unwrap_or_default();
         let is_recommended = |name: &String| template.recommended.get(name).is_some_and(|layout| layout.list == list);
-        let last = order.iter().rposition(is_recommended).map_or(0, |at| at + 1);
-        order[..last]
+        let end = order.iter().rposition(is_recommended).map_or(0, |at| at + 1);
+        order[..end]
             .iter()
             .filter(|name| unchanged == UnchangedContainers::Named || is_recommended(name))
             .map(entry)

@@ -8,10 +8,11 @@ use super::path::{self, Segment, Shape};
 use crate::core::model::resources::Resources;
 use crate::source::diagnostic::InputError;
 
-/// The start of the text that replaces an inline action.
+/// Every masked inline action contains this, because even `{{}}` is four bytes long.
 pub(crate) const PLACEHOLDER: &str = "zzzz";
 
-/// The text without its template actions, and the byte ranges that depend on them.
+/// The text with its template actions masked, and the byte ranges that depend on them. An action alone on its line
+/// becomes spaces. An inline action becomes a run of `z`, which is valid in a plain scalar.
 fn mask(text: &str) -> (String, Vec<Range<usize>>) {
     let (mut masked, mut templated, mut open_blocks) = (String::with_capacity(text.len()), Vec::new(), Vec::new());
     while let Some(start) = text[masked.len()..].find("{{").map(|at| at + masked.len()) {

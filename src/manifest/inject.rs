@@ -87,9 +87,9 @@ pub(crate) fn inject(text: &str, injections: &[Injection<'_>]) -> Result<Injecte
     for document in &parse(text)? {
         let writer = Writer { text, document };
         for workload in workloads(document) {
-            let matching =
+            let is_match =
                 |injection: &Injection<'_>| workload.is(&injection.recommendation.workload, injection.any_namespace);
-            let mut matching = injections.iter().enumerate().filter(|(_, injection)| matching(injection));
+            let mut matching = injections.iter().enumerate().filter(|(_, injection)| is_match(injection));
             let Some((index, injection)) = matching.next() else { continue };
             if let Some((_, other)) = matching.next() {
                 return Err(ambiguous_namespace(&workload, injection, other));
@@ -116,6 +116,7 @@ fn inject_workload(
         reason,
     };
     let applicable = applicable_values(&present, injection);
+    // Only a recommender's output can lose containers here.
     for missing in injection.recommendation.containers().keys().filter(|name| !applicable.contains_key(*name)) {
         let reason = InputError::at(workload.node.place, "the manifest has no such container");
         injected.skipped.push(skipped_container(missing, reason));
@@ -151,7 +152,7 @@ fn inject_container(
     if changed.is_empty() {
         return Ok((before, changed, Vec::new()));
     }
-    // An alias of any parent node would change too.
+    // If an alias refers to an ancestor, the edit would apply there too.
     let spec = workload.node.get("spec");
     let template = spec.and_then(|node| node.get("template"));
     let pod = template.and_then(|node| node.get("spec"));

@@ -49,6 +49,7 @@ impl FleetJob<'_> {
         json!({"name": name, "namespace": self.namespace, "labels": {"app.kubernetes.io/name": "kubectl-kapr"}})
     }
 
+    /// The recommendations as `INDEX.yaml`, split into parts of at most `MAX_DATA_BYTES`.
     fn config_maps(&self) -> Vec<Json> {
         let mut parts = vec![(0, serde_json::Map::new())];
         for (index, recommendation) in self.recommendations.iter().enumerate() {
@@ -69,7 +70,7 @@ impl FleetJob<'_> {
         parts.into_iter().enumerate().map(map).collect()
     }
 
-    fn job(&self, maps: &[Json]) -> Json {
+    fn job(&self, config_map_names: &[Json]) -> Json {
         let codes = |exits: &[Exit]| {
             let mut codes = exits.iter().map(|exit| exit.code()).collect::<Vec<_>>();
             codes.sort_unstable();
@@ -78,7 +79,7 @@ impl FleetJob<'_> {
         let recommendation = format!("{MOUNT_PATH}/$(JOB_COMPLETION_INDEX).yaml");
         let mut args = vec!["rollout".to_owned(), "-f".to_owned(), recommendation, "--yes".to_owned()];
         args.extend(self.reason.map(|reason| format!("--reason={reason}")));
-        let sources = maps.iter().map(|name| json!({"configMap": {"name": name}})).collect::<Vec<_>>();
+        let sources = config_map_names.iter().map(|name| json!({"configMap": {"name": name}})).collect::<Vec<_>>();
         json!({
             "apiVersion": "batch/v1",
             "kind": "Job",

@@ -56,7 +56,7 @@ pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
     let list = |name| items(name).filter_map(Node::text).map(str::to_owned);
     let mut strings = BTreeSet::new();
     // Top-level scalars are names and settings, never files.
-    for entry in root.entries().iter().filter(|entry| entry.value.text().is_none() && !is_data(entry)) {
+    for entry in root.entries().iter().filter(|entry| entry.value.text().is_none() && !is_literal_data(entry)) {
         collect_strings(&entry.value, &mut strings);
     }
     Ok(Kustomization {
@@ -71,14 +71,16 @@ pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
 }
 
 /// Whether a field holds literal data, in which a URL or path is not a reference.
-fn is_data(entry: &Entry) -> bool {
+fn is_literal_data(entry: &Entry) -> bool {
     ["annotations", "commonAnnotations", "literals", "patch", "repo", "valuesInline"].contains(&entry.name())
 }
 
 fn collect_strings(node: &Node, strings: &mut BTreeSet<String>) {
     strings.extend(node.text().filter(|text| !text.contains('\n')).map(str::to_owned));
     node.items().iter().for_each(|item| collect_strings(item, strings));
-    node.entries().iter().filter(|entry| !is_data(entry)).for_each(|entry| collect_strings(&entry.value, strings));
+    for entry in node.entries().iter().filter(|entry| !is_literal_data(entry)) {
+        collect_strings(&entry.value, strings);
+    }
 }
 
 fn patch(node: &Node) -> Option<PatchEntry> {
@@ -100,25 +102,25 @@ fn patch(node: &Node) -> Option<PatchEntry> {
 pub(crate) fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
     let documents = parse(text)?;
     let Some(document) = documents.first() else { return Ok(format!("{text}patches:\n- path: {file}\n")) };
-    let (writer, root, line) = (Writer { text, document }, &document.root, format!("- path: {file}"));
+    let (writer, root, block_item) = (Writer { text, document }, &document.root, format!("- path: {file}"));
     let json = uses_json_style(root);
-    let patch_entry = format!("{{{}: {}}}", quote_if_json("path", json), quote_if_json(file, json));
+    let flow_item = format!("{{{}: {}}}", quote_if_json("path", json), quote_if_json(file, json));
     let edit = match root.entry("patches") {
         None if root.is_flow_map() => {
-            writer.append(root, &format!("{}: [{patch_entry}]", quote_if_json("patches", json)))
+            writer.append(root, &format!("{}: [{flow_item}]", quote_if_json("patches", json)))
         }
-        None => writer.append(root, &format!("patches:{}{line}", writer.newline())),
+        None => writer.append(root, &format!("patches:{}{block_item}", writer.newline())),
         Some(entry) => match (entry.value.items(), &entry.value.value) {
             ([.., last], Value::List { flow: true, .. }) => {
                 let end = last.end().unwrap_or(last.bytes.end);
-                Edit { bytes: end..end, text: format!(", {patch_entry}") }
+                Edit { bytes: end..end, text: format!(", {flow_item}") }
             }
             ([first, ..], _) => {
                 let before = text[..first.bytes.start].rsplit('\n').next().unwrap_or_default();
                 let indent = before.len() - before.trim_start().len();
-                writer.new_line(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &line)
+                writer.new_line(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &block_item)
             }
-            ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{patch_entry}]")),
+            ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{flow_item}]")),
             ([], _) => return Err(InputError::at(entry.value.place, "expected a list of patches")),
         },
     };

@@ -76,9 +76,11 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     let missing = || InputError { place: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
     let parsed = parse(text)?;
+    // `parse` omits empty documents, so match by byte offset instead of by index.
     let range = documents(text).get(*index).map(|document| document.start..=document.start + document.text.len());
     let document = range.and_then(|range| parsed.iter().find(|document| range.contains(&document.root.bytes.start)));
-    // Only the keys after the last list or block scalar can be created.
+    // The first `required_len` segments must exist. Only the keys after the last list or block scalar can be
+    // created, and a container never is.
     let required_len = path.iter().rposition(|segment| !matches!(segment, Segment::Key(_))).map_or(0, |at| at + 1);
     let required_len = if shape == Shape::Container { path.len() } else { required_len };
     let keys = path[required_len..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
@@ -98,7 +100,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
             Segment::Document(_) => return embedded_edits(text, node, &path[at..], shape, values),
         };
     }
-    reject_aliases(node, &keys)?;
+    reject_path_to_alias(node, &keys)?;
     match shape {
         Shape::Container => writer.edits(node, values),
         Shape::Block => writer.edits_below(node, &keys, values),
@@ -126,7 +128,7 @@ fn embedded_edits(
 }
 
 /// Fails if the existing part of the path leads to an alias.
-fn reject_aliases(mut node: &Node, keys: &[&str]) -> Result<(), InputError> {
+fn reject_path_to_alias(mut node: &Node, keys: &[&str]) -> Result<(), InputError> {
     for key in keys {
         if node.entries().is_empty() && !node.is_empty() {
             break;
@@ -146,6 +148,7 @@ fn quantity_text(key: ResourceKey, values: &Resources) -> String {
     if text.ends_with(|last: char| last.is_ascii_digit()) { format!("\"{text}\"") } else { text }
 }
 
+/// Writes the first entry of an empty document, replacing its `{}` if it has one.
 fn insert_first_entry(
     text: &str,
     empty_map: Option<std::ops::Range<usize>>,

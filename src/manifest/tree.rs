@@ -107,7 +107,8 @@ impl Node {
         matches!(&self.value, Value::Map { entries, .. } if entries.is_empty())
     }
 
-    /// The offset after the node's last character; `None` for an empty value, as in `key:`.
+    /// The offset after the node's last character; `None` for an empty value, as in `key:`. A map that ends with such
+    /// an entry ends after its colon.
     pub(crate) fn end(&self) -> Option<usize> {
         match &self.value {
             Value::Null if self.bytes.is_empty() => None,

@@ -52,9 +52,10 @@ pub(crate) fn find_workload<'a>(
 }
 
 fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
-    let field = |name| node.get(name).and_then(Node::text).unwrap_or_default();
-    let (version, kind) = (field("apiVersion"), field("kind"));
-    if ["v1", WorkloadKind::API_VERSION].contains(&version) && kind.ends_with("List") || is_resource_list(node) {
+    let text_of = |name| node.get(name).and_then(Node::text).unwrap_or_default();
+    let (version, kind) = (text_of("apiVersion"), text_of("kind"));
+    let is_list = ["v1", WorkloadKind::API_VERSION].contains(&version) && kind.ends_with("List");
+    if is_list || is_resource_list(node) {
         for item in node.get("items").map(Node::items).unwrap_or_default() {
             collect(item, workloads);
         }
@@ -69,8 +70,8 @@ fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
 
 /// Whether the node is the input of a KRM function.
 pub(crate) fn is_resource_list(node: &Node) -> bool {
-    let field = |name| node.get(name).and_then(Node::text).unwrap_or_default();
-    field("kind") == "ResourceList" && field("apiVersion").starts_with("config.kubernetes.io/")
+    let text_of = |name| node.get(name).and_then(Node::text).unwrap_or_default();
+    text_of("kind") == "ResourceList" && text_of("apiVersion").starts_with("config.kubernetes.io/")
 }
 
 /// The containers and sidecars of a workload's template.
@@ -83,7 +84,7 @@ pub(crate) fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<Containe
     let mut containers = Vec::new();
     for list in ["containers", "initContainers"] {
         for (index, item) in field(node, list)?.map(Node::items).unwrap_or_default().iter().enumerate() {
-            // Only the container to be edited is parsed strictly.
+            // `get`, not `field`: a merge key or alias in a container that is not edited must not fail the lookup.
             let Some(name) = item.get("name").and_then(Node::text) else { continue };
             if list == "containers" || item.get("restartPolicy").and_then(Node::text) == Some("Always") {
                 containers.push(ContainerNode { name, list, index, node: item });

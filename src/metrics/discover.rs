@@ -119,7 +119,8 @@ impl PrometheusCandidate {
         }
     }
 
-    /// Keeps only the settings that are not credentials: labels, and headers such as the tenant.
+    /// The settings for querying this candidate. Of `given`, it keeps only what is not a credential: labels, and
+    /// headers that redaction leaves unchanged, such as the tenant.
     fn source(&self, given: &PrometheusSource) -> PrometheusSource {
         let mut headers = given.redacted().headers;
         headers.retain(|name, value| given.headers.get(name) == Some(value));

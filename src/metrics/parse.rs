@@ -63,14 +63,14 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
                 // A Kubernetes `Status` has a `status` too.
-                "status" => body.status = text(map.next_value()?),
-                "errorType" => body.error_type = text(map.next_value()?),
-                "error" => body.error = text(map.next_value()?),
-                "kind" => body.kind = text(map.next_value()?),
-                "message" => body.message = text(map.next_value()?),
+                "status" => body.status = into_text(map.next_value()?),
+                "errorType" => body.error_type = into_text(map.next_value()?),
+                "error" => body.error = into_text(map.next_value()?),
+                "kind" => body.kind = into_text(map.next_value()?),
+                "message" => body.message = into_text(map.next_value()?),
                 "warnings" => body.result.warnings = map.next_value::<Option<_>>()?.unwrap_or_default(),
                 "isPartial" => body.is_partial = map.next_value::<serde_json::Value>()? == true,
-                "data" => map.next_value_seed(Data(&mut body.result, self.0))?,
+                "data" => map.next_value_seed(DataVisitor(&mut body.result, self.0))?,
                 _ => {
                     map.next_value::<IgnoredAny>()?;
                 }
@@ -81,7 +81,7 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
 }
 
 /// A string, or the `message` of an error object as Google returns it.
-fn text(mut value: serde_json::Value) -> String {
+fn into_text(mut value: serde_json::Value) -> String {
     if let Some(message) = value.get_mut("message") {
         value = message.take();
     }
@@ -92,9 +92,9 @@ fn text(mut value: serde_json::Value) -> String {
 }
 
 /// `data`: an object with `result`, or null.
-struct Data<'a>(&'a mut QueryResult, &'a ParseOptions);
+struct DataVisitor<'a>(&'a mut QueryResult, &'a ParseOptions);
 
-impl<'de> DeserializeSeed<'de> for Data<'_> {
+impl<'de> DeserializeSeed<'de> for DataVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -102,7 +102,7 @@ impl<'de> DeserializeSeed<'de> for Data<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Data<'_> {
+impl<'de> Visitor<'de> for DataVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -116,7 +116,7 @@ impl<'de> Visitor<'de> for Data<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         while let Some(key) = map.next_key::<String>()? {
             if key == "result" {
-                map.next_value_seed(Results(self.0, self.1))?;
+                map.next_value_seed(ResultVisitor(self.0, self.1))?;
             } else {
                 map.next_value::<IgnoredAny>()?;
             }
@@ -126,9 +126,9 @@ impl<'de> Visitor<'de> for Data<'_> {
 }
 
 /// `result`: a list of series, or a scalar's timestamp and value.
-struct Results<'a>(&'a mut QueryResult, &'a ParseOptions);
+struct ResultVisitor<'a>(&'a mut QueryResult, &'a ParseOptions);
 
-impl<'de> DeserializeSeed<'de> for Results<'_> {
+impl<'de> DeserializeSeed<'de> for ResultVisitor<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -136,7 +136,7 @@ impl<'de> DeserializeSeed<'de> for Results<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for Results<'_> {
+impl<'de> Visitor<'de> for ResultVisitor<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -199,11 +199,12 @@ async fn read_success(response: QueryResponse, options: &ParseOptions) -> Result
     }
     drop(sender);
     match parsing.await.map_err(|error| MetricsErrorKind::Malformed(error.to_string()))? {
-        Ok(body) => success(body),
+        Ok(body) => query_result(body),
         Err(error) if error.is_eof() => Err(MetricsErrorKind::Truncated("unexpected end of input".to_owned())),
         Err(error) if error.to_string().starts_with(parse::TOO_LARGE) => {
             Err(MetricsErrorKind::TooLarge(parse::MAX_SERIES))
         }
+        // Parsing failed at the first character.
         Err(error) if error.line() == 1 && error.column() <= 1 => {
             Err(MetricsErrorKind::NotPrometheus("non-JSON content".to_owned()))
         }
@@ -211,7 +212,7 @@ async fn read_success(response: QueryResponse, options: &ParseOptions) -> Result
     }
 }
 
-fn success(body: Body) -> Result<QueryResult, MetricsErrorKind> {
+fn query_result(body: Body) -> Result<QueryResult, MetricsErrorKind> {
     match body.status.as_str() {
         "success" if body.is_partial => Err(MetricsErrorKind::Partial),
         "success" => Ok(body.result),
@@ -232,7 +233,7 @@ async fn read_error(response: QueryResponse) -> MetricsErrorKind {
         }
     }
     let parsed = parse::parse(text.as_slice(), &ParseOptions::default()).unwrap_or_default();
-    let plain = || {
+    let first_line = || {
         let line = String::from_utf8_lossy(&text).lines().next().unwrap_or_default().trim().to_owned();
         if line.is_empty() || line.starts_with('<') {
             "no reason given".to_owned()
@@ -240,7 +241,7 @@ async fn read_error(response: QueryResponse) -> MetricsErrorKind {
             line.chars().take(200).collect()
         }
     };
-    let message = [parsed.error, parsed.message].into_iter().find(|text| !text.is_empty()).unwrap_or_else(plain);
+    let message = [parsed.error, parsed.message].into_iter().find(|text| !text.is_empty()).unwrap_or_else(first_line);
     match status {
         300..=399 => MetricsErrorKind::NotPrometheus("a redirect".to_owned()),
         // A 404 from the API server itself: the Service does not exist.
@@ -250,6 +251,7 @@ async fn read_error(response: QueryResponse) -> MetricsErrorKind {
         413 | 414 | 431 => MetricsErrorKind::TooLong(status),
         400 if parsed.error_type == "bad_data" => MetricsErrorKind::BadQuery(message),
         422 => MetricsErrorKind::Execution(message),
+        // Not a query error: a multi-tenant proxy returns 400 for a request without a namespace.
         400 if !content_type.starts_with("text/html") => MetricsErrorKind::Forbidden { status, message },
         _ if content_type.starts_with("text/html") && status < 500 => {
             MetricsErrorKind::NotPrometheus("a web page".to_owned())

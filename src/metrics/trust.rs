@@ -24,7 +24,8 @@ pub(crate) struct CredentialUse {
 }
 
 /// The uses of local credentials that `source` implies. `cluster` is the API server, which Service names are relative
-/// to. `inline` has the secrets that this user passed inline; any other inline secrets did not come from this machine.
+/// to. `inline` has the secret headers that this user passed as flag values. Other secret headers in `source` did not
+/// come from this machine, so they need no approval.
 pub(crate) fn credential_uses(
     source: &PrometheusSource,
     inline: Option<&PrometheusSource>,
@@ -34,15 +35,15 @@ pub(crate) fn credential_uses(
     // The TLS settings and the `Host` header also determine who receives the request, so they are part of the digest.
     let host = source.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("host")).collect::<Vec<_>>();
     let route = format!("{destination:?} {} {:?} {host:?}", source.insecure_skip_tls_verify, source.ca_file);
-    let files = files(source).map(|(flag, file)| {
+    let files = credential_files(source).map(|(flag, file)| {
         let path = std::path::absolute(file).unwrap_or_default().display().to_string();
         let key = format!("{} {path}", flag.to_lowercase());
         (path, key)
     });
     let headers = inline.into_iter().flat_map(|inline| {
         let redacted = inline.redacted().headers;
-        let secret = inline.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
-        secret.map(|(name, _)| (format!("the header {name}"), name.to_lowercase()))
+        let secrets = inline.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
+        secrets.map(|(name, _)| (format!("the header {name}"), name.to_lowercase()))
     });
     let uses = files.chain(headers).map(|(credential, key)| {
         let digest = hex_digest(format!("{route} {key:?}"), 64);
@@ -64,7 +65,7 @@ fn destination(source: &PrometheusSource, cluster: &str) -> Option<String> {
 }
 
 /// The credential files, each with the start of the flag that names it.
-fn files(source: &PrometheusSource) -> impl Iterator<Item = (String, &String)> {
+fn credential_files(source: &PrometheusSource) -> impl Iterator<Item = (String, &String)> {
     let fixed = [
         ("--prometheus-token-file=", &source.bearer_token_file),
         ("--prometheus-password-file=", &source.basic_password_file),
@@ -93,7 +94,7 @@ pub(crate) fn flags(source: &PrometheusSource) -> Vec<String> {
         flags.extend((!source.path_prefix.is_empty()).then(|| flag("path", &source.path_prefix)));
     }
     flags.extend(source.basic_user.iter().map(|user| flag("user", user)));
-    flags.extend(files(&source).map(|(flag, file)| flag + file));
+    flags.extend(credential_files(&source).map(|(flag, file)| flag + file));
     flags.extend(source.ca_file.iter().map(|file| flag("ca-file", file)));
     flags.extend(source.insecure_skip_tls_verify.then(|| "--prometheus-insecure-skip-tls-verify".to_owned()));
     flags.extend(source.headers.iter().map(|(name, value)| flag("header", &format!("{name}={value}"))));

@@ -34,10 +34,10 @@ impl CommitEvidence {
         unhealthy: &[UnhealthyPod],
     ) -> Self {
         let number = run.started.run;
-        let summary = record.summaries(run.at).into_iter().find(|run| run.started.run == number);
+        let summary = record.summaries(run.at).into_iter().find(|summary| summary.started.run == number);
         let shares = run.started.policy.steps.shares();
-        let share = |step: &StepRecord| shares.get(step.step).map_or_else(String::new, |share| format!("{share}: "));
-        let steps = summary.as_ref().map(|run| run.steps.as_slice()).unwrap_or_default();
+        let prefix = |step: &StepRecord| shares.get(step.step).map_or_else(String::new, |share| format!("{share}: "));
+        let steps = summary.as_ref().map(|summary| summary.steps.as_slice()).unwrap_or_default();
         Self {
             workload: workload.clone(),
             run: number,
@@ -45,7 +45,7 @@ impl CommitEvidence {
             by: text::sanitize(run.by).into_owned(),
             at: run.at,
             checks: summary.as_ref().map(Checks::of).unwrap_or_default().rechecked(unhealthy),
-            steps: steps.iter().flat_map(|step| step_lines(&share(step), step)).collect(),
+            steps: steps.iter().flat_map(|step| step_lines(&prefix(step), step)).collect(),
         }
     }
 
@@ -82,9 +82,9 @@ impl CommitEvidence {
     }
 }
 
-fn step_lines(share: &str, step: &StepRecord) -> Vec<String> {
+fn step_lines(prefix: &str, step: &StepRecord) -> Vec<String> {
     let passed = step.passed.map(|at| format!(", passed after {}", text::age_at(step.started, at)));
-    let mut lines = vec![format!("- {share}{}{}", text::plural(step.pods, "pod"), passed.unwrap_or_default())];
+    let mut lines = vec![format!("- {prefix}{}{}", text::plural(step.pods, "pod"), passed.unwrap_or_default())];
     for (index, measured) in step.measurements.iter().enumerate() {
         // Show only the last measurement of each evaluator.
         if step.measurements[index + 1..].iter().all(|later| later.evaluator != measured.evaluator) {

@@ -9,14 +9,15 @@ use crate::core::analysis::measurement::{Measurement, PodMeasurement};
 use crate::core::journal::{RunStarted, StepRecord};
 use crate::render::term::text;
 
-/// Width of a bar.
-const CELLS: usize = 20;
+/// In terminal cells.
+const BAR_WIDTH: usize = 20;
 
 /// Lines for every analyzed step; empty without an analysis.
 pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
     let mut out = Vec::new();
     for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
+        // One section per evaluator, headed by the settings of its first measurement.
         let mut shown = BTreeSet::new();
         for first in step.measurements.iter().filter(|measurement| shown.insert(&measurement.evaluator)) {
             let Measurement { evaluator, query, .. } = first;
@@ -45,7 +46,7 @@ fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<Strin
     let unrecorded = measurement.canary.pods.saturating_sub(measurement.pods.len());
     if unrecorded > 0 && !measurement.pods.is_empty() {
         let more = text::plural(unrecorded, "more pod");
-        out.push(format!("  {:CELLS$}   {more} measured but not recorded", ""));
+        out.push(format!("  {:BAR_WIDTH$}   {more} measured but not recorded", ""));
     }
     out
 }
@@ -53,8 +54,8 @@ fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<Strin
 /// `████████┃···········`: filled up to the value, with a mark at the cutoff. `max_value` is at least 1.
 fn bar(pod: &PodMeasurement, max_value: Decimal) -> String {
     let cell = |value: Decimal| {
-        let cells = i128::from(value.get_millionths()) * CELLS as i128 / i128::from(max_value.get_millionths());
-        usize::try_from(cells.max(0)).unwrap_or(CELLS).min(CELLS)
+        let cells = i128::from(value.get_millionths()) * BAR_WIDTH as i128 / i128::from(max_value.get_millionths());
+        usize::try_from(cells.max(0)).unwrap_or(BAR_WIDTH).min(BAR_WIDTH)
     };
     let value = pod.sample.state.value();
     let (filled, cutoff) = (value.map_or(0, cell), pod.cutoff.map(cell));
@@ -64,7 +65,7 @@ fn bar(pod: &PodMeasurement, max_value: Decimal) -> String {
         _ if value.is_none() => '?',
         _ => '·',
     };
-    (0..CELLS).map(glyph).collect()
+    (0..BAR_WIDTH).map(glyph).collect()
 }
 
 #[cfg(test)]

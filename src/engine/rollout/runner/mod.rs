@@ -50,8 +50,8 @@ pub struct Runner<'a, C, S> {
     pub context: Option<String>,
 }
 
-/// Returns the first entries to write, or declines. Called with the lease held. Before a supersede request it is also
-/// called with the current holder's name, so that no run is stopped needlessly.
+/// Returns the first entries to write, or declines. Called with `None` once the lease is held. Before a supersede
+/// request it is also called with the current holder's name, so that no run is stopped needlessly.
 pub type FirstEntriesFn<'a, E> = Box<dyn Fn(&Record, Option<&str>) -> Result<Vec<Entry>, E> + Send + Sync + 'a>;
 
 /// A request to start or continue a run.
@@ -155,14 +155,15 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             Some(stored) => Journal::from_stored(subject.clone(), stored, by),
             None => Journal::open(self.store, subject.clone(), by).await?,
         };
-        let opened = match self.begin(journal, &mut request, &mut lease, report).await? {
+        let begun = match self.begin(journal, &mut request, &mut lease, report).await? {
+            // The record was stale, so read it again and retry once.
             None => {
                 let journal = Journal::open(self.store, subject.clone(), by).await?;
                 self.begin(journal, &mut request, &mut lease, report).await?
             }
-            opened => opened,
+            begun => begun,
         };
-        let (mut journal, resumed) = opened.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
+        let (mut journal, resumed) = begun.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
         let RunRequest { workload, initial_command, .. } = &mut request;
         // The run may have ended while this process waited for the lease.
         let Some(run) = journal.record.active().cloned() else { return Err(RunError::NoRun) };
@@ -184,10 +185,10 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         // The plan has an entry per pod, so free it before the long reconcile loop.
         drop(plan);
         report(self.clock.now(), &Event::Started(Box::new(started)));
-        let evicted = run.eviction_targets();
+        let eviction_targets = run.eviction_targets();
         let delete_orphaned_requests = || {
-            if let Some(evictor) = self.evictor.filter(|_| !evicted.is_empty()) {
-                evictor.delete_orphaned_requests(evicted.clone());
+            if let Some(evictor) = self.evictor.filter(|_| !eviction_targets.is_empty()) {
+                evictor.delete_orphaned_requests(eviction_targets.clone());
             }
         };
         // An eviction request left by a crashed process would evict a pod during or after a rollback or abort.
@@ -215,9 +216,9 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let entries = decide(&journal.record, None).map_err(RunError::Declined)?;
         let changes_goal = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
         let goal_changed = entries.iter().any(changes_goal);
-        let (mut parent_lease, mut may_be_pending) = (None, false);
+        let (mut parent_lease, mut may_have_policy) = (None, false);
         if goal_changed {
-            may_be_pending = self.may_have_pending_policy(&journal).await?;
+            may_have_policy = self.may_have_pending_policy(&journal).await?;
             parent_lease = tokio::select! {
                 biased;
                 parent_lease = self.ensure_no_related_run(workload) => parent_lease?,
@@ -227,8 +228,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let resumed = !entries.iter().any(|entry| matches!(entry, Entry::RunStarted(_)));
         let entries = match journal.record.active() {
             Some(_) if resumed => [vec![Entry::Resumed], entries].concat(),
-            // A supersede request on an ended run is our own. Clear it, or it would stop the rollback that it was made
-            // for.
+            // A supersede request on an ended run came from this process. `Resumed` clears it; otherwise it would stop
+            // the rollback that it was made for.
             None if resumed && journal.record.supersede_request.is_some() && !entries.is_empty() => {
                 [entries, vec![Entry::Resumed]].concat()
             }
@@ -248,7 +249,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 return Ok(None);
             }
         }
-        if may_be_pending || journal.record.must_clear_policies(initial_command.is_some()) {
+        if may_have_policy || journal.record.must_clear_policies(initial_command.is_some()) {
             if Instant::now() >= lease.next_renewal() {
                 // If this fails, the lease keeps its earlier expiry.
                 let _ = lease.renew(self.store).await;
@@ -290,7 +291,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     }
 
     /// A Deployment and its ReplicaSet share pods, so only one may have an unfinished run. A ReplicaSet's run is
-    /// recorded while also holding the Deployment's lease, which serializes concurrent starts.
+    /// recorded while also holding the Deployment's lease, which serializes concurrent starts. Returns that lease.
     async fn ensure_no_related_run<E>(&self, workload: &WorkloadView) -> Result<Option<HeldLease>, RunError<E>> {
         let mut parent_lease = None;
         for related in &workload.related {
