@@ -28,9 +28,9 @@ pub(crate) fn resource_changes(action: ControlAction, run: &Run) -> Vec<String> 
 
 /// What confirming the action does to the pods.
 pub(crate) fn prompt(action: ControlAction, run: &Run, workload: &WorkloadRef, context: Option<&str>) -> Prompt {
-    let (resized, all) = (resized_pods(run), plural(run.started.eligible, "pod"));
+    let (resized, total) = (resized_pods(run), plural(run.started.eligible, "pod"));
     let pods = match action {
-        ControlAction::Abort => format!("{resized} of {all} keep their current values, and no other pod is resized"),
+        ControlAction::Abort => format!("{resized} of {total} keep their current values, and no other pod is resized"),
         _ if action.restores(run) => format!("{resized}, all at once"),
         _ => format!("{} ({resized} already started)", run.started.eligible),
     };
@@ -50,8 +50,8 @@ pub(crate) fn prompt(action: ControlAction, run: &Run, workload: &WorkloadRef, c
 /// The first step after `step` that adds pods: `step 2 of 4 (25%): 3 of 11 pods`.
 fn next_step(run: &Run, step: usize) -> Option<String> {
     let (shares, eligible) = (run.started.policy.steps.shares(), run.started.eligible);
-    let resized = shares.get(step)?.of(eligible);
-    let (index, share) = shares.iter().enumerate().skip(step + 1).find(|(_, share)| share.of(eligible) > resized)?;
+    let selected = shares.get(step)?.of(eligible);
+    let (index, share) = shares.iter().enumerate().skip(step + 1).find(|(_, share)| share.of(eligible) > selected)?;
     let pods = plural(eligible, "pod");
     Some(format!("step {} of {} ({share}): {} of {pods}", index + 1, shares.len(), share.of(eligible)))
 }

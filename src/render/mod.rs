@@ -156,7 +156,7 @@ mod tests {
     #[case::interrupted("interrupted", &event_fixtures::deferred())]
     #[case::failed("failed", &event_fixtures::rolled_back())]
     #[case::many("many", &event_fixtures::many_ended(500))]
-    fn last_words(#[case] name: &str, #[case] script: &EventScript, #[values(80, 140)] columns: usize) {
+    fn wrapped_summary(#[case] name: &str, #[case] script: &EventScript, #[values(80, 140)] columns: usize) {
         let buffer = SharedBuffer::default();
         event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
         let text = term::text::wrap_hanging_lines(&buffer.text(), columns);

@@ -110,6 +110,8 @@ const COLUMNS: &[Column] = &[
     Column::wide("NAME"),
     Column::wide("EXPLANATION"),
 ];
+const WORKLOAD: usize = 1;
+const BY: usize = 6;
 
 /// A row for each policy.
 pub(crate) fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timestamp) -> String {
@@ -128,7 +130,7 @@ pub(crate) fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now:
             role.description().to_owned(),
         ]);
     }
-    table.fit(if wide { usize::MAX } else { columns }, &[(6, TruncateAt::End), (1, TruncateAt::Middle)]);
+    table.fit(if wide { usize::MAX } else { columns }, &[(BY, TruncateAt::End), (WORKLOAD, TruncateAt::Middle)]);
     table.to_string()
 }
 

@@ -312,8 +312,8 @@ fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, Ineligi
     if let [only] = reasons { format!("{summary}: {}", describe_reason(only)) } else { summary }
 }
 
-fn describe_reason((pod, pods, reason): &(Box<str>, usize, IneligibleReason)) -> String {
-    format!("pod {pod}{} {reason}", and_more(*pods))
+fn describe_reason((example_pod, count, reason): &(Box<str>, usize, IneligibleReason)) -> String {
+    format!("pod {example_pod}{} {reason}", and_more(*count))
 }
 
 /// ` (and 2 more)` after the first of three pods, and nothing after the only one.
@@ -321,17 +321,16 @@ pub(super) fn and_more(pods: usize) -> String {
     if pods > 1 { format!(" (and {} more)", pods - 1) } else { String::new() }
 }
 
-fn heap_exceeds_limit(workload: &WorkloadRef, runtime: &runtime::HeapCheck) -> String {
-    let (limit, size) =
-        ResourceKey::LimitsMemory.display_pair(runtime.after, runtime.heap.max.bytes().unwrap_or_default());
-    let (container, heap, setting) = (&runtime.container, runtime.heap(), runtime.setting());
+fn heap_exceeds_limit(workload: &WorkloadRef, check: &runtime::HeapCheck) -> String {
+    let (limit, size) = ResourceKey::LimitsMemory.display_pair(check.after, check.heap.max.bytes().unwrap_or_default());
+    let (container, heap, setting) = (&check.container, check.heap(), check.setting());
     format!(
         "{workload}: container {container} would have limits.memory {limit}, but {heap} may grow to {size} ({setting})"
     )
 }
 
-fn heap_hint(runtime: &runtime::HeapCheck) -> Option<String> {
-    let limit = runtime::format_safe_limit(runtime.heap.max.bytes()?);
+fn heap_hint(check: &runtime::HeapCheck) -> Option<String> {
+    let limit = runtime::format_safe_limit(check.heap.max.bytes()?);
     Some(format!("set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"))
 }
 

@@ -42,6 +42,7 @@ const COLUMNS: &[Column] = &[
     Column::new("TOTAL-CPU"),
     Column::new("TOTAL-MEM"),
 ];
+const CONTAINER: usize = 2;
 
 const KEYS: [ResourceKey; 4] =
     [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory];
@@ -140,9 +141,9 @@ pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
 pub(crate) fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
     let mut table = Table::new(COLUMNS, wide);
     let shown_if = |is_shown: bool, text: &str| if is_shown { text.to_owned() } else { "-".to_owned() };
-    let has_containers = wide || view.workloads.iter().any(|workload| workload.containers.len() > 1);
+    let shows_containers = wide || view.workloads.iter().any(|workload| workload.containers.len() > 1);
     for workload in &view.workloads {
-        // The first row has the change of the whole workload.
+        // The total of the whole workload goes into its first row only; `take` leaves zero for the others.
         let mut delta = workload.requests_delta;
         for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {
             let [cpu_request, cpu_limit, memory_request, memory_limit] =
@@ -151,7 +152,7 @@ pub(crate) fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
             table.row([
                 shown_if(view.has_namespaces, &workload.workload.namespace),
                 workload.workload.to_string(),
-                shown_if(has_containers, &container.name),
+                shown_if(shows_containers, &container.name),
                 workload.pods.to_string(),
                 short_duration(container.usage.covered).replace(' ', ""),
                 cpu_request,
@@ -163,7 +164,7 @@ pub(crate) fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
             ]);
         }
     }
-    table.fit(columns, &[(2, TruncateAt::Middle)]);
+    table.fit(columns, &[(CONTAINER, TruncateAt::Middle)]);
     table
 }
 

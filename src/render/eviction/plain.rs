@@ -18,7 +18,7 @@ use crate::render::term::text;
 pub(crate) struct Plain {
     sink: Sink,
     pods: BTreeMap<PodUid, PodEvent>,
-    last_line: Option<Timestamp>,
+    last_line_at: Option<Timestamp>,
 }
 
 /// Interval of the "wait" line while nothing changes.
@@ -28,12 +28,12 @@ const MAX_NAMES: usize = 5;
 
 impl Plain {
     pub(crate) const fn new(sink: Sink) -> Self {
-        Self { sink, pods: BTreeMap::new(), last_line: None }
+        Self { sink, pods: BTreeMap::new(), last_line_at: None }
     }
 
     /// `message` must be sanitized.
     fn line(&mut self, at: Timestamp, label: &str, message: &str) {
-        self.last_line = Some(at);
+        self.last_line_at = Some(at);
         self.sink.write(&text::log_line(at, label, message));
     }
 
@@ -46,9 +46,8 @@ impl Plain {
             Some(last) => pod_message(last) != message,
         };
         if has_changed {
-            let tries =
-                pod.blocked.as_ref().map_or(String::new(), |blocked| format!(" ({})", wording::tries(blocked, at)));
-            self.line(at, "pod", &format!("{message}{tries}"));
+            let retry = pod.blocked.as_ref().map(|blocked| format!(" ({})", wording::retry_status(blocked, at)));
+            self.line(at, "pod", &(message + retry.as_deref().unwrap_or_default()));
         }
     }
 }
@@ -79,12 +78,12 @@ fn pod_message(pod: &PodEvent) -> String {
 }
 
 /// The active responder's status, without the message that `pod_message` already shows.
-fn responder_status(pod: &PodEvent, now: Timestamp) -> String {
+fn active_responder_status(pod: &PodEvent, now: Timestamp) -> String {
     if let Some((name, since)) = wording::unresponsive_responder(pod) {
         return format!("no response from {} for {}", text::sanitize(name), text::age_at(since, now));
     }
     pod.active_responder().map_or(String::new(), |active| {
-        wording::report(&ResponderView { message: "".into(), ..active.clone() }, now, usize::MAX)
+        wording::responder_status(&ResponderView { message: "".into(), ..active.clone() }, now, usize::MAX)
     })
 }
 
@@ -112,7 +111,7 @@ impl Reporter<Event> for Plain {
     }
 
     fn tick(&mut self, now: Timestamp) {
-        let Some(last) = self.last_line else { return };
+        let Some(last) = self.last_line_at else { return };
         if now.duration_since(last) < WAIT_LOG_INTERVAL {
             return;
         }
@@ -120,8 +119,8 @@ impl Reporter<Event> for Plain {
         let Some(pod) = self.pods.values().find(is_waiting).cloned() else { return };
         let since = text::age_at(pod.since, now);
         let detail = match &pod.blocked {
-            Some(blocked) => wording::tries(blocked, now),
-            None => responder_status(&pod, now),
+            Some(blocked) => wording::retry_status(blocked, now),
+            None => active_responder_status(&pod, now),
         };
         let detail = if detail.is_empty() { String::new() } else { format!("; {detail}") };
         self.line(now, "wait", &format!("{since} for {}{detail}", pod_message(&pod)));

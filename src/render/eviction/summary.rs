@@ -106,20 +106,20 @@ impl Summary {
     }
 }
 
-fn field(name: &'static str, value: String) -> Line {
-    Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), 13)).with(TextStyle::Plain, value)
+fn field(label: &'static str, value: String) -> Line {
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {label}  "), 13)).with(TextStyle::Plain, value)
 }
 
-fn pod_line(name: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
-    let (symbol, style, label) = wording::pod_style(pod.outcome.state());
+fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
+    let (symbol, style, state) = wording::pod_style(pod.outcome.state());
     let message = text::sanitize(&pod.outcome.message()).into_owned();
     let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
     let tail = tail.collect::<Vec<_>>().join("; ");
     let tail = if tail.is_empty() { tail } else { format!(": {tail}") };
-    field(name, String::new())
+    field(label, String::new())
         .with(style, symbol)
-        .with(TextStyle::Plain, format!(" {}  {label}{tail}", text::sanitize(&pod.name)))
+        .with(TextStyle::Plain, format!(" {}  {state}{tail}", text::sanitize(&pod.name)))
 }
 
 /// The headline of the result.

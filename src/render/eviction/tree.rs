@@ -22,7 +22,7 @@ pub(crate) struct Tree {
     /// Keyed by position, so that they are in eviction order.
     pods: BTreeMap<(usize, PodUid), PodEvent>,
     /// The message of the last mode change.
-    mode: Option<String>,
+    mode_message: Option<String>,
     notice: Option<String>,
 }
 
@@ -32,15 +32,15 @@ const MAX_RESPONDER_WIDTH: usize = 40;
 const RESPONDER_LINE_OVERHEAD: usize = 23;
 
 impl Tree {
-    fn header_lines(&self, at: Timestamp, started: &Started, now: Timestamp) -> Vec<Line> {
+    fn header_lines(&self, started_at: Timestamp, started: &Started, now: Timestamp) -> Vec<Line> {
         let pods = text::plural(started.pods.len(), "pod");
         let mut line = Line::new().with(TextStyle::Strong, format!("evict {pods}"));
         line.add(TextStyle::Plain, format!("  namespace {}", text::sanitize(&started.namespace)));
         if let Some(context) = &started.context {
             line.add(TextStyle::Plain, format!("  context {}", text::sanitize(context)));
         }
-        line.add(TextStyle::Faint, format!("  {}", text::age_at(at, now)));
-        let mode = self.mode.clone().unwrap_or_else(|| wording::mode(started.mode).to_owned());
+        line.add(TextStyle::Faint, format!("  {}", text::age_at(started_at, now)));
+        let mode = self.mode_message.clone().unwrap_or_else(|| wording::mode(started.mode).to_owned());
         let max_unavailable = started.max_unavailable;
         vec![line, Line::new().with(TextStyle::Faint, format!("{mode}; {max_unavailable} at a time"))]
     }
@@ -62,7 +62,7 @@ impl Tree {
             line.add(TextStyle::Plain, format!("  {detail}"));
         }
         let mut lines = vec![line];
-        if has_responders(pod) {
+        if shows_responders(pod) {
             let next = pod.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
             let width = pod.responders.iter().map(|responder| text::width(&display_name(responder))).max();
             let width = width.unwrap_or(0).min(MAX_RESPONDER_WIDTH);
@@ -72,8 +72,8 @@ impl Tree {
                 let branch = if index + 1 == pod.responders.len() { "└─ " } else { "├─ " };
                 let name = text::pad(&text::truncate_middle(&display_name(responder), width), width);
                 let line = Line::new().with(TextStyle::Faint, format!("{trunk}{branch}")).with(style, symbol);
-                let report = wording::report(responder, now, available);
-                lines.push(line.with(TextStyle::Plain, format!(" {name}  {label:<11}  {report}")));
+                let status = wording::responder_status(responder, now, available);
+                lines.push(line.with(TextStyle::Plain, format!(" {name}  {label:<11}  {status}")));
             }
         }
         lines
@@ -86,13 +86,13 @@ fn display_name(responder: &ResponderView) -> Cow<'_, str> {
 }
 
 /// Whether to list the pod's responders. The evictor alone adds nothing to the pod's line.
-fn has_responders(pod: &PodEvent) -> bool {
+fn shows_responders(pod: &PodEvent) -> bool {
     pod.responders.len() > 1 && !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays)
 }
 
 /// The number of lines for a pod.
-fn height(pod: &PodEvent) -> usize {
-    1 + if has_responders(pod) { pod.responders.len() } else { 0 }
+fn line_count(pod: &PodEvent) -> usize {
+    1 + if shows_responders(pod) { pod.responders.len() } else { 0 }
 }
 
 /// Indexes of the most important pods that fit. They keep their original order so that rows do not jump.
@@ -101,7 +101,7 @@ fn visible_pods(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
     by_rank.sort_by_key(|index| rank(pods[*index].state));
     let mut used = 0;
     let fits = |index: &usize| {
-        used += height(pods[*index]);
+        used += line_count(pods[*index]);
         used <= available
     };
     by_rank.into_iter().take_while(fits).collect()
@@ -131,15 +131,15 @@ impl LiveView for Tree {
                 let position = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
                 self.pods.insert((position, pod.uid.clone()), pod.as_ref().clone());
             }
-            Event::Mode { message, .. } => self.mode = Some(text::sanitize(message).into_owned()),
+            Event::Mode { message, .. } => self.mode_message = Some(text::sanitize(message).into_owned()),
             Event::Notice { message, .. } => self.notice = Some(text::sanitize(message).into_owned()),
             Event::Result(_) => {}
         }
     }
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
-        let Some((at, started)) = &self.started else { return Vec::new() };
-        let mut lines = self.header_lines(*at, started, now);
+        let Some((started_at, started)) = &self.started else { return Vec::new() };
+        let mut lines = self.header_lines(*started_at, started, now);
         let mut footer = Vec::new();
         if let Some(notice) = &self.notice {
             footer.push(Line::new().with(TextStyle::Attention, "⚠").with(TextStyle::Plain, format!(" {notice}")));
@@ -147,6 +147,7 @@ impl LiveView for Tree {
         footer.push(Line::new().with(TextStyle::Faint, "Ctrl-C withdraws the eviction"));
         let pods = self.pods.values().collect::<Vec<_>>();
         let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
+        // One line is reserved for the summary of hidden pods.
         let available = height.saturating_sub(lines.len() + footer.len() + 1);
         let visible = visible_pods(&pods, available);
         for index in &visible {

@@ -67,7 +67,7 @@ pub(super) fn detail(pod: &PodEvent) -> String {
 /// The PDBs that block the eviction, or else the API server's message.
 pub(super) fn blocker(blocked: &Blocked) -> String {
     let advice = if blocked.by_unhealthy_pod_policy { UNHEALTHY_ADVICE } else { "" };
-    let reason = explain(blocked, |budget| {
+    let reason = describe_budgets(blocked, |budget| {
         let pods = if budget.needed == 1 { "pod" } else { "pods" };
         let name = text::sanitize(&budget.name);
         if !budget.sync_error.is_empty() {
@@ -82,7 +82,7 @@ const UNHEALTHY_ADVICE: &str = "; to evict pods that are not ready, set its unhe
 
 /// The short form of [`blocker`]: `PDB web needs 3 healthy, has 3`.
 pub(super) fn short_blocker(blocked: &Blocked) -> String {
-    explain(blocked, |budget| {
+    describe_budgets(blocked, |budget| {
         if !budget.sync_error.is_empty() {
             return format!("PDB {}: {}", text::sanitize(&budget.name), text::sanitize(&budget.sync_error));
         }
@@ -91,9 +91,10 @@ pub(super) fn short_blocker(blocked: &Blocked) -> String {
     })
 }
 
-fn explain(blocked: &Blocked, describe: impl Fn(&BudgetView) -> String) -> String {
+/// Applies `describe` to the exhausted PDB. Without one, returns the API server's message.
+fn describe_budgets(blocked: &Blocked, describe: impl Fn(&BudgetView) -> String) -> String {
     // Multiple PDBs block a pod however many pods are healthy.
-    if let [_, _, ..] = &*blocked.budgets {
+    if blocked.budgets.len() > 1 {
         let names = blocked.budgets.iter().map(|budget| text::sanitize(&budget.name)).collect::<Vec<_>>().join(", ");
         return format!("cannot evict a pod with more than one PodDisruptionBudget: {names}");
     }
@@ -102,7 +103,7 @@ fn explain(blocked: &Blocked, describe: impl Fn(&BudgetView) -> String) -> Strin
 }
 
 /// `next try in 12s, blocked for 1m15s`.
-pub(super) fn tries(blocked: &Blocked, now: Timestamp) -> String {
+pub(super) fn retry_status(blocked: &Blocked, now: Timestamp) -> String {
     format!("{}, blocked for {}", next_try(blocked, now), text::age_at(blocked.since, now))
 }
 
@@ -134,7 +135,7 @@ fn unresponsive_since(active: &ResponderView) -> Option<Timestamp> {
 
 /// A responder's message, expected completion and last heartbeat. The heartbeat is omitted if the text would
 /// exceed `max_width` columns.
-pub(super) fn report(responder: &ResponderView, now: Timestamp, max_width: usize) -> String {
+pub(super) fn responder_status(responder: &ResponderView, now: Timestamp, max_width: usize) -> String {
     let mut progress = text::sanitize(&responder.message).into_owned();
     if responder.state != ResponderState::Active {
         return progress;

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{BUDGET_EXCEEDED, has_contexts, name, outcome_text};
+use super::{BUDGET_EXCEEDED, is_multi_context, name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::rollout::types::event::Event as RunEvent;
 use crate::render::rollout::{state_style, wording};
@@ -21,7 +21,7 @@ pub(crate) struct Board {
 /// The displayed state of a workload.
 #[derive(Clone, Debug, Default)]
 struct Row {
-    since: Option<Timestamp>,
+    started_at: Option<Timestamp>,
     /// The current step, starting at 1.
     step: usize,
     steps: usize,
@@ -44,7 +44,7 @@ impl Row {
     fn apply(&mut self, at: Timestamp, event: &RunEvent) {
         match event {
             RunEvent::Started(started) => {
-                self.since.get_or_insert(at);
+                self.started_at.get_or_insert(at);
                 (self.steps, self.pods) = (started.steps.len(), started.eligible);
             }
             RunEvent::StepStarted { step, wanted, eligible, .. } => {
@@ -74,7 +74,7 @@ impl Row {
     }
 
     const fn is_running(&self) -> bool {
-        self.since.is_some() && self.ended.is_none()
+        self.started_at.is_some() && self.ended.is_none()
     }
 
     /// The line of a running workload, whose `name` is already padded.
@@ -84,7 +84,7 @@ impl Row {
         } else {
             (state_style::IN_FLIGHT, TextStyle::InFlight)
         };
-        let age = self.since.map_or(String::new(), |since| text::age_at(since, now));
+        let age = self.started_at.map_or(String::new(), |at| text::age_at(at, now));
         let step = format!("step {}/{}", self.step, self.steps);
         let status = self.wait.as_ref().unwrap_or(&self.status);
         let details = format!(" {name}  {age:>5}  {step:<8}  {}/{} pods  {status}", self.selected, self.pods);
@@ -92,7 +92,7 @@ impl Row {
     }
 
     fn duration(&self) -> Option<SignedDuration> {
-        Some(self.ended.as_ref()?.0.duration_since(self.since?))
+        Some(self.ended.as_ref()?.0.duration_since(self.started_at?))
     }
 }
 
@@ -123,10 +123,10 @@ impl Board {
         let durations =
             self.rows.iter().filter_map(Row::duration).map(|duration| duration.as_secs()).collect::<Vec<_>>();
         let mean = durations.iter().sum::<i64>() / i64::try_from(durations.len()).ok().filter(|count| *count > 0)?;
-        let waiting = self.rows.iter().filter(|row| row.since.is_none() && row.ended.is_none()).count();
+        let queued = self.rows.iter().filter(|row| row.started_at.is_none() && row.ended.is_none()).count();
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         // Assume that running workloads are half done.
-        let remaining_halves = i64::try_from(2 * waiting + running).ok()?;
+        let remaining_halves = i64::try_from(2 * queued + running).ok()?;
         let halves_per_round = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
         (remaining_halves > 0).then(|| SignedDuration::from_secs((mean * remaining_halves / halves_per_round).max(1)))
     }
@@ -167,10 +167,10 @@ impl LiveView for Board {
         let free_lines = height.saturating_sub(lines.len() + 1);
         let running = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
         let failed = self.unsuccessful().collect::<Vec<_>>();
-        // Keep failures visible, newest last; running workloads get the remaining lines.
+        // Failures get up to a third of the lines, or more if the running workloads do not need them.
         let failure_count = failed.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
-        let has_contexts = has_contexts(&started.members);
-        let name = |index: usize| name(&started.members[index], has_contexts);
+        let with_context = is_multi_context(&started.members);
+        let name = |index: usize| name(&started.members[index], with_context);
         let listed = running.iter().chain(failed.iter().map(|(index, _)| index));
         let name_width = listed.map(|index| text::width(&name(*index))).max().unwrap_or(0);
         let name_width = name_width.min(MAX_NAME_WIDTH).min(width / 2);

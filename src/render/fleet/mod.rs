@@ -42,7 +42,7 @@ pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEv
     Box::new(TeeReporter(progress, output))
 }
 
-/// `deployment/web in shop`, with the context where there are several.
+/// `deployment/web in shop`, followed by `of CONTEXT` if `with_context` is set.
 fn name(member: &FleetMember, with_context: bool) -> String {
     let context = member.context.as_deref().filter(|_| with_context);
     let context = context.map_or(String::new(), |context| format!(" of {context}"));
@@ -55,8 +55,7 @@ fn outcome_text(WorkloadOutcome { outcome, reason, .. }: &WorkloadOutcome) -> St
     text::sanitize(&format!("{outcome}{separator}{reason}")).into_owned()
 }
 
-/// Whether the workloads are in more than one context.
-fn has_contexts(members: &[FleetMember]) -> bool {
+fn is_multi_context(members: &[FleetMember]) -> bool {
     members.iter().any(|member| member.context != members[0].context)
 }
 

@@ -5,7 +5,7 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{BUDGET_EXCEEDED, has_contexts, name, outcome_text};
+use super::{BUDGET_EXCEEDED, is_multi_context, name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted};
 use crate::core::rollout::types::event::{Event as RunEvent, Level};
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
@@ -18,22 +18,22 @@ pub(crate) struct Plain {
     sink: Sink,
     members: Vec<FleetMember>,
     /// The number of steps in each workload's run.
-    steps: Vec<usize>,
+    step_counts: Vec<usize>,
     /// The members that are waiting for their API server.
     disconnected: BTreeSet<usize>,
 }
 
 impl Plain {
     pub(crate) fn new(sink: Sink) -> Self {
-        Self { sink, members: Vec::new(), steps: Vec::new(), disconnected: BTreeSet::new() }
+        Self { sink, members: Vec::new(), step_counts: Vec::new(), disconnected: BTreeSet::new() }
     }
 
     fn log_member(&mut self, at: Timestamp, member: usize, label: &str, line: &str) {
-        let name = name(&self.members[member], has_contexts(&self.members));
+        let name = name(&self.members[member], is_multi_context(&self.members));
         self.sink.write(&log_line(at, label, &format!("{name}: {line}")));
     }
 
-    /// Logs waits for a lease, and an API server outage once per cluster.
+    /// The log line for a wait. Only lease waits are logged, and an API server outage once per context.
     fn wait_line(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, String)> {
         let is_logged = if let Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. }) = wait {
             let is_first =
@@ -51,7 +51,7 @@ impl Plain {
     fn run_event_line(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, String)> {
         match event {
             RunEvent::Started(started) => {
-                self.steps[member] = started.steps.len();
+                self.step_counts[member] = started.steps.len();
                 let resumed = if started.resumed { ", resumed" } else { "" };
                 let changes = self.members[member].changes.join("; ");
                 let pods = text::plural(started.eligible, "pod");
@@ -59,7 +59,7 @@ impl Plain {
             }
             RunEvent::StepPassed { step, share, pods } => {
                 let pods = text::plural(*pods, "pod");
-                Some(("step", format!("{}/{} ({share}) passed with {pods}", step + 1, self.steps[member])))
+                Some(("step", format!("{}/{} ({share}) passed with {pods}", step + 1, self.step_counts[member])))
             }
             RunEvent::RollbackStarted { cause, .. } => {
                 Some(("rollback", text::sanitize(&cause.to_string()).into_owned()))
@@ -84,7 +84,7 @@ impl Reporter<FleetEvent> for Plain {
         match event {
             FleetEvent::Started(FleetStarted { members, parallel, max_failed }) => {
                 self.members.clone_from(members);
-                self.steps = vec![0; members.len()];
+                self.step_counts = vec![0; members.len()];
                 let workloads = text::plural(members.len(), "workload");
                 let line = format!("{workloads}, {parallel} at a time; failure budget {max_failed}");
                 self.sink.write(&log_line(at, "fleet", &line));

@@ -31,7 +31,7 @@ const COLUMNS: &[Column] = &[
     Column::new("OUTCOME"),
 ];
 
-/// The order in which columns are truncated on a narrow terminal.
+/// The order in which columns are truncated on a narrow terminal: CHANGE, WORKLOAD, CONTEXT.
 const TRUNCATION_ORDER: [(usize, TruncateAt); 3] =
     [(4, TruncateAt::End), (2, TruncateAt::Middle), (0, TruncateAt::Middle)];
 
@@ -53,21 +53,21 @@ impl Summary {
         Self { sink, columns, colored, is_context_explicit }
     }
 
-    fn text(&self, total: &FleetTotals) -> String {
+    fn text(&self, totals: &FleetTotals) -> String {
         let mut table = Table::new(COLUMNS, false);
-        let mut items = total.items.iter().collect::<Vec<_>>();
+        let mut items = totals.items.iter().collect::<Vec<_>>();
         items.sort_by_key(|item| (item.outcome.exit_code != 0, item.member.context.as_deref()));
-        let has_contexts = items.iter().any(|item| item.member.context != items[0].member.context);
+        let is_multi_context = items.iter().any(|item| item.member.context != items[0].member.context);
         for item in items {
-            table.row(row(item, has_contexts));
+            table.row(row(item, is_multi_context));
         }
         table.fit(self.columns, &TRUNCATION_ORDER);
-        let reasons = total.items.iter().filter(|item| !item.outcome.reason.is_empty());
+        let reasons = totals.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = format!("{table}\n");
         for item in reasons.clone().take(MAX_REASONS) {
             let context = item.member.context.as_deref().filter(|_| self.is_context_explicit);
             let outcome = text::with_context(&outcome_text(&item.outcome), context);
-            let _ = writeln!(text, "{}: {outcome}", name(&item.member, has_contexts));
+            let _ = writeln!(text, "{}: {outcome}", name(&item.member, is_multi_context));
         }
         let more = reasons.count().saturating_sub(MAX_REASONS);
         if more > 0 {
@@ -78,16 +78,16 @@ impl Summary {
             item.outcome.outcome == PLANNED
                 || item.outcome.exit_code == 0 && item.member.startup_warning.as_deref() == Some(NOT_TESTED)
         };
-        for warning in fleet_warnings(total.items.iter().filter(still_applies).map(|item| &item.member)) {
+        for warning in fleet_warnings(totals.items.iter().filter(still_applies).map(|item| &item.member)) {
             let _ = writeln!(text, "Warning: {warning}");
         }
-        text + &self.totals_line(total) + "\n" + &next_commands(total, self.is_context_explicit)
+        text + &self.totals_line(totals) + "\n" + &next_commands(totals, self.is_context_explicit)
     }
 
-    fn totals_line(&self, total: &FleetTotals) -> String {
-        let succeeded = total.items.iter().filter(|item| item.outcome.exit_code == 0).count();
-        let workloads = text::plural(total.items.len(), "workload");
-        let (symbol, style) = match total.exit_code {
+    fn totals_line(&self, totals: &FleetTotals) -> String {
+        let succeeded = totals.items.iter().filter(|item| item.outcome.exit_code == 0).count();
+        let workloads = text::plural(totals.items.len(), "workload");
+        let (symbol, style) = match totals.exit_code {
             0 => (state_style::GOOD, TextStyle::Good),
             code if code == Exit::PartiallyDone.code() || code == Exit::Paused.code() => {
                 (state_style::WARNING, TextStyle::Attention)
@@ -95,12 +95,12 @@ impl Summary {
             _ => (state_style::BAD, TextStyle::Bad),
         };
         let mut message = match succeeded {
-            _ if total.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{workloads} checked"),
-            _ if succeeded == total.items.len() => format!("{workloads} done"),
+            _ if totals.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{workloads} checked"),
+            _ if succeeded == totals.items.len() => format!("{workloads} done"),
             _ => format!("{succeeded} of {workloads} done"),
         };
         let mut counts = Vec::<(&str, usize)>::new();
-        for item in total.items.iter().filter(|item| item.outcome.exit_code != 0) {
+        for item in totals.items.iter().filter(|item| item.outcome.exit_code != 0) {
             match counts.iter_mut().find(|(outcome, _)| *outcome == item.outcome.outcome) {
                 Some((_, count)) => *count += 1,
                 None => counts.push((&item.outcome.outcome, 1)),
@@ -109,14 +109,14 @@ impl Summary {
         for (outcome, count) in counts {
             let _ = write!(message, ", {count} {}", text::sanitize(outcome));
         }
-        message += &requests_delta_text(total.requests_delta);
+        message += &requests_delta_text(totals.requests_delta);
         Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {message}")).render(usize::MAX, self.colored)
     }
 }
 
 /// Suggested next commands.
-fn next_commands(total: &FleetTotals, is_context_explicit: bool) -> String {
-    let first = |outcomes: &[&str]| total.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
+fn next_commands(totals: &FleetTotals, is_context_explicit: bool) -> String {
+    let find = |outcomes: &[&str]| totals.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
     let with_context = |suggestion: &str, item: &FleetItem| {
         text::with_context(suggestion, item.member.context.as_deref().filter(|_| is_context_explicit))
     };
@@ -126,7 +126,7 @@ fn next_commands(total: &FleetTotals, is_context_explicit: bool) -> String {
     };
     for (outcome, label, verb) in [("validated", "to keep the values", "adopt"), ("paused", "to approve", "resume")] {
         let mut groups = BTreeMap::<_, Vec<&FleetItem>>::new();
-        for item in total.items.iter().filter(|item| item.outcome.outcome == outcome) {
+        for item in totals.items.iter().filter(|item| item.outcome.outcome == outcome) {
             let (workload, context) = (&item.member.workload, &item.member.context);
             let next = item.outcome.next.clone().unwrap_or_else(|| command(verb, workload));
             // Merge the commands that accept several workloads; print any other command on its own.
@@ -137,22 +137,22 @@ fn next_commands(total: &FleetTotals, is_context_explicit: bool) -> String {
         }
         for ((.., verb), items) in groups {
             let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
-            let first = command(verb, &items[0].member.workload);
-            add(label, &with_context(&first.replacen(&names[0], &names.join(" "), 1), items[0]));
+            let merged = command(verb, &items[0].member.workload).replacen(&names[0], &names.join(" "), 1);
+            add(label, &with_context(&merged, items[0]));
         }
     }
-    let failure = first(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
+    let failure = find(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
     if let Some(item) = failure.filter(|item| item.outcome.exit_code != 0) {
         add("to see why", &with_context(&command("history", &item.member.workload), item));
     }
-    if first(&["not tried", "interrupted", "out of time"]).is_some() {
-        let label = if first(&["paused"]).is_some() { "for later waves" } else { "to resume" };
+    if find(&["not tried", "interrupted", "out of time"]).is_some() {
+        let label = if find(&["paused"]).is_some() { "for later waves" } else { "to resume" };
         add(label, "rerun the same command");
     }
     text
 }
 
-/// Abbreviates changes for the table: `cpu 200m→100m`.
+/// Abbreviates changes for the table: `cpu 200m→100m`. The container is named only if there are several.
 fn abbreviate_changes(changes: &[String]) -> String {
     let brief = |change: &String| {
         let short = |text: String, key: ResourceKey| text.replace(key.path(), change::name(key));
@@ -164,12 +164,12 @@ fn abbreviate_changes(changes: &[String]) -> String {
     }
 }
 
-fn row(item: &FleetItem, has_contexts: bool) -> [String; 8] {
+fn row(item: &FleetItem, is_multi_context: bool) -> [String; 8] {
     let member = &item.member;
     let dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
     let [cpu, memory] = delta_cells(member.requests_delta);
     [
-        dash(member.context.as_deref().filter(|_| has_contexts).unwrap_or_default()),
+        dash(member.context.as_deref().filter(|_| is_multi_context).unwrap_or_default()),
         member.workload.namespace.clone(),
         member.workload.to_string(),
         member.pods.to_string(),
@@ -182,8 +182,8 @@ fn row(item: &FleetItem, has_contexts: bool) -> [String; 8] {
 
 impl Reporter<FleetEvent> for Summary {
     fn event(&mut self, _: Timestamp, event: &FleetEvent) {
-        if let FleetEvent::Total(total) = event {
-            let text = self.text(total);
+        if let FleetEvent::Total(totals) = event {
+            let text = self.text(totals);
             self.sink.write(&text);
         }
     }

@@ -81,41 +81,41 @@ fn parse_nodes(tokens: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<
         nodes.push(match token {
             TemplateToken::Text(text) => TemplateNode::Text(text),
             TemplateToken::Braces(inner) if inner == "end" => return Ok((nodes, true)),
-            TemplateToken::Braces(inner) => match (inner.strip_prefix("range "), unquoted(&inner)) {
+            TemplateToken::Braces(inner) => match (inner.strip_prefix("range "), unquote(&inner)) {
                 (Some(list), _) => {
                     let (body, has_end) = parse_nodes(tokens)?;
                     if !has_end {
                         return Err(format!("{{{inner}}} has no {{end}}"));
                     }
-                    TemplateNode::Range(path(list.trim())?, body)
+                    TemplateNode::Range(parse_path(list.trim())?, body)
                 }
                 (None, Some(text)) => TemplateNode::Text(text),
-                (None, None) => TemplateNode::Path(path(&inner)?),
+                (None, None) => TemplateNode::Path(parse_path(&inner)?),
             },
         });
     }
     Ok((nodes, false))
 }
 
-/// Removes quotes and expands escapes.
-fn unquoted(text: &str) -> Option<String> {
+/// Removes quotes and expands escapes; `None` if the text is not quoted.
+fn unquote(text: &str) -> Option<String> {
     let within = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
     let inner = within('"').or_else(|| within('\''))?;
     Some(inner.replace("\\n", "\n").replace("\\t", "\t").replace("\\\"", "\""))
 }
 
-fn path(text: &str) -> Result<Vec<PathSegment>, String> {
+fn parse_path(text: &str) -> Result<Vec<PathSegment>, String> {
     let invalid = || format!("{text:?} is not a valid path: use a form such as .items[0].name or .items[*].name");
     let mut rest = text.trim_start_matches(['$', '@']);
     let mut segments = Vec::new();
     while !rest.is_empty() {
         if let Some(remainder) = rest.strip_prefix('[') {
             let end = find_unquoted(remainder, ']').ok_or_else(invalid)?;
-            segments.push(bracket(&remainder[..end]).ok_or_else(invalid)?);
+            segments.push(parse_bracket(&remainder[..end]).ok_or_else(invalid)?);
             rest = &remainder[end + 1..];
         } else {
             let remainder = rest.strip_prefix('.').ok_or_else(invalid)?;
-            let (name, next) = field(remainder);
+            let (name, next) = split_field(remainder);
             match name.as_str() {
                 "" if next.starts_with('[') || next.is_empty() => {}
                 "" => return Err(invalid()),
@@ -128,8 +128,8 @@ fn path(text: &str) -> Result<Vec<PathSegment>, String> {
     Ok(segments)
 }
 
-/// A field name up to the next unescaped `.` or `[`.
-fn field(text: &str) -> (String, &str) {
+/// Splits at the next unescaped `.` or `[` into a field name and the rest.
+fn split_field(text: &str) -> (String, &str) {
     let (mut name, mut is_escaped) = (String::new(), false);
     for (at, c) in text.char_indices() {
         match c {
@@ -144,7 +144,7 @@ fn field(text: &str) -> (String, &str) {
     (name, "")
 }
 
-fn bracket(inner: &str) -> Option<PathSegment> {
+fn parse_bracket(inner: &str) -> Option<PathSegment> {
     if inner == "*" {
         return Some(PathSegment::All);
     }
@@ -154,10 +154,10 @@ fn bracket(inner: &str) -> Option<PathSegment> {
             None => (true, filter.split_once("==")?),
         };
         let right = right.trim();
-        let value = unquoted(right).unwrap_or_else(|| right.to_owned());
-        return Some(PathSegment::Filter { path: path(left.trim()).ok()?, equal, value });
+        let value = unquote(right).unwrap_or_else(|| right.to_owned());
+        return Some(PathSegment::Filter { path: parse_path(left.trim()).ok()?, equal, value });
     }
-    unquoted(inner).map(PathSegment::Field).or_else(|| inner.parse().ok().map(PathSegment::Index))
+    unquote(inner).map(PathSegment::Field).or_else(|| inner.parse().ok().map(PathSegment::Index))
 }
 
 fn find<'a>(value: &'a Value, path: &[PathSegment]) -> Vec<&'a Value> {
@@ -183,13 +183,13 @@ fn select<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
         }
         PathSegment::Filter { path, equal, value } => {
             let is_match =
-                |child: &&Value| find(child, path).iter().any(|candidate| text(candidate) == *value) == *equal;
+                |child: &&Value| find(child, path).iter().any(|candidate| value_text(candidate) == *value) == *equal;
             children().into_iter().filter(is_match).collect()
         }
     }
 }
 
-fn text(value: &Value) -> String {
+fn value_text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
@@ -198,7 +198,7 @@ fn write(nodes: &[TemplateNode], document: &Value, out: &mut String) {
         match node {
             TemplateNode::Text(text) => out.push_str(text),
             TemplateNode::Path(path) => {
-                let values = find(document, path).into_iter().filter(|value| !value.is_null()).map(text);
+                let values = find(document, path).into_iter().filter(|value| !value.is_null()).map(value_text);
                 out.push_str(&values.collect::<Vec<_>>().join(" "));
             }
             TemplateNode::Range(path, body) => {

@@ -156,7 +156,8 @@ fn current_values(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Op
     if changing.is_empty() { plan.pods.iter().filter_map(value_of).collect() } else { changing }
 }
 
-/// The rows to show and the number omitted. In a large workload, ineligible pods only appear in the notes.
+/// The pods to show, with their indexes in the plan, and the number omitted. Eligible pods come first in the plan; in a
+/// large workload, the others only appear in the notes.
 fn rows(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
     let pods = plan.pods.iter().enumerate();
     if wide || plan.pods.len() <= MAX_ROWS {
@@ -174,7 +175,7 @@ fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String
     };
     let node = pod.node.as_deref().unwrap_or_default().to_owned();
     let dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell };
-    let (share, note) = (share.unwrap_or_default(), note(pod, wide));
+    let (share, note) = (share.unwrap_or_default(), note_cell(pod, wide));
     [pod.name.to_string(), node, dash(share), verdict.into(), dash(change), dash(restarts), dash(note)]
 }
 
@@ -206,7 +207,7 @@ fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
 }
 
 /// The codes of the pod's notes, or their full messages with `-o wide`.
-fn note(pod: &PodPlan, wide: bool) -> String {
+fn note_cell(pod: &PodPlan, wide: bool) -> String {
     if wide {
         let notes = pod_notes(pod).into_iter().filter(|(kind, _)| *kind != NoteKind::Restarts);
         return notes.map(|(_, message)| message).collect::<Vec<_>>().join("; ");
@@ -341,7 +342,7 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
 pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let plan = &view.preflight.plan;
     let eligible = plan.eligible().count();
-    let refused = view.preflight.dry_run_rejections().map(|(dry_run, refusal)| {
+    let rejections = view.preflight.dry_run_rejections().map(|(dry_run, refusal)| {
         json!({"pod": dry_run.pod, "pods": dry_run.pods.len(), "code": refusal.code(), "message": refusal.to_string()})
     });
     let revision = view.spec.revision();
@@ -355,7 +356,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "steps": plan.steps.iter().map(|step| json!({"share": step.share, "pods": step.pods})).collect::<Vec<_>>(),
         "oneWay": plan.irreversible_changes().into_iter().map(with_message).collect::<Vec<_>>(),
         "denied": view.preflight.record.denial(&revision),
-        "serverRefused": refused.collect::<Vec<_>>(),
+        "serverRefused": rejections.collect::<Vec<_>>(),
         "tooLarge": view.preflight.too_large_warning(view.spec).into_iter().collect::<Vec<_>>(),
         "tooFull": view.preflight.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
         "objections": view.preflight.errors(view.spec).into_iter().map(|error| error.to_string()).collect::<Vec<_>>(),

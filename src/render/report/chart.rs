@@ -13,6 +13,8 @@ use crate::render::term::text::{age_at, plural};
 
 /// Side margin in tenths of a percent, wide enough for the axis labels on a phone.
 const MARGIN: i64 = 90;
+/// In tenths of a percent.
+const STEP_LABEL_WIDTH: i64 = 120;
 
 /// Vertical bounds of the plot area.
 const TOP: i64 = 26;
@@ -31,7 +33,9 @@ pub(crate) struct Chart {
     pub description: String,
     /// Alternative text for screen readers.
     pub alt_text: String,
+    /// The y position and label of each grid line.
     pub grid: Vec<(i64, String)>,
+    /// The y position and label of the threshold line.
     pub threshold: (i64, String),
     pub canary: Vec<Dot>,
     pub control: Vec<Dot>,
@@ -42,8 +46,8 @@ pub(crate) struct Chart {
     pub pod_values: Vec<Dot>,
     /// The x positions of measurements without a canary value.
     pub missing: Vec<String>,
-    /// Whether there was a control group.
     pub has_control: bool,
+    /// The x position and label of each step marker.
     pub steps: Vec<(String, String)>,
     pub from: String,
     pub to: String,
@@ -60,6 +64,7 @@ pub(crate) struct MeasurementRow {
     pub control: String,
 }
 
+/// The range of the y axis, in millionths.
 struct Scale {
     low: i64,
     high: i64,
@@ -112,6 +117,7 @@ impl Chart {
             .chain([threshold])
             .map(Decimal::get_millionths);
         let (low, high) = values.fold((0, 0), |(low, high), value| (value.min(low), value.max(high)));
+        // Add an eighth as headroom, and span at least 0.01.
         let scale = Scale { low, high: high.saturating_add((high - low) / 8).max(low + 10_000) };
         let dot = |at: Timestamp, value: Decimal| Dot { x: x(at), y: scale.y(value) };
         let (mut canary, mut control, mut missing, mut rows) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -170,7 +176,7 @@ fn step_markers(
         let at = x_position(measurement.at, [from, to], MARGIN);
         if last_step != Some(*step) && at >= next_free_x {
             labels.push((percent(at), step_label(run, *step)));
-            next_free_x = at + 120;
+            next_free_x = at + STEP_LABEL_WIDTH;
         }
         last_step = Some(*step);
     }
@@ -233,7 +239,7 @@ pub(crate) struct Bar {
     pub passed: String,
 }
 
-/// Height of a bar including its label.
+/// Height of a bar including its label. `Section::chart_height` must use the same value.
 const BAR_HEIGHT: i64 = 40;
 
 /// The timeline of the run's steps.

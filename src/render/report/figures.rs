@@ -12,7 +12,7 @@ const GIB: u64 = 1 << 30;
 
 /// `2.75 cores`.
 pub(crate) fn cores(millicores: u64) -> String {
-    let number = trimmed(&format!("{}.{:03}", millicores / 1000, millicores % 1000));
+    let number = trim_decimal_zeros(&format!("{}.{:03}", millicores / 1000, millicores % 1000));
     format!("{number} {}", if millicores == 1000 { "core" } else { "cores" })
 }
 
@@ -20,10 +20,10 @@ pub(crate) fn cores(millicores: u64) -> String {
 pub(crate) fn memory(bytes: u64) -> String {
     let (unit, name) = if bytes >= GIB { (GIB, "GiB") } else { (MIB, "MiB") };
     let hundredths = (u128::from(bytes) * 100 + u128::from(unit / 2)) / u128::from(unit);
-    format!("{} {name}", trimmed(&format!("{}.{:02}", hundredths / 100, hundredths % 100)))
+    format!("{} {name}", trim_decimal_zeros(&format!("{}.{:02}", hundredths / 100, hundredths % 100)))
 }
 
-fn trimmed(number: &str) -> String {
+fn trim_decimal_zeros(number: &str) -> String {
     number.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'
     })
 }
 
-/// Formats an evaluator's value. Ratios are shown in percent.
+/// Formats an evaluator's value. The unitless values of built-in evaluators are ratios, which are shown in percent.
 pub(crate) fn format_value(evaluator: &str, value: Decimal) -> String {
     let unit = Unit::of(evaluator);
     if unit != Unit::Number || evaluator_description(evaluator).is_none() {

@@ -43,16 +43,16 @@ pub(crate) fn markdown(report: &Report) -> String {
 
 fn overview(out: &mut String, sections: &[Section]) {
     let rows = sections.iter().map(|section| {
-        let cell = |at: usize| {
-            let figure = section.figures.get(at).map(|figure| figure.difference.clone());
+        let difference = |index: usize| {
+            let figure = section.figures.get(index).map(|figure| figure.difference.clone());
             figure.or_else(|| section.no_change_reason.clone()).unwrap_or_default()
         };
         [
             format!("{}, {}", section.name, section.kind),
             format!("{} {}", section.symbol, section.label),
             section.pods.to_string(),
-            cell(0),
-            cell(1),
+            difference(0),
+            difference(1),
         ]
     });
     table(out, &["Workload", "Outcome", "Pods", "CPU", "Memory"], rows);

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::chart::{Bar, Chart, bars, step_label};
 use super::figures::{Figure, money, setting};
-use super::wording::{Advice, Format, before, minute, no_change_reason, status_badge, undo};
+use super::wording::{Advice, Format, baseline_text, minute, no_change_reason, status_badge, undo};
 use crate::core::evidence::recheck;
 use crate::core::journal::PodDisposition;
 use crate::core::report::{
@@ -86,9 +86,9 @@ pub(crate) struct OtherRunRow {
 
 impl Section {
     pub(crate) fn new(id: usize, run_report: &RunReport, report: &Report, format: Format) -> Self {
-        let crashes = recheck::describe(&run_report.unhealthy).map(|crashes| format.quote(&crashes));
+        let unhealthy = recheck::describe(&run_report.unhealthy).map(|unhealthy| format.quote(&unhealthy));
         // Unhealthy pods get the "Needs attention" badge of an incomplete rollback.
-        let status = if crashes.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
+        let status = if unhealthy.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let (symbol, label, class) = status_badge(status);
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
@@ -100,7 +100,7 @@ impl Section {
             label,
             class,
             outcome: format.outcome(run_report),
-            cause: format.cause(run_report).or(crashes),
+            cause: format.cause(run_report).or(unhealthy),
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             money: change.and_then(|change| money(report.prices.as_ref(), change)),
@@ -125,6 +125,7 @@ impl Section {
         }
     }
 
+    /// The height of the timeline in pixels, at `BAR_HEIGHT` per step.
     pub(crate) fn chart_height(&self) -> usize {
         self.bars.len() * 40
     }
@@ -147,7 +148,7 @@ fn values(run: &RunReport, format: Format) -> Vec<ValueRow> {
         ValueRow {
             container: format.quote(&target.container),
             setting: setting(target.key),
-            before: before(target),
+            before: baseline_text(target),
             after,
         }
     };

@@ -76,7 +76,7 @@ impl Format {
     /// A run's outcome in one or two sentences, without kapr-specific terms.
     pub(crate) fn outcome(self, run_report: &RunReport) -> String {
         let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
-        let steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
+        let passed = run.steps.iter().filter(|step| step.passed.is_some()).count();
         let reserved = |change: &RequestsChange| {
             let pods = plural(change.pods, "pod");
             match requests_text(change) {
@@ -85,11 +85,11 @@ impl Format {
             }
         };
         let is_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
-        let progress = format!("{steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
+        let progress = format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, RunEffect::Changed(change)) => {
-                let tried = if steps > 1 {
-                    format!("The change was tried on a few pods first, in {steps} steps, and every step passed.")
+                let tried = if passed > 1 {
+                    format!("The change was tried on a few pods first, in {passed} steps, and every step passed.")
                 } else {
                     "The change was checked on the running pods, and passed.".to_owned()
                 };
@@ -312,7 +312,7 @@ const ALL_RESTORED: &str = "Every resized pod has its old values again.";
 const MAX_PODS: usize = 5;
 
 /// The previous value: `250m`, or each distinct value with its pod count.
-pub(crate) fn before(target: &TargetValue) -> String {
+pub(crate) fn baseline_text(target: &TargetValue) -> String {
     let show = |value: Option<u64>| value.map_or_else(|| "none".to_owned(), |value| target.key.display(value));
     match &target.before[..] {
         [] => "no pod was resized".to_owned(),

@@ -31,10 +31,9 @@ impl RunViewModel {
                 .as_ref()
                 .map_or_else(|| measurement.unit().format_state(&pod.sample.state) + &cutoff, ToString::to_string);
             // The row has space for one evaluator, and a failing one takes precedence.
-            if pod.fails == Fails::Yes
-                || !row.measured.starts_with(state_style::BAD)
-                || row.measured.contains(&format!(" {name} "))
-            {
+            let shows_other_failure =
+                row.measured.starts_with(state_style::BAD) && !row.measured.contains(&format!(" {name} "));
+            if pod.fails == Fails::Yes || !shows_other_failure {
                 row.measured = format!("{marker}{name} {}", text::sanitize(&value));
             }
         }

@@ -20,7 +20,7 @@ enum DetailLevel {
     Full,
     /// No blank lines, one line of changes.
     Compact,
-    /// Steps, pods and the wait only.
+    /// No step bar, run details, analysis, column headers or Ctrl-C hint.
     Tiny,
 }
 
@@ -34,9 +34,9 @@ impl DetailLevel {
     }
 }
 
-/// Columns of the table of pods.
+/// The widths of the pod table's variable columns.
 #[derive(Clone, Copy, Debug)]
-struct Columns {
+struct ColumnWidths {
     name: usize,
     /// `None` if it would leave no space for the message.
     node: Option<usize>,
@@ -50,7 +50,7 @@ const AGE_WIDTH: usize = 5;
 const MIN_MESSAGE_WIDTH: usize = 12;
 const MAX_NODE_WIDTH: usize = 30;
 /// From this width, the wait message gets one line instead of two.
-const WIDE: usize = 120;
+const ONE_LINE_WAIT_WIDTH: usize = 120;
 
 impl RunViewModel {
     /// At most `height` lines of at most `width` columns, as they are at `now`.
@@ -98,6 +98,7 @@ impl RunViewModel {
         let total_width =
             |steps: &[Line]| steps.iter().map(|step| step.width() + text::width(separator)).sum::<usize>();
         let mut first = 0;
+        // The leading ellipsis and its separator take 4 columns.
         while first < current && total_width(&steps[first..]) + 4 > width {
             first += 1;
         }
@@ -172,11 +173,11 @@ impl RunViewModel {
         parts.join(", ")
     }
 
-    fn columns(&self, width: usize) -> Columns {
+    fn columns(&self, width: usize) -> ColumnWidths {
         let name = self.name_width.max(4).min(width * 2 / 5);
         let node = self.node_width.clamp(4, MAX_NODE_WIDTH);
         let fixed = TREE_WIDTH + name + 2 + state_style::STATE_LABEL_WIDTH + 2 + AGE_WIDTH + 2 + MIN_MESSAGE_WIDTH;
-        Columns { name, node: (self.node_width > 0 && fixed + node + 2 <= width).then_some(node) }
+        ColumnWidths { name, node: (self.node_width > 0 && fixed + node + 2 <= width).then_some(node) }
     }
 
     fn notice_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
@@ -200,8 +201,8 @@ impl RunViewModel {
         if detail == DetailLevel::Full {
             lines.push(Line::new());
         }
-        let max_lines = if detail == DetailLevel::Full && width < WIDE { 2 } else { 1 };
-        let first = lines.len();
+        let max_lines = if detail == DetailLevel::Full && width < ONE_LINE_WAIT_WIDTH { 2 } else { 1 };
+        let wait_start = lines.len();
         if let Some(countdown) = self.waiting.as_ref().and_then(|waiting| wording::countdown(waiting, now)) {
             lines.extend(wrap_with_symbol(state_style::CLOCK, TextStyle::Attention, &countdown, width, max_lines));
         } else if let Some(waiting) = &self.waiting {
@@ -218,7 +219,7 @@ impl RunViewModel {
                 .push(Line::new().with(TextStyle::InFlight, state_style::IN_FLIGHT).with(TextStyle::Plain, " working"));
         }
         // Use the same height for every wait, so that the lines below do not move.
-        lines.resize(first + max_lines + 1, Line::new());
+        lines.resize(wait_start + max_lines + 1, Line::new());
         lines.extend(self.notice_lines(width, detail));
         if detail != DetailLevel::Tiny {
             let hint = if self.watching {
@@ -264,16 +265,17 @@ fn header_lines(header: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<
     lines
 }
 
-fn column_headers(columns: Columns) -> Line {
-    let mut headers = format!("{:TREE_WIDTH$}{:2$}  ", "", "POD", columns.name);
+fn column_headers(columns: ColumnWidths) -> Line {
+    let mut headers = format!("{:TREE_WIDTH$}{:width$}  ", "", "POD", width = columns.name);
     if let Some(node) = columns.node {
         let _ = write!(headers, "{:node$}  ", "NODE");
     }
-    let _ = write!(headers, "{:1$}  {2:AGE_WIDTH$}  MESSAGE", "STATE", state_style::STATE_LABEL_WIDTH, "SINCE");
+    let state_width = state_style::STATE_LABEL_WIDTH;
+    let _ = write!(headers, "{:state_width$}  {:AGE_WIDTH$}  MESSAGE", "STATE", "SINCE");
     Line::new().with(TextStyle::Faint, headers)
 }
 
-fn pod_line(row: &Row, branch: &'static str, columns: Columns, now: Timestamp) -> Line {
+fn pod_line(row: &Row, branch: &'static str, columns: ColumnWidths, now: Timestamp) -> Line {
     let style = StateStyle::of(row.state, row.restoring);
     let body = match style.priority {
         DisplayPriority::Failing => TextStyle::Bad,

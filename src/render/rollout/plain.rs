@@ -29,14 +29,14 @@ pub(crate) struct Plain {
     batch_since: Option<Timestamp>,
     /// The kind of the last reported wait, while it lasts.
     reported_wait: Option<std::mem::Discriminant<WaitReason>>,
-    last_heartbeat: Option<Timestamp>,
+    last_status_at: Option<Timestamp>,
     /// The steps, and how many pods were eligible when the run began.
     steps: Option<(Vec<Share>, usize)>,
 }
 
 /// The batching interval, and the minimum duration of a reported wait.
 const BATCH_INTERVAL: SignedDuration = SignedDuration::from_secs(1);
-const HEARTBEAT_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
+const STATUS_INTERVAL: SignedDuration = SignedDuration::from_secs(30);
 /// Maximum pod names per line.
 const MAX_NAMES: usize = 5;
 
@@ -48,7 +48,7 @@ impl Plain {
             batch: BTreeMap::new(),
             batch_since: None,
             reported_wait: None,
-            last_heartbeat: None,
+            last_status_at: None,
             steps: None,
         }
     }
@@ -135,12 +135,12 @@ impl Plain {
         }
     }
 
-    fn heartbeat(&mut self, now: Timestamp) {
-        let last = *self.last_heartbeat.get_or_insert(now);
-        if now.duration_since(last) < HEARTBEAT_INTERVAL || self.view.is_finished {
+    fn write_status_if_due(&mut self, now: Timestamp) {
+        let last = *self.last_status_at.get_or_insert(now);
+        if now.duration_since(last) < STATUS_INTERVAL || self.view.is_finished {
             return;
         }
-        self.last_heartbeat = Some(now);
+        self.last_status_at = Some(now);
         self.write_batch(now);
         let mut message = self.view.current_step().map_or(String::new(), |(step, row)| {
             let progress =
@@ -231,7 +231,7 @@ fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
 impl Reporter for Plain {
     fn event(&mut self, at: Timestamp, event: &Event) {
         self.flush_due(at);
-        self.heartbeat(at);
+        self.write_status_if_due(at);
         match event {
             Event::Pod(pod) => self.batch_pod(at, pod),
             Event::Waiting { on } => {
@@ -248,7 +248,7 @@ impl Reporter for Plain {
 
     fn tick(&mut self, now: Timestamp) {
         self.flush_due(now);
-        self.heartbeat(now);
+        self.write_status_if_due(now);
     }
 
     fn finish(&mut self) -> io::Result<()> {
