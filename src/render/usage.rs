@@ -6,7 +6,7 @@ use super::term::text;
 use crate::core::model::resources::ResourceKey;
 use crate::core::usage::{CPU_RATE_WINDOW, PeakSeries, UsageHistory, UsageRisk, short_duration};
 
-/// Chart height in rows of eight levels each.
+/// The chart height. Row 0 is the top row.
 const ROWS: usize = 4;
 const LEVELS_PER_ROW: usize = 8;
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
@@ -56,10 +56,10 @@ fn chart(series: &PeakSeries, key: ResourceKey, new: u64) -> Option<[String; ROW
         _ => scale(value, new, (ROWS - 1) * LEVELS_PER_ROW),
     };
     let new_label = if key.is_limit() { "new limit" } else { "new request" };
-    let row = |row: usize| {
+    let render_row = |row: usize| {
         let floor = (ROWS - 1 - row) * LEVELS_PER_ROW;
-        let cell = |value: &Option<u64>| match value.map(|value| level(value).saturating_sub(floor).min(LEVELS_PER_ROW))
-        {
+        let levels_in_row = |value: u64| level(value).saturating_sub(floor).min(LEVELS_PER_ROW);
+        let cell = |value: &Option<u64>| match value.map(levels_in_row) {
             None if floor == 0 => '?',
             None | Some(0) if row == 0 => '─',
             filled => BLOCKS[filled.unwrap_or(0)],
@@ -74,7 +74,7 @@ fn chart(series: &PeakSeries, key: ResourceKey, new: u64) -> Option<[String; ROW
             .trim_end()
             .to_owned()
     };
-    Some(std::array::from_fn(row))
+    Some(std::array::from_fn(render_row))
 }
 
 #[cfg(test)]

@@ -49,11 +49,12 @@ impl RepositoryConfig {
         exact.or_else(|| self.charts.iter().find(|chart| chart.is_unscoped_entry_for(key)))
     }
 
-    /// The text of the file with this entry added or replaced.
+    /// The text of the file with this entry added or replaced. It also replaces an entry without an environment that
+    /// has the same values file.
     pub(crate) fn with(mut self, chart: ChartEntry) -> String {
-        let is_upgraded =
+        let is_superseded =
             |known: &ChartEntry| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
-        self.charts.retain(|known| known.id() != chart.id() && !is_upgraded(known));
+        self.charts.retain(|known| known.id() != chart.id() && !is_superseded(known));
         self.charts.push(chart);
         self.charts.sort_by(|left, right| left.id().cmp(&right.id()));
         let text = serde_saphyr::to_string(&self).expect("lists and maps of strings always serialize");

@@ -7,7 +7,6 @@ use crate::core::rollout::types::event::PodState;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
-/// The width of the bar.
 const BAR_WIDTH: usize = 20;
 
 impl RunViewModel {
@@ -56,6 +55,7 @@ impl RunViewModel {
         }
         let eligible = self.rows.len() + self.not_started;
         let mut previous_pods = current.and_then(|row| row.desired).unwrap_or(0);
+        // Only steps that add pods count.
         let remaining_steps = self.steps.iter().filter(|row| row.phase == StepPhase::NotStarted).filter(|row| {
             let step_pods = row.share.of(eligible);
             step_pods > std::mem::replace(&mut previous_pods, step_pods)

@@ -30,7 +30,6 @@ pub(crate) struct Summary {
 const MAX_PROBLEM_PODS: usize = 20;
 /// Maximum pods listed otherwise.
 const MAX_HEALTHY_PODS: usize = 12;
-/// The width of the label column.
 const LABEL_WIDTH: usize = 16;
 
 impl Summary {
@@ -45,9 +44,10 @@ impl Summary {
         lines.extend(notes.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
         lines.push(Line::new());
         if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
-            lines.push(field("pods", pods(result)));
+            lines.push(field("pods", pod_counts(result)));
         }
         lines.extend(pod_lines(result));
+        // Only the first line has the label.
         lines.extend(
             ["checks", "", "", ""].into_iter().zip(checks::lines(result.checks)).map(|(name, line)| field(name, line)),
         );
@@ -56,7 +56,7 @@ impl Summary {
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
         let location = format!("{} in namespace {}{context}", result.workload, result.workload.namespace);
         lines.push(field("workload", text::sanitize(&location).into_owned()));
-        lines.push(field("run", self.run(at, result)));
+        lines.push(field("run", self.run_summary(at, result)));
         for command in &result.next {
             lines.push(field(wording::command_label(command), text::sanitize(command).into_owned()));
         }
@@ -74,7 +74,7 @@ impl Summary {
         Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, message)
     }
 
-    fn run(&self, at: Timestamp, result: &RunResult) -> String {
+    fn run_summary(&self, at: Timestamp, result: &RunResult) -> String {
         let mut out = format!("{}, revision {}", result.run, result.revision);
         if let Some((since, started)) = &self.started {
             let _ = write!(out, ", by {}, {}", text::sanitize(&started.operator), text::age_at(*since, at));
@@ -111,7 +111,7 @@ fn preempted_line(result: &RunResult) -> Option<String> {
     Some(wording::preempted_summary(pods))
 }
 
-fn pods(result: &RunResult) -> String {
+fn pod_counts(result: &RunResult) -> String {
     let counts = result.pods.iter().map(|pod| pod.state).collect::<StateCounts>();
     match result.pods.len() {
         0 => "none was changed".to_owned(),

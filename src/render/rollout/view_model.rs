@@ -125,7 +125,7 @@ impl RunViewModel {
                     self.add_selected_pod(at, name);
                 }
             }
-            Event::Pod(pod) => self.pod(at, pod),
+            Event::Pod(pod) => self.apply_pod(at, pod),
             Event::StepAtTarget { step, pods } => self.end_step(*step, StepPhase::AtTarget, *pods),
             Event::AnalysisStarted { evaluators, .. } => self.start_analysis(evaluators),
             Event::Measured { measurement, .. } => self.apply_measurement(measurement),
@@ -135,9 +135,9 @@ impl RunViewModel {
                     row.took = row.began.map(|began| at.duration_since(began));
                 }
             }
-            Event::RollbackStarted { cause, pods } => self.roll_back(cause, *pods),
+            Event::RollbackStarted { cause, pods } => self.start_rollback(cause, *pods),
             Event::Waiting { on } => self.waiting.clone_from(on),
-            Event::Notice { level, message } => self.notice(*level, text::sanitize(message).into_owned()),
+            Event::Notice { level, message } => self.add_notice(*level, text::sanitize(message).into_owned()),
             Event::Result(_) => (self.waiting, self.is_finished) = (None, true),
         }
     }
@@ -179,7 +179,7 @@ impl RunViewModel {
             changes: wording::changes_of(started, "→"),
         });
         for message in wording::ineligible_lines(&started.ineligible) {
-            self.notice(Level::Warning, message);
+            self.add_notice(Level::Warning, message);
         }
     }
 
@@ -202,7 +202,7 @@ impl RunViewModel {
         }
     }
 
-    fn roll_back(&mut self, cause: &Cause, pods: usize) {
+    fn start_rollback(&mut self, cause: &Cause, pods: usize) {
         if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::InProgress) {
             (row.phase, row.done) = (StepPhase::Failed, self.counts.get(PodState::Ready));
         } else if let Some(row) = self.steps.iter_mut().find(|row| row.phase == StepPhase::AtTarget) {
@@ -215,11 +215,12 @@ impl RunViewModel {
     fn add_selected_pod(&mut self, at: Timestamp, name: &str) {
         if !self.by_name.contains_key(name) {
             let (name, message) = (name.into(), String::new());
-            self.pod(at, &PodEvent { name, node: None, step: 0, state: PodState::Chosen, message, restoring: false });
+            let pod = PodEvent { name, node: None, step: 0, state: PodState::Chosen, message, restoring: false };
+            self.apply_pod(at, &pod);
         }
     }
 
-    fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
+    fn apply_pod(&mut self, at: Timestamp, pod: &PodEvent) {
         let priority = StateStyle::of(pod.state, pod.restoring).priority;
         let Some(&index) = self.by_name.get(&pod.name) else {
             let index = self.rows.len();
@@ -243,7 +244,7 @@ impl RunViewModel {
             return;
         };
         let row = &mut self.rows[index];
-        let before = StateStyle::of(row.state, row.restoring).priority;
+        let old_priority = StateStyle::of(row.state, row.restoring).priority;
         if (row.state, row.restoring) != (pod.state, pod.restoring) {
             row.since = at;
         }
@@ -253,9 +254,9 @@ impl RunViewModel {
         if pod.restoring {
             row.measured.clear();
         }
-        if before != priority {
-            self.ranked.remove(&(before, row.slot, index));
-            if before == DisplayPriority::InFlight {
+        if old_priority != priority {
+            self.ranked.remove(&(old_priority, row.slot, index));
+            if old_priority == DisplayPriority::InFlight {
                 self.free_slots.insert(row.slot);
             }
             self.assign_slot(index, priority);
@@ -287,7 +288,7 @@ impl RunViewModel {
         }
     }
 
-    fn notice(&mut self, level: Level, message: String) {
+    fn add_notice(&mut self, level: Level, message: String) {
         if let Some(existing) = self.notices.iter_mut().find(|notice| notice.message == message) {
             existing.times += 1;
             return;

@@ -41,9 +41,8 @@ fn format_changes(
 ) -> Vec<String> {
     let line = |(name, resources): (&String, &Resources)| {
         let baselines = before.iter().filter_map(|baseline| baseline.get(name)).collect::<Vec<_>>();
-        let values =
-            resources.present().map(|(key, value)| change(key, value, &baselines, &format_pair)).collect::<Vec<_>>();
-        format!("{}: {}", text::sanitize(name), values.join(", "))
+        let values = resources.present().map(|(key, value)| format_change(key, value, &baselines, &format_pair));
+        format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
     target.iter().map(line).collect()
 }
@@ -51,7 +50,7 @@ fn format_changes(
 /// Maximum distinct old values listed.
 const MAX_OLD_VALUES: usize = 3;
 
-fn change(
+fn format_change(
     key: ResourceKey,
     value: u64,
     baselines: &[&Resources],
@@ -142,10 +141,10 @@ pub(crate) fn run_and_revision(started: &Started) -> String {
 
 /// Describes only what the rollback was observed to restore.
 fn restored_summary(result: &RunResult) -> String {
-    let restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
-    match (result.pods.is_empty(), restored) {
+    let has_restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
+    match (result.pods.is_empty(), has_restored) {
         (true, _) => "no pod was changed".to_owned(),
-        (false, false) => format!("no pod was left to restore{}", except(result, EXCLUDED)),
+        (false, false) => format!("no pod was left to restore{}", except_suffix(result, EXCLUDED)),
         (false, true) => {
             let old = old_values(result);
             let message = if result.template_restored {
@@ -153,7 +152,7 @@ fn restored_summary(result: &RunResult) -> String {
             } else {
                 "every pod is back at its old values"
             };
-            format!("{message}{old}{}", except(result, &[EXCLUDED, GONE].concat()))
+            format!("{message}{old}{}", except_suffix(result, &[EXCLUDED, GONE].concat()))
         }
     }
 }
@@ -178,7 +177,8 @@ const EXCLUDED: &[(PodState, &str)] =
 /// because other pods took their place.
 const GONE: &[(PodState, &str)] = &[(PodState::Gone, "gone")];
 
-fn except(result: &RunResult, states: &[(PodState, &str)]) -> String {
+/// `, except 2 pods skipped`, or nothing if no pod is in one of `states`.
+fn except_suffix(result: &RunResult, states: &[(PodState, &str)]) -> String {
     let count = |state: PodState| result.pods.iter().filter(|pod| pod.state == state).count();
     let parts = states
         .iter()
@@ -199,7 +199,7 @@ fn validated_summary(result: &RunResult, suffix: &str) -> String {
         return "every step passed, but the resized pods no longer exist".to_owned();
     }
     let verb = if pods == 1 { "has" } else { "have" };
-    let except = except(result, EXCLUDED);
+    let except = except_suffix(result, EXCLUDED);
     format!("{} now {verb} {}{suffix}{except}", text::plural(pods, "pod"), values_in_prose(&result.target))
 }
 
@@ -289,8 +289,8 @@ pub(crate) fn preempted_summary(pods: &[String]) -> String {
 
 /// The suffix for a validated run whose last step did not cover every pod: ` (1 of 4 pods; …)`.
 pub(crate) fn uncovered_suffix(result: &RunResult, steps: &[Share], eligible: usize) -> String {
-    let excluded = describe_uncovered(steps, eligible).filter(|_| result.conclusion.is_validated());
-    excluded.map_or(String::new(), |excluded| format!(" ({excluded})"))
+    let uncovered = describe_uncovered(steps, eligible).filter(|_| result.conclusion.is_validated());
+    uncovered.map_or(String::new(), |uncovered| format!(" ({uncovered})"))
 }
 
 fn stopped(stop: &StopReason) -> String {

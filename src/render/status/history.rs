@@ -18,8 +18,8 @@ use crate::render::term::text;
 
 const COLUMNS: &[Column] = &history_columns(Column::non_empty("WORKLOAD"), Column::new("REASON"));
 
-/// With a WORKLOAD column, REASON fits only in `-o wide`.
-const ALL_COLUMNS: &[Column] = &history_columns(Column::new("WORKLOAD"), Column::wide("REASON"));
+/// The columns for several workloads. With a WORKLOAD column, REASON fits only in `-o wide`.
+const MULTI_WORKLOAD_COLUMNS: &[Column] = &history_columns(Column::new("WORKLOAD"), Column::wide("REASON"));
 
 const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
     [
@@ -46,7 +46,7 @@ pub(crate) fn table(entries: &[HistoryEntry], wide: bool, columns: usize, now: T
 
 /// The runs of several workloads, in the given order.
 pub(crate) fn table_of_all(runs: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
-    let table = Table::new(ALL_COLUMNS, wide);
+    let table = Table::new(MULTI_WORKLOAD_COLUMNS, wide);
     render_rows(table, runs.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
 }
 
@@ -75,6 +75,7 @@ fn render_rows<'a>(
         ]);
     }
     if !wide {
+        // REASON, BY, CHANGE, WORKLOAD.
         table
             .fit(columns, &[(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)]);
     }
@@ -115,7 +116,8 @@ pub(crate) fn detail(
     let duration = text::age(entry.duration(now));
     let ended = entry.first_ended().map(|at| format!("{}, after {duration}", text::time(at)));
     page.field("ended", ended.as_deref().unwrap_or("not yet"));
-    page.fields("updated", entry.summary.first_ended.and(entry.ended).map(text::time).as_slice());
+    let ended_again = entry.ended.filter(|_| entry.summary.first_ended.is_some());
+    page.fields("updated", ended_again.map(text::time).as_slice());
     page.fields("supersedes", started.supersedes.map(|run| format!("run {run}")).as_slice());
     page.field("program", &text::sanitize(&started.version));
     page.field("steps", &started.policy.steps.to_string());
@@ -247,6 +249,7 @@ pub(crate) fn denied_table(record: &Record, wide: bool, columns: usize, now: Tim
         ]);
     }
     if !wide {
+        // CAUSE, BY, CHANGE.
         table.fit(columns, &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)]);
     }
     table.to_string()

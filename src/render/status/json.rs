@@ -94,15 +94,15 @@ fn run_json(status: &Status, run: &Run) -> Value {
 
 fn pod_json(status: &Status, pod: &PodStatus) -> Value {
     let values = status.values.iter().zip(&pod.drift).map(|((container, key), drift)| {
-        let shown = |value: Option<u64>| value.map(|value| key.exact(value));
+        let exact = |value: Option<u64>| value.map(|value| key.exact(value));
         json!({
             "container": container,
             "value": key,
-            "template": shown(drift.template),
-            "policy": shown(drift.policy),
-            "spec": shown(drift.spec),
-            "allocated": shown(drift.allocated),
-            "actual": shown(drift.actual),
+            "template": exact(drift.template),
+            "policy": exact(drift.policy),
+            "spec": exact(drift.spec),
+            "allocated": exact(drift.allocated),
+            "actual": exact(drift.actual),
         })
     });
     let mut out = json!({

@@ -39,7 +39,7 @@ const COLUMNS: &[Column] = &[
     Column::new("NEXT"),
 ];
 
-/// The columns to truncate on a narrow terminal, in order.
+/// The columns to truncate on a narrow terminal, in order: HOLDER, WORKLOAD, NAMESPACE, CONTEXT, STATE.
 const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
     (8, TruncateAt::End),
     (2, TruncateAt::Middle),

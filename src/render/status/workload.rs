@@ -155,7 +155,9 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     page.field("state", &state(view, run));
     page.fields("checks", &checks::lines(status.checks(run)));
     if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
-        if let (true, Some(countdown)) = (status.holder.may_be_alive(), wording::countdown(waiting, view.now)) {
+        if status.holder.may_be_alive()
+            && let Some(countdown) = wording::countdown(waiting, view.now)
+        {
             page.field("waiting", &countdown);
         } else if status.holder.may_be_alive() {
             let age = text::age_at(waiting.since, view.now);
@@ -271,8 +273,8 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
         return;
     }
     let (shown, hidden) = rows(&status.pods, wide);
-    let inline = wide || status.values.len() == 1;
-    if inline {
+    let values_inline = wide || status.values.len() == 1;
+    if values_inline {
         page.line(&match status.values.as_slice() {
             [] => "every pod has the values of the template".to_owned(),
             values => format!("values: {}", values.iter().map(value_name).collect::<Vec<_>>().join(", ")),
@@ -295,7 +297,7 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     if !hidden.is_empty() {
         page.line(&format!("{} {} more: {}; -o wide shows all", text::ELLIPSIS, hidden.len(), hidden_summary(&hidden)));
     }
-    if !inline {
+    if !values_inline {
         page.gap();
         values_table(status, page);
     }
@@ -388,10 +390,10 @@ fn drift_cells(key: ResourceKey, drift: &Drift) -> [String; 5] {
 /// One row per value and distinct combination, with its pod count.
 fn values_table(status: &Status, page: &mut Page) {
     let mut table = Table::new(VALUE_COLUMNS, false);
-    for (at, (container, key)) in status.values.iter().enumerate() {
+    for (index, (container, key)) in status.values.iter().enumerate() {
         let mut counts = BTreeMap::<Drift, usize>::new();
         for pod in status.pods.iter().filter(|pod| pod.state() != Some(PodState::Gone)) {
-            *counts.entry(pod.drift[at]).or_default() += 1;
+            *counts.entry(pod.drift[index]).or_default() += 1;
         }
         for (drift, pods) in counts {
             let [template, policy, spec, allocated, actual] = drift_cells(*key, &drift);
@@ -439,8 +441,8 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
     }
     if !status.new_pod_values.is_empty() {
         let new_pod_values = wording::values(&status.new_pod_values);
-        let waiting = status.record.compacted.persistence.as_ref().is_some_and(Persistence::is_pending);
-        let prefix = match (waiting, status.is_overwritten()) {
+        let is_pending = status.record.compacted.persistence.as_ref().is_some_and(Persistence::is_pending);
+        let prefix = match (is_pending, status.is_overwritten()) {
             (true, _) => "until the next change of the template, new pods",
             (false, true) => "no longer persisted: new pods",
             (false, false) => "not persisted: new pods",

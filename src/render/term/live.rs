@@ -67,8 +67,7 @@ pub(crate) struct Live<V = RunViewModel> {
     size: Size,
     colored: bool,
     view: V,
-    /// The time of the last draw.
-    drawn: Option<Timestamp>,
+    last_draw: Option<Timestamp>,
     /// The width of each line in the last draw.
     widths: Vec<usize>,
     /// An event arrived since the last draw.
@@ -111,7 +110,7 @@ impl Live {
 impl<V: LiveView> Live<V> {
     fn draw_if_due(&mut self, now: Timestamp) {
         let interval = if self.dirty { MIN_DRAW_INTERVAL } else { MAX_DRAW_INTERVAL };
-        if !self.closed && self.drawn.is_none_or(|drawn| now.duration_since(drawn) >= interval) {
+        if !self.closed && self.last_draw.is_none_or(|last| now.duration_since(last) >= interval) {
             self.draw(now);
         }
     }
@@ -136,7 +135,7 @@ impl<V: LiveView> Live<V> {
         let _ = write!(out, "\r{END_UPDATE}");
         self.sink.write(&out);
         self.widths = lines.iter().map(|line| text::width(&strip_str(line).to_string())).collect();
-        self.drawn = Some(now);
+        self.last_draw = Some(now);
         self.dirty = false;
     }
 }
@@ -144,7 +143,7 @@ impl<V: LiveView> Live<V> {
 impl<V> Live<V> {
     /// A live view of any view model.
     pub(crate) fn of(view: V, sink: Sink, size: Size, colored: bool) -> Self {
-        Self { sink, size, colored, view, drawn: None, widths: Vec::new(), dirty: false, closed: false }
+        Self { sink, size, colored, view, last_draw: None, widths: Vec::new(), dirty: false, closed: false }
     }
 
     /// Whether the old block, rewrapped at the new width, exceeds the screen. Its top has then scrolled away and the
@@ -154,7 +153,7 @@ impl<V> Live<V> {
     }
 
     fn clear(&mut self) {
-        if self.drawn.take().is_some() {
+        if self.last_draw.take().is_some() {
             self.sink.write(RESTORE);
         }
         self.closed = true;

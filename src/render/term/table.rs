@@ -74,14 +74,14 @@ impl Table {
         self.rows.push(cells.into_iter().map(safe).collect());
     }
 
-    /// Truncates the given columns, in order, until the table is at most `columns` wide. No cell shrinks below
-    /// `MIN_CELL_WIDTH`, so a very narrow terminal wraps instead.
-    pub(crate) fn fit(&mut self, columns: usize, truncations: &[(usize, TruncateAt)]) {
+    /// Truncates the columns at the given indexes, in order, until the table fits in `line_width`. No cell shrinks
+    /// below `MIN_CELL_WIDTH`, so a very narrow terminal wraps instead.
+    pub(crate) fn fit(&mut self, line_width: usize, truncations: &[(usize, TruncateAt)]) {
         for (index, truncate_at) in truncations {
             let visible = self.visible().collect::<Vec<_>>();
             let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
             let gaps = usize::from(GAP) * widths.len().saturating_sub(1);
-            let excess = (widths.iter().sum::<usize>() + gaps).saturating_sub(columns);
+            let excess = (widths.iter().sum::<usize>() + gaps).saturating_sub(line_width);
             let Some(position) = visible.iter().position(|at| at == index).filter(|_| excess > 0) else { continue };
             let min_width = MIN_CELL_WIDTH.max(text::width(self.columns[*index].header));
             let max_width = widths[position].saturating_sub(excess).max(min_width);
@@ -106,11 +106,13 @@ impl Table {
     }
 
     fn visible(&self) -> impl Iterator<Item = usize> + '_ {
-        let filled = |index: usize| self.rows.iter().any(|row| !row[index].chars().all(|c| matches!(c, '-' | ',')));
+        // A cell with several values has a placeholder for each: `-,-`.
+        let is_placeholder = |cell: &str| cell.chars().all(|c| matches!(c, '-' | ','));
+        let has_value = move |index: usize| self.rows.iter().any(|row| !is_placeholder(&row[index]));
         (0..self.columns.len()).filter(move |index| match self.columns[*index].visibility {
             ColumnVisibility::Always => true,
             ColumnVisibility::Wide => self.wide,
-            ColumnVisibility::NonEmpty => filled(*index),
+            ColumnVisibility::NonEmpty => has_value(*index),
         })
     }
 }

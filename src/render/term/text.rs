@@ -85,8 +85,8 @@ pub(crate) fn truncate_middle(text: &str, columns: usize) -> Cow<'_, str> {
     if columns < 3 {
         return truncate(text, columns);
     }
-    let first = (columns - 1) / 2;
-    Cow::Owned(format!("{}{ELLIPSIS}{}", head(text, first), tail(text, columns - 1 - first)))
+    let head_width = (columns - 1) / 2;
+    Cow::Owned(format!("{}{ELLIPSIS}{}", head(text, head_width), tail(text, columns - 1 - head_width)))
 }
 
 /// Word-wraps `text` into at most `max_lines` lines of `columns`, truncating the last.
@@ -123,7 +123,7 @@ const MAX_VALUE_COLUMN: usize = 16;
 /// Word-wraps one line, which may be colored, with a hanging indent at its value. Commands and long words are never
 /// broken, since a terminal's own wrapping keeps them copyable.
 pub(crate) fn wrap_hanging(line: &str, columns: usize) -> String {
-    let indent = indent(line);
+    let indent = value_column(line);
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
     for word in words(line) {
         let word_width = visible_width(word);
@@ -146,7 +146,7 @@ pub(crate) fn wrap_hanging_lines(text: &str, columns: usize) -> String {
 }
 
 /// The column at which the line's value starts, after any label and symbol.
-fn indent(line: &str) -> usize {
+fn value_column(line: &str) -> usize {
     const WARNING: &str = "Warning: ";
     let plain = uncolored_parts(line).collect::<String>();
     // A warning quotes text from the cluster, which must not start a line of its own.
@@ -280,8 +280,8 @@ pub(crate) fn log_line(at: Timestamp, keyword: &str, message: &str) -> String {
 pub(crate) fn shell_quote(word: &str) -> String {
     let quote = |text| shlex::try_quote(text).unwrap_or_default();
     // shlex would quote every `--flag=value`.
-    let is_plain = !word.is_empty() && word.split('=').all(|part| part.is_empty() || quote(part) == part);
-    if is_plain { word.to_owned() } else { quote(word).into_owned() }
+    let is_safe = !word.is_empty() && word.split('=').all(|part| part.is_empty() || quote(part) == part);
+    if is_safe { word.to_owned() } else { quote(word).into_owned() }
 }
 
 /// Adds `--context` to the kubectl commands that `text` suggests, so that they do not act on the current context when

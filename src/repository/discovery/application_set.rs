@@ -57,6 +57,7 @@ fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
     if let Some(merge) = generator.get("merge") {
         return merged(files, merge);
     }
+    // A git or list generator. The fields of the other kind are null and yield nothing.
     let git = &generator["git"];
     let directories = files.texts().filter(|_| git["directories"].is_array()).flat_map(|(file, _)| ancestors(file));
     let directories = matching(&git["directories"], directories.collect::<BTreeSet<_>>().into_iter());
@@ -89,8 +90,8 @@ fn merged(files: &Files, merge: &Value) -> Vec<Parameters> {
             result.extend(shared.iter().map(|entry| base.clone().into_iter().chain(entry.clone()).collect()));
             result.push(base);
         } else {
-            let matching = overrides.iter().filter(|entry| keys.iter().all(|key| entry.get(*key) == base.get(*key)));
-            result.push(base.clone().into_iter().chain(matching.flat_map(Parameters::clone)).collect());
+            let applicable = overrides.iter().filter(|entry| keys.iter().all(|key| entry.get(*key) == base.get(*key)));
+            result.push(base.clone().into_iter().chain(applicable.flat_map(Parameters::clone)).collect());
         }
     }
     result

@@ -41,14 +41,14 @@ impl Lookup<'_> {
         };
         if let Some(path) = self.options.path() {
             let file = self.snapshot.files.kustomization(path).unwrap_or_else(|| path.to_owned());
-            let named = self.snapshot.files.under(path).filter(|_| file == path).chain([file.as_str()]);
-            let named = named.collect::<Vec<_>>();
-            let reads = |build: &Build| {
+            let named_files = self.snapshot.files.under(path).filter(|_| file == path).chain([file.as_str()]);
+            let named_files = named_files.collect::<Vec<_>>();
+            let reads_named = |build: &Build| {
                 let inputs = self.catalog.inputs(build);
-                named.iter().any(|file| inputs.files.contains(*file))
+                named_files.iter().any(|file| inputs.files.contains(*file))
             };
-            sources.retain(|source| source.resolved.builds().any(reads));
-            failures.retain(|failure| failure.builds.iter().any(reads));
+            sources.retain(|source| source.resolved.builds().any(reads_named));
+            failures.retain(|failure| failure.builds.iter().any(reads_named));
             if sources.is_empty() {
                 let file = path.to_owned();
                 return Err(unrenderable(&failures).unwrap_or(PlacementError::NotRead { workload, file, origin }));
@@ -75,8 +75,8 @@ impl Lookup<'_> {
                 }
             }
         }
-        let is_one_source = candidates.windows(2).all(|pair| pair[0].1.source() == pair[1].1.source());
-        if is_one_source && self.options.path().is_none() {
+        let is_same_source_index = candidates.windows(2).all(|pair| pair[0].1.source() == pair[1].1.source());
+        if is_same_source_index && self.options.path().is_none() {
             keep_closest(&mut candidates, |(resolved, _)| self.owner_distance(resolved));
         }
         let is_identified =
@@ -91,7 +91,8 @@ impl Lookup<'_> {
             failures.extend(
                 reason.map(|reason| RenderFailure::new(&pipeline, Some(&resolved), reason, rendered.is_some())),
             );
-            if rendered.is_some() || is_identified && reason.is_some() && matches!(leaf, Build::Helm(_)) {
+            let is_chart_unavailable = reason.is_some() && matches!(leaf, Build::Helm(_));
+            if rendered.is_some() || is_identified && is_chart_unavailable {
                 sources.push(SelectedSource { pipeline, resolved, rendered, unverified_reason: None });
             }
         }

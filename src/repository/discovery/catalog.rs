@@ -60,7 +60,7 @@ impl Catalog {
         let sources = SourceResolver::new(&files, remotes);
         let (definitions, readers, bases, owners, unrendered) = Default::default();
         let mut catalog = Self { files, renderer, sources, definitions, readers, bases, owners, unrendered };
-        let (mut manifests, mut charts) = (Vec::new(), BTreeSet::new());
+        let (mut owner_manifests, mut app_of_apps_charts) = (Vec::new(), BTreeSet::new());
         for (file, text) in catalog.files.texts().chain(catalog.files.linked_kustomizations()) {
             let declares_owner = text.contains("kustomize.toolkit.fluxcd.io/v")
                 || text.contains("argoproj.io/v")
@@ -73,9 +73,9 @@ impl Catalog {
                     catalog.readers.entry(input.clone()).or_default().push(file.to_owned());
                 }
             } else if let Some(chart) = chart {
-                charts.extend(declares_owner.then(|| chart.to_owned()));
+                app_of_apps_charts.extend(declares_owner.then(|| chart.to_owned()));
             } else {
-                manifests.extend(declares_owner.then(|| file.to_owned()));
+                owner_manifests.extend(declares_owner.then(|| file.to_owned()));
                 // "ontainers" matches both `containers` and `initContainers`.
                 let is_relevant = text.contains("ontainers") || text.contains("HelmRelease");
                 for object in objects(if is_relevant { json_documents(text) } else { Vec::new() }) {
@@ -84,10 +84,11 @@ impl Catalog {
                 }
             }
         }
-        catalog.add_owners(&manifests, &charts);
+        catalog.add_owners(&owner_manifests, &app_of_apps_charts);
         catalog
     }
 
+    /// `manifests` and `charts` are those that declare an owner.
     fn add_owners(&mut self, manifests: &[String], charts: &BTreeSet<String>) {
         for root in manifests.iter().flat_map(|file| self.roots(file)).collect::<BTreeSet<_>>() {
             let build = Build::of_file(&root);
@@ -163,6 +164,7 @@ impl Catalog {
         self.renderer.inputs(&self.files, build)
     }
 
+    /// The kustomizations that read a file, except kustomize Components.
     pub(crate) fn readers(&self, file: &str) -> impl Iterator<Item = &str> + use<'_> {
         let is_component = |file: &&str| self.files.text(file).is_some_and(|text| text.contains("kind: Component"));
         self.readers.get(file).into_iter().flatten().map(String::as_str).filter(move |file| !is_component(file))
@@ -249,6 +251,7 @@ impl Catalog {
 
 /// Whether a prefix, a suffix or a Flux variable can turn the name in a manifest into the rendered name.
 pub(crate) fn may_become(defined: &str, rendered: &str) -> bool {
+    // `web-1` does not become `web-10`.
     let continues_number = |at: usize| rendered[at + defined.len()..].starts_with(|next: char| next.is_ascii_digit());
     defined.contains("${")
         || !defined.is_empty() && rendered.match_indices(defined).any(|(at, _)| !continues_number(at))

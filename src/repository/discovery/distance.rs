@@ -71,7 +71,7 @@ pub(crate) fn workload_distance(rendered: &Value, live: &Value) -> usize {
         + missing.filter(|path| !is_volatile(path) && json::last_key(path) != "apiVersion").count()
 }
 
-/// Keeps the candidates that are not clearly farther from the cluster than the closest one.
+/// Keeps the candidates that are at most twice as far from the cluster as the closest one.
 pub(crate) fn keep_closest<T>(candidates: &mut Vec<T>, distance: impl Fn(&T) -> usize) {
     if candidates.len() < 2 {
         return;

@@ -17,7 +17,7 @@ use crate::repository::render::objects;
 #[derive(Debug)]
 pub(crate) struct SourceResolver {
     /// The Flux source objects in the work tree.
-    objects: Vec<Value>,
+    flux_sources: Vec<Value>,
     /// The repository names of the git remotes.
     remotes: BTreeSet<String>,
     /// Whether a manifest refers to one of the remotes. If so, any other URL is another repository, not a fork or
@@ -40,7 +40,8 @@ impl SourceResolver {
             (line.contains("repoURL:") || line.contains("url:")) && remotes.contains(&repository_name(line))
         };
         let references_own_remote = !remotes.is_empty() && texts().flat_map(str::lines).any(is_own_url);
-        Self { objects: objects(texts().filter(has_source).flat_map(json_documents)), remotes, references_own_remote }
+        let flux_sources = objects(texts().filter(has_source).flat_map(json_documents));
+        Self { flux_sources, remotes, references_own_remote }
     }
 
     /// Whether `url` matches none of the remotes. `false` if the work tree has no remotes.
@@ -48,6 +49,7 @@ impl SourceResolver {
         !url.is_empty() && !self.remotes.is_empty() && !self.remotes.contains(&repository_name(url))
     }
 
+    /// Like `is_other_repository`, but only if `url` cannot be a fork or mirror of this repository.
     fn is_foreign(&self, url: &Value) -> bool {
         self.references_own_remote && self.is_other_repository(string(url))
     }
@@ -68,25 +70,26 @@ impl SourceResolver {
     }
 
     /// The spec of a Flux source, preferring one among the owner's siblings.
-    fn spec<'a>(&'a self, reference: &Value, siblings: &'a [Value]) -> &'a Value {
+    fn flux_source_spec<'a>(&'a self, reference: &Value, siblings: &'a [Value]) -> &'a Value {
         siblings
             .iter()
-            .chain(&self.objects)
+            .chain(&self.flux_sources)
             .find(|object| refers_to(reference, object))
             .map_or(&Value::Null, |object| &object["spec"])
     }
 
     /// A path in a Flux source as a path in the work tree.
-    fn path(&self, reference: &Value, path: &Value, siblings: &[Value]) -> Option<String> {
+    fn work_tree_path(&self, reference: &Value, path: &Value, siblings: &[Value]) -> Option<String> {
         let path = join("", string(path))?;
         if reference["kind"] != "ExternalArtifact" {
-            let is_foreign =
-                reference["kind"] == "GitRepository" && self.is_foreign(&self.spec(reference, siblings)["url"]);
+            let url = &self.flux_source_spec(reference, siblings)["url"];
+            let is_foreign = reference["kind"] == "GitRepository" && self.is_foreign(url);
             return (!is_foreign).then_some(path);
         }
         // An ArtifactGenerator copies `@source/from/**` to `@artifact/to/`.
         let directory = |text: &Value| join("", string(text).split_once('/')?.1.trim_end_matches('*'));
-        let artifacts = siblings.iter().chain(&self.objects).flat_map(|object| items(&object["spec"]["artifacts"]));
+        let artifacts =
+            siblings.iter().chain(&self.flux_sources).flat_map(|object| items(&object["spec"]["artifacts"]));
         let copies = artifacts
             .filter(|artifact| artifact["name"] == reference["name"])
             .flat_map(|artifact| items(&artifact["copy"]));
@@ -146,7 +149,7 @@ impl SourceResolver {
     }
 
     fn kustomization(&self, files: &Files, spec: &Value, siblings: &[Value]) -> Option<Build> {
-        let path = self.path(&spec["sourceRef"], &spec["path"], siblings)?;
+        let path = self.work_tree_path(&spec["sourceRef"], &spec["path"], siblings)?;
         let mut manifests = manifests(files, path, true, spec);
         manifests.namespace = spec["targetNamespace"].as_str().map(str::to_owned);
         let variables = spec["postBuild"]["substitute"].as_object().into_iter().flatten();
@@ -193,15 +196,15 @@ impl SourceResolver {
             name: name.to_owned(),
             version: string(version).to_owned(),
         };
-        let (chart, oci) = (&spec["chart"]["spec"], self.spec(&spec["chartRef"], siblings));
+        let (chart, oci) = (&spec["chart"]["spec"], self.flux_source_spec(&spec["chartRef"], siblings));
         if let Some((repository, name)) = string(&oci["url"]).rsplit_once('/') {
             return remote(repository, name, oci["ref"].get("semver").unwrap_or(&oci["ref"]["tag"]));
         }
         if chart["sourceRef"]["kind"] == "HelmRepository" {
-            let url = self.spec(&chart["sourceRef"], siblings)["url"].as_str();
+            let url = self.flux_source_spec(&chart["sourceRef"], siblings)["url"].as_str();
             return url.map_or(ChartSource::Unknown, |url| remote(url, string(&chart["chart"]), &chart["version"]));
         }
-        let path = self.path(&chart["sourceRef"], &chart["chart"], siblings);
+        let path = self.work_tree_path(&chart["sourceRef"], &chart["chart"], siblings);
         path.filter(|path| chart.is_object() && files.is_chart(path)).map_or(ChartSource::Unknown, ChartSource::Local)
     }
 }

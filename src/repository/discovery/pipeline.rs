@@ -49,6 +49,7 @@ impl Pipeline {
         Self { root, hops: Vec::new() }
     }
 
+    /// This pipeline with one more hop.
     pub(crate) fn then(&self, owner: GitOpsOwner, source: usize) -> Self {
         Self { root: self.root.clone(), hops: self.hops.iter().cloned().chain([Hop { owner, source }]).collect() }
     }
@@ -106,9 +107,9 @@ impl ParentStage {
         let reads = |reader: &Value, object| {
             items(&reader["spec"]["valuesFrom"]).iter().any(|reference| refers_to(reference, object))
         };
-        let is_private =
+        let is_only_for_owner =
             |object| reads(&self.owner, object) && objects.iter().filter(|reader| reads(reader, object)).count() == 1;
-        let literal = objects.iter().filter(|object| !is_owner(object) && !is_private(object)).cloned();
+        let literal = objects.iter().filter(|object| !is_owner(object) && !is_only_for_owner(object)).cloned();
         literal.chain(generated_owners(files, objects).filter(|object| !is_owner(object))).collect()
     }
 }

@@ -34,7 +34,7 @@ impl<'a> InstalledValues<'a> {
         let (stable, all_paths) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
         let required = if stable.is_empty() { &all_paths } else { &stable };
         let overlaps = |values: &Value| required.iter().any(|path| !json::get(values, path).is_null());
-        self.files(required, |values| overlaps(values) && self.matches(values))
+        self.find_files(required, |values| overlaps(values) && self.matches(values))
     }
 
     /// Whether `values` match only because every installed value is volatile, as any environment's file would.
@@ -56,16 +56,17 @@ impl<'a> InstalledValues<'a> {
             let pairs = paths.iter().map(|path| (json::get(values, path), json::get(self.config, path)));
             pairs.filter(|(value, installed)| !value.is_null() && value == installed).count()
         };
-        let mut files = self.files(paths, |values| supplied(values) > 0 && contradictions(values, self.config) == 0);
+        let mut files =
+            self.find_files(paths, |values| supplied(values) > 0 && contradictions(values, self.config) == 0);
         files.sort_by_cached_key(|file| Reverse(self.snapshot.documents(file).iter().map(supplied).sum::<usize>()));
         files
     }
 
     /// The values files with a document that satisfies `is_match`. Only those that mention one of `paths` are parsed.
-    fn files(&self, paths: &[JsonPath], is_match: impl Fn(&Value) -> bool) -> Vec<&'a str> {
+    fn find_files(&self, paths: &[JsonPath], is_match: impl Fn(&Value) -> bool) -> Vec<&'a str> {
         let files = self.snapshot.files;
         let mentions = |text: &str, path: &[Segment]| {
-            path.iter().all(|segment| !matches!(segment, Segment::Key(key) if !text.contains(key.as_str())))
+            path.iter().all(|segment| if let Segment::Key(key) = segment { text.contains(key.as_str()) } else { true })
         };
         let texts = files.texts().filter(|(_, text)| paths.iter().any(|path| mentions(text, path)));
         let candidates = texts.filter(|(file, text)| !is_manifest(text) && !files.is_default_values(file));

@@ -39,6 +39,7 @@ pub(crate) struct SelectedSource {
 }
 
 impl<'a> Lookup<'a> {
+    /// Selects among the pipelines of the live owner or, failing that, among those that need no owner.
     pub(crate) fn select(&self) -> Result<SelectedSource, PlacementError> {
         let owner = self.live.owner();
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
@@ -56,15 +57,16 @@ impl<'a> Lookup<'a> {
             }
             Err(error) => return Err(error),
         };
-        let selected = self.select_among(self.unowned()).map_err(|error| match error {
+        let selected = self.select_among(self.unowned_pipelines()).map_err(|error| match error {
             PlacementError::Absent { .. } => self.split_values().unwrap_or(error),
             error => error,
         })?;
-        if let (Build::Helm(_), Some(rendered), None, false) =
-            (&selected.resolved.leaf, &selected.rendered, &self.live.release, has_explicit_path)
+        if matches!(selected.resolved.leaf, Build::Helm(_))
+            && self.live.release.is_none()
+            && !has_explicit_path
+            && let Some(rendered) = &selected.rendered
         {
-            // Without the installed values, only equal resources suggest that nothing overrides the files of this
-            // chart.
+            // Without the installed values, only equal resources suggest that nothing overrides the chart's files.
             let reason = "the values that the chart was installed with are not readable".to_owned();
             let resources = |workload| {
                 json::containers(workload)
@@ -219,7 +221,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The candidates for a workload without a known Argo CD or Flux owner.
-    fn unowned(&self) -> Vec<Pipeline> {
+    fn unowned_pipelines(&self) -> Vec<Pipeline> {
         if let Some(file) = &self.options.values_file {
             return self.pipelines_reading_values(file);
         }

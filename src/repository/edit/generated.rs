@@ -13,7 +13,7 @@ const HEADER_LINES: usize = 10;
 static VARIABLE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\$(?:\{[^}]*\}|\([^)]*\)|\w+)").expect("the pattern is valid"));
 
-/// The outputs of the repository's scripts, each with the script and its line.
+/// The outputs of the repository's scripts, each with its location, such as `line 3 of Makefile`.
 #[derive(Debug, Default)]
 pub(crate) struct Generators {
     /// Files and directories. `*/NAME` is a file in a computed directory.
@@ -56,9 +56,9 @@ impl Generators {
             Some(format!("`helm template` from chart {chart}"))
         };
         // The name alone is weak evidence, so the file must also be a stream of objects, as a renderer's output is.
-        let computed = || self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
-        let matching = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
-        let script = paths.find_map(|path| self.paths.get(path)).or_else(computed).or_else(matching);
+        let by_name = || self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
+        let by_pattern = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
+        let script = paths.find_map(|path| self.paths.get(path)).or_else(by_name).or_else(by_pattern);
         script.cloned().or_else(hydrated).or_else(chart)
     }
 }
@@ -123,6 +123,7 @@ fn computed_name_pattern(line: &str) -> Option<Regex> {
 /// The files and directories that a command line writes: after `>`, or after an output flag of a generator.
 fn output_paths(line: &str) -> Vec<String> {
     let is_generator = runs_generator(line);
+    // `>>` only appends, so its target is not a generated file.
     let line = line.replace(">>", " append ").replace('>', " > ").replace('=', " ");
     let tokens = line.split_whitespace().map(|token| token.trim_matches(['"', '\'', ';', ')'])).collect::<Vec<_>>();
     let is_output = |token: &str| {

@@ -60,6 +60,7 @@ impl SourceDocument {
     /// Whether this is the manifest of `object`, or a patch that a kustomize `target` may apply to it.
     fn may_define(&self, object: &Value) -> bool {
         let spec = &self.value["spec"];
+        // A full manifest has one of these: a workload, a `HelmRelease` and an Application, respectively.
         let is_patch = ["selector", "interval", "project"].iter().all(|field| spec[field].is_null());
         self.value["kind"] == object["kind"] && (is_patch || may_become(json::name(&self.value), json::name(object)))
     }
@@ -75,20 +76,21 @@ fn documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<S
         let text = lookup.snapshot.yaml(&file);
         if keywords.iter().any(|keyword| text.contains(keyword)) {
             let start = collected.len();
-            collect(&file, &[], &text, &mut collected);
+            collect_documents(&file, &[], &text, &mut collected);
             collected[start..].reverse();
         }
     }
     collected
 }
 
-fn collect(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
+/// Adds the documents of `text`, and those of the inline patches in them.
+fn collect_documents(file: &str, prefix: &[Segment], text: &str, documents: &mut Vec<SourceDocument>) {
     for (index, value) in json_documents(text).into_iter().enumerate() {
         let mut path = [prefix, &[Segment::Document(index)]].concat();
         json::walk(&value, &mut path, &mut |path, node| {
             let is_patch = last_key(path) == "patch" || last_key(&path[..path.len() - 1]) == "patchesStrategicMerge";
             if let Some(text) = node.as_str().filter(|_| is_patch) {
-                collect(file, path, text, documents);
+                collect_documents(file, path, text, documents);
             }
         });
         documents.push(SourceDocument { file: file.to_owned(), path, value });
@@ -232,8 +234,8 @@ pub(crate) fn in_values(
     let mut layers = Layers { lookup, path, shape, locations: Vec::new() };
     if let Some((parent, upstream)) = resolved.parents.split_last() {
         match &parent.build {
-            Build::Helm(root) => layers.app_of_apps(root, &parent.owner, &helm.values),
-            _ => layers.owner_manifests(parent, upstream.last()),
+            Build::Helm(root) => layers.add_app_of_apps(root, &parent.owner, &helm.values),
+            _ => layers.add_owner_manifests(parent, upstream.last()),
         }
     }
     // A HelmRelease's chart files are shared by design; its own values are inline.
@@ -242,8 +244,8 @@ pub(crate) fn in_values(
         let is_named = |file: &str| lookup.options.path() == Some(file);
         for (depth, file) in values_files(lookup, helm).iter().enumerate() {
             if depth == 0 || !resolved.parents.is_empty() || is_named(file) {
-                let is_defaults = depth > 0 || file.ends_with("/values.yaml") && helm.files.is_empty();
-                layers.add_file(file, is_defaults);
+                let is_lower_layer = depth > 0 || file.ends_with("/values.yaml") && helm.files.is_empty();
+                layers.add_file(file, is_lower_layer);
             }
         }
     }
@@ -300,7 +302,9 @@ impl Layers<'_> {
             let inner = if inner.is_string() { Value::Null } else { inner };
             return self.add(file, &[prefix, &[Segment::Document(0)]].concat(), &inner);
         }
-        let preference = match (values.is_null() && prefix.len() > 1, json::get(values, self.path).is_null()) {
+        // The first segment is the document, so a longer prefix is a section within it.
+        let is_new_section = values.is_null() && prefix.len() > 1;
+        let preference = match (is_new_section, json::get(values, self.path).is_null()) {
             (true, _) => Preference::New,
             (false, true) => Preference::Nearby,
             (false, false) => Preference::Existing,
@@ -313,18 +317,18 @@ impl Layers<'_> {
         self.add(&document.file, &[&document.path[..], prefix].concat(), json::get(&document.value, prefix));
     }
 
-    fn add_file(&mut self, file: &str, is_defaults: bool) {
+    fn add_file(&mut self, file: &str, is_lower_layer: bool) {
         let documents = self.lookup.snapshot.documents(file);
         let index = documents.iter().rposition(|values| !json::get(values, self.path).is_null());
         let index = index.or_else(|| documents.iter().rposition(Value::is_object)).unwrap_or_default();
         self.add(file, &[Segment::Document(index)], documents.get(index).unwrap_or(&Value::Null));
-        if let Some(last) = self.locations.last_mut().filter(|_| is_defaults) {
+        if let Some(last) = self.locations.last_mut().filter(|_| is_lower_layer) {
             last.preference = Preference::LastResort;
         }
     }
 
     /// The inline values in the manifests and patches of an Application or `HelmRelease`.
-    fn owner_manifests(&mut self, parent: &ParentStage, upstream: Option<&ParentStage>) {
+    fn add_owner_manifests(&mut self, parent: &ParentStage, upstream: Option<&ParentStage>) {
         let (owner, lookup) = (&parent.owner, self.lookup);
         let has_values_from = owner["spec"]["valuesFrom"].is_array();
         let builds = upstream.into_iter().chain([parent]).map(|stage| &stage.build).collect::<Vec<_>>();
@@ -336,7 +340,7 @@ impl Layers<'_> {
             for prefix in &prefixes {
                 self.locations.extend(in_json_patch(document, &[prefix, self.path].concat(), self.shape));
                 if document.may_define(owner) {
-                    self.parameters(document, &prefix[..prefix.len() - 1]);
+                    self.add_parameters(document, &prefix[..prefix.len() - 1]);
                     self.add_in(document, prefix);
                 }
             }
@@ -363,7 +367,7 @@ impl Layers<'_> {
     }
 
     /// The entries of an Application's `helm.parameters` that set the key.
-    fn parameters(&mut self, document: &SourceDocument, helm: &[Segment]) {
+    fn add_parameters(&mut self, document: &SourceDocument, helm: &[Segment]) {
         let name =
             |key| if self.shape == Shape::Block { format!("{}.{key}", dotted(self.path)) } else { dotted(self.path) };
         for (index, parameter) in items(&json::get(&document.value, helm)["parameters"]).iter().enumerate() {
@@ -377,7 +381,7 @@ impl Layers<'_> {
     }
 
     /// The entry for an Application in the values of the chart that renders it. `inline`: the Application's own values.
-    fn app_of_apps(&mut self, root: &HelmBuild, application: &Value, inline: &Value) {
+    fn add_app_of_apps(&mut self, root: &HelmBuild, application: &Value, inline: &Value) {
         let is_named = |name: &str| may_become(name, json::name(application));
         for file in values_files(self.lookup, root) {
             let mut entries = Vec::new();
@@ -392,6 +396,7 @@ impl Layers<'_> {
             entries.sort_by_key(|(length, depth, ..)| (std::cmp::Reverse(*length), *depth));
             let Some((.., entry, node)) = entries.first() else { continue };
             json::walk(node, &mut entry.clone(), &mut |path, node| {
+                // The chart probably passes this map on, because the Application's inline values have all its keys.
                 let is_passed_on =
                     node.as_object().is_some_and(|fields| fields.keys().all(|key| inline.get(key).is_some()));
                 if path.len() <= entry.len() + 3
