@@ -25,7 +25,7 @@ pub struct Files {
     names: BTreeSet<String>,
     /// The contents of YAML and JSON files.
     texts: BTreeMap<String, String>,
-    /// Symbolic links that stay inside the work tree, and `aliases`, with their final targets.
+    /// The final target of each path in `aliases`, and of each symbolic link that stays inside the work tree.
     links: BTreeMap<String, String>,
     /// The paths that reach a tracked file through a linked directory.
     aliases: BTreeSet<String>,
@@ -81,6 +81,7 @@ impl Files {
         let prefix = child(target, "");
         for file in self.under(target) {
             let alias = child(link, &file[prefix.len()..]);
+            // A link to one of its own ancestors is a cycle.
             let is_followed = |inner: &&str| depth < MAX_LINKED_DIRECTORIES && !file.starts_with(&child(inner, ""));
             if let Some(inner) = self.link(file).filter(is_followed) {
                 self.collect_aliases(&alias, inner, depth + 1, aliases);
@@ -127,8 +128,8 @@ impl Files {
     /// The files below a directory, at any depth. Links to directories below it are not followed.
     pub fn under(&self, directory: &str) -> impl Iterator<Item = &str> + use<'_> {
         let prefix = child(directory, "");
-        let is_real = self.names.range(prefix.clone()..).next().is_some_and(|name| name.starts_with(&prefix));
-        let names = if is_real { &self.names } else { &self.aliases };
+        let is_tracked = self.names.range(prefix.clone()..).next().is_some_and(|name| name.starts_with(&prefix));
+        let names = if is_tracked { &self.names } else { &self.aliases };
         names.range(prefix.clone()..).map(String::as_str).take_while(move |name| name.starts_with(&prefix))
     }
 
@@ -206,10 +207,12 @@ fn extension(name: &str) -> &str {
     name.rsplit('.').next().unwrap_or_default()
 }
 
+/// Whether a file is parsed as YAML, which includes JSON and `.gotmpl` templates.
 pub(crate) fn is_yaml(name: &str) -> bool {
     ["yaml", "yml", "json"].contains(&extension(name)) || is_template(name) || is_kustomization(name)
 }
 
+/// Whether a file is a `.gotmpl` template. For Helm templates, see `Files::is_chart_template`.
 pub(crate) fn is_template(name: &str) -> bool {
     extension(name) == "gotmpl"
 }

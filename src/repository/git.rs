@@ -183,6 +183,7 @@ impl Git {
         if !files.is_empty() {
             command.arg("--").args(files);
         }
+        // Keeps `status` from locking and rewriting the index.
         if subcommand == "status" {
             command.env("GIT_OPTIONAL_LOCKS", "0");
         }

@@ -79,7 +79,7 @@ impl Repository {
         options: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
         check_containers(workload, live, desired, options)?;
-        self.catalog.renderer.trim();
+        self.catalog.renderer.trim_cache();
         let text = self.snapshot().text(FILE);
         let config = RepositoryConfig::read(text.as_deref().unwrap_or_default())
             .map_err(|error| PlacementError::uneditable(error, FILE))?;
@@ -90,39 +90,39 @@ impl Repository {
             owner: live.owner().map(|owner| owner.to_string()),
             ..ChartEntry::default()
         };
-        let known = config.chart(&entry).cloned();
+        let saved = config.chart(&entry).cloned();
         let search = |options: &PlacementOptions| self.search(workload, live, desired, options);
         let search_entry = |chart: &ChartEntry| {
             let (values_file, values_paths) = (Some(chart.values_file.clone()), chart.values_paths.clone());
             search(&PlacementOptions { values_file, values_paths, ..options.clone() })
         };
-        let placement = match (&options.values_file, known.as_ref().filter(|_| options.file.is_none())) {
-            (Some(file), known) => {
+        let placement = match (&options.values_file, saved.as_ref().filter(|_| options.file.is_none())) {
+            (Some(file), saved) => {
                 entry.values_file.clone_from(file);
-                let earlier = known.filter(|known| known.values_file == *file).map(|known| known.values_paths.clone());
+                let earlier = saved.filter(|saved| saved.values_file == *file).map(|saved| saved.values_paths.clone());
                 entry.values_paths = earlier.into_iter().flatten().chain(options.values_paths.clone()).collect();
                 let mut placement = search_entry(&entry)?;
-                if known != Some(&entry) && !placement.changes.is_empty() {
+                if saved != Some(&entry) && !placement.changes.is_empty() {
                     placement.before.extend(text.map(|text| (FILE.to_owned(), text.into_owned())));
                     placement.files.insert(FILE.to_owned(), config.with(entry));
                 }
                 placement
             }
             (None, None) => search(options)?,
-            (None, Some(known)) if known.cluster.is_some() => {
-                search_entry(known).or_else(|error| search(options).map_err(|_| error))?
+            (None, Some(saved)) if saved.cluster.is_some() => {
+                search_entry(saved).or_else(|error| search(options).map_err(|_| error))?
             }
-            // An entry without an environment may be another cluster's, so it never breaks a tie.
-            (None, Some(known)) => match search(options) {
+            // An entry without a cluster may be another cluster's, so it never breaks a tie.
+            (None, Some(saved)) => match search(options) {
                 Err(error @ PlacementError::Ambiguous { .. }) => return Err(error),
                 Ok(placement)
-                    if placement.files.contains_key(&known.values_file)
+                    if placement.files.contains_key(&saved.values_file)
                         || entry.owner.is_some()
                         || live.release.is_some() =>
                 {
                     placement
                 }
-                _ => mark_unverified_if_unscoped(search_entry(known)?, live),
+                _ => mark_unverified_if_unscoped(search_entry(saved)?, live),
             },
         };
         match placement.unverified {

@@ -44,7 +44,7 @@ pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desi
         .collect::<BTreeSet<_>>();
     let singles = declared.iter().take(MAX_SINGLE_PROBES).map(|candidate| BTreeSet::from([candidate.clone()]));
     let mut attempts = [with_conventional, declared.clone()].into_iter().chain(singles);
-    let effective = attempts.find_map(|candidates| {
+    let consumed = attempts.find_map(|candidates| {
         let candidates = candidates.into_iter().collect::<Vec<_>>();
         let build = Build::Helm(with_markers(helm, &values, &candidates));
         let output = lookup.catalog.renderer.render(lookup.snapshot, &build, release);
@@ -55,11 +55,11 @@ pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desi
             let (path, shape) = candidates[index].clone();
             Some((path, if shape == Shape::Block { shape } else { Shape::Quantity(key) }))
         };
-        let effective = desired.present().filter_map(|(key, _)| source(key)).collect::<BTreeSet<_>>();
+        let consumed = desired.present().filter_map(|(key, _)| source(key)).collect::<BTreeSet<_>>();
         // If a render with several candidates put no marker in the container, a subset will not either.
-        (!effective.is_empty() || candidates.len() > 1).then_some(effective)
+        (!consumed.is_empty() || candidates.len() > 1).then_some(consumed)
     });
-    effective.unwrap_or_default().into_iter().collect()
+    consumed.unwrap_or_default().into_iter().collect()
 }
 
 fn marker(index: usize, key: ResourceKey) -> Value {
@@ -96,12 +96,12 @@ fn is_map_or_absent(values: &Value, path: &[Segment]) -> bool {
     (0..path.len()).all(is_traversable) && matches!(json::get(values, path), Value::Object(_) | Value::Null)
 }
 
-fn names_block(key: &str) -> bool {
+fn is_block_name(key: &str) -> bool {
     key.to_lowercase().ends_with("resources")
 }
 
 /// The resource that a key such as `cpuRequests` is named after, represented by its request key.
-fn flat_resource(path: &[Segment]) -> Option<ResourceKey> {
+fn named_resource(path: &[Segment]) -> Option<ResourceKey> {
     let name = dotted(&path[path.len().saturating_sub(2)..]).to_lowercase();
     [("cpu", ResourceKey::RequestsCpu), ("mem", ResourceKey::RequestsMemory)]
         .into_iter()
@@ -118,13 +118,12 @@ fn candidates_in_values(values: &Value) -> BTreeSet<Candidate> {
     let mut candidates = BTreeSet::new();
     json::walk(values, &mut Vec::new(), &mut |path, value| {
         let is_in_block = path.len() > 2 && ["requests", "limits"].contains(&last_key(&path[..path.len() - 1]));
-        if !path.is_empty() && (is_block(value) || names_block(last_key(path))) {
+        if !path.is_empty() && (is_block(value) || is_block_name(last_key(path))) {
             candidates.insert((path.to_vec(), Shape::Block));
-        } else if let Some(key) = flat_resource(path).filter(|_| !is_in_block) {
+        } else if let Some(key) = named_resource(path).filter(|_| !is_in_block) {
             let is_quantity = json::quantity(key, value).is_some();
-            if is_quantity && value.is_string()
-                || mentions_request_or_limit(path) && (is_quantity || value.is_null() || value == "")
-            {
+            let is_unset = value.is_null() || value == "";
+            if is_quantity && value.is_string() || mentions_request_or_limit(path) && (is_quantity || is_unset) {
                 candidates.insert((path.to_vec(), Shape::Quantity(key)));
             }
         }
@@ -136,11 +135,11 @@ fn candidates_in_values(values: &Value) -> BTreeSet<Candidate> {
 fn candidates_in_template(template: &str) -> Vec<Candidate> {
     let candidate = |reference: &str| {
         let path = segments(reference);
-        let is_part = |depth: usize| ["requests", "limits"].contains(&last_key(&path[..=depth]));
-        match (1..path.len()).find(|depth| is_part(*depth)) {
+        let is_section = |depth: usize| ["requests", "limits"].contains(&last_key(&path[..=depth]));
+        match (1..path.len()).find(|depth| is_section(*depth)) {
             Some(depth) => Some((path[..depth].to_vec(), Shape::Block)),
-            None if names_block(last_key(&path)) => Some((path, Shape::Block)),
-            None => flat_resource(&path)
+            None if is_block_name(last_key(&path)) => Some((path, Shape::Block)),
+            None => named_resource(&path)
                 .filter(|_| mentions_request_or_limit(&path))
                 .map(|key| (path, Shape::Quantity(key))),
         }
@@ -173,11 +172,12 @@ pub(crate) fn matching_block(
 ) -> Option<JsonPath> {
     let live = json::container_resources(&lookup.live.workload, container)?;
     let common = format!("{release}-{}", lookup.live.label("helm.sh/chart").unwrap_or_default());
-    let own_tokens = lookup.workload.name.split('-').filter(|token| !common.split('-').any(|common| common == *token));
+    let own_tokens = lookup.workload.name.split('-').filter(|token| !common.split('-').any(|part| part == *token));
     let (own_tokens, mut blocks) = (own_tokens.collect::<Vec<_>>(), Vec::new());
     json::walk(values, &mut Vec::new(), &mut |path, value| {
         let block = json::resources(value);
         let agrees = block.present().all(|(key, value)| [live.get(key), desired.get(key)].contains(&Some(value)));
+        // The suffix matches both `containers` and `initContainers`.
         let is_other_container = path
             .windows(2)
             .any(|pair| last_key(&pair[..1]).ends_with("ontainers") && !["", container].contains(&last_key(pair)));
@@ -192,5 +192,5 @@ pub(crate) fn matching_block(
     let name = &lookup.workload.name;
     prefer(&mut blocks, |path| has_key(path, &|key| name == key || name.ends_with(&format!("-{key}"))));
     prefer(&mut blocks, |path| has_key(path, &|key| key == container));
-    blocks.pop().filter(|_| blocks.is_empty())
+    if blocks.len() == 1 { blocks.pop() } else { None }
 }

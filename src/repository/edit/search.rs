@@ -169,6 +169,7 @@ impl Search<'_> {
             return Ok(());
         }
         let (renderer, mut refusal) = (&self.verifier.lookup.catalog.renderer, self.no_effect(container));
+        // Discard failures from before this search.
         renderer.take_transient_failure();
         for location in self.locations(container) {
             match self.attempt(&location, container) {
@@ -234,6 +235,7 @@ impl Search<'_> {
             candidates.retain(|location| location.file == file);
         }
         candidates.sort_by_key(|location| location.preference);
+        // Drop duplicates. A location that needs setup is exempt from the limit.
         let mut unique = Vec::<EditLocation>::new();
         for location in candidates {
             let is_same =
@@ -253,17 +255,17 @@ impl Search<'_> {
             values = Resources::default();
             values.set(key, remaining.get(key));
         }
-        let mut has_copied_block = location.shape != Shape::Block;
+        let mut can_write_whole_block = location.shape == Shape::Block;
         while !values.is_empty() {
             let edits = self.write(location, &values)?;
             let base = self.verifier.lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
             let (current, shared) = match self.verifier.check(&edits, &edited) {
-                Verdict::Clean(current, shared) => (current, shared),
+                Verdict::Clean { resources, allowed_side_effect } => (resources, allowed_side_effect),
                 Verdict::Broken => return Ok(()),
                 // Some charts replace their default block instead of merging with it.
-                Verdict::SideEffect(field) if !has_copied_block && self.is_in_block(&field, container) => {
-                    (values, has_copied_block) = (self.verifier.goal[container], true);
+                Verdict::SideEffect(field) if can_write_whole_block && self.is_in_block(&field, container) => {
+                    (values, can_write_whole_block) = (self.verifier.goal[container], false);
                     continue;
                 }
                 Verdict::SideEffect(field) => {
@@ -288,7 +290,7 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// Whether a changed field is in the container's own resources.
+    /// Whether the field of a `Verdict::SideEffect` is in the container's own resources.
     fn is_in_block(&self, field: &str, container: &str) -> bool {
         let workload = self.verifier.lookup.workload;
         field.starts_with(&dotted(&self.verifier.blocks[container]))

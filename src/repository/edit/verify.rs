@@ -19,8 +19,7 @@ use crate::repository::render::helm::effective_values;
 pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
     pub selected: &'a SelectedSource,
-    /// The path of each container's resources block in the rendered workload or, for a chart that cannot be rendered, in
-    /// its values.
+    /// The path of each container's resources block in the rendered workload, or in an unrenderable chart's values.
     pub blocks: BTreeMap<String, JsonPath>,
     /// The resources that each container must end up with.
     pub goal: ContainerResources,
@@ -28,10 +27,10 @@ pub(crate) struct Verifier<'a> {
 
 pub(crate) enum Verdict {
     /// The resources of each container after the edit, and any other changed field that `--allow-shared` permits.
-    Clean(ContainerResources, Option<String>),
+    Clean { resources: ContainerResources, allowed_side_effect: Option<String> },
     /// The edit breaks the render, or removes the workload from it.
     Broken,
-    /// Another field changes.
+    /// Another field changes. Holds its description, usually `PATH of KIND NAME`.
     SideEffect(String),
 }
 
@@ -89,7 +88,7 @@ impl Verifier<'_> {
         };
         match first_change(&old.objects, &new.objects, is_expected, rerender) {
             Some(field) if !is_allowed() => Verdict::SideEffect(field),
-            field => Verdict::Clean(self.resources(&new.objects[position]), field),
+            field => Verdict::Clean { resources: self.resources(&new.objects[position]), allowed_side_effect: field },
         }
     }
 
@@ -110,7 +109,7 @@ impl Verifier<'_> {
         })
     }
 
-    /// Another environment that `edits` would change, with the file that it shares.
+    /// The shared file and the label of another environment that `edits` would change.
     pub(crate) fn other_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
         let after = Snapshot { edits, ..self.lookup.snapshot };
         // A build that cannot be rendered is assumed to change with its inputs.
@@ -119,8 +118,8 @@ impl Verifier<'_> {
             Err(reason) => Some(format!("an input of {label}, which cannot be rendered: {reason}")),
         };
         let declared =
-            |owner: &DeclaredOwner| describe(owner.pipeline.label(), self.changes_owner(owner, after, edited));
-        let undeclared = |build: Build| describe(build.label(), self.changes(&build, &build, after, edited));
+            |owner: &DeclaredOwner| describe(owner.pipeline.label(), self.owner_differs(owner, after, edited));
+        let undeclared = |build: Build| describe(build.label(), self.build_differs(&build, &build, after, edited));
         edited.iter().find_map(|file| {
             let other = self.declared_readers(file).into_iter().find_map(declared);
             let other = other.or_else(|| self.undeclared_readers(file).into_iter().find_map(undeclared))?;
@@ -128,6 +127,7 @@ impl Verifier<'_> {
         })
     }
 
+    /// The declared owners of other environments that read `file`.
     fn declared_readers(&self, file: &str) -> Vec<&DeclaredOwner> {
         let ours = &self.selected.pipeline;
         let others =
@@ -136,11 +136,13 @@ impl Verifier<'_> {
         let root = ours.root.label();
         let (upstream, mut others) =
             others.partition::<Vec<_>, _>(|owner| !ours.hops.is_empty() && owner.deploys(&root));
-        others.extend(upstream.iter().filter(|_| upstream.len() > 1));
+        if upstream.len() > 1 {
+            others.extend(upstream);
+        }
         others
     }
 
-    fn changes_owner(
+    fn owner_differs(
         &self,
         owner: &DeclaredOwner,
         after: Snapshot<'_>,
@@ -154,14 +156,20 @@ impl Verifier<'_> {
             return Ok(false);
         }
         match (resolve(self.lookup.snapshot), resolve(after)) {
-            (Ok(old), Ok(new)) => self.changes(&old, &new, after, edited),
+            (Ok(old), Ok(new)) => self.build_differs(&old, &new, after, edited),
             (Ok(_), Err(reason)) | (Err(reason), Ok(_)) => reason.map_or(Ok(true), Err),
             (Err(_), Err(_)) => Ok(false),
         }
     }
 
     /// Whether the output of a build changes. The error is why it cannot be rendered, if it reads an edited file.
-    fn changes(&self, old: &Build, new: &Build, after: Snapshot<'_>, edited: &BTreeSet<&str>) -> Result<bool, String> {
+    fn build_differs(
+        &self,
+        old: &Build,
+        new: &Build,
+        after: Snapshot<'_>,
+        edited: &BTreeSet<&str>,
+    ) -> Result<bool, String> {
         let Lookup { catalog, snapshot: before, .. } = self.lookup;
         if old != new {
             return Ok(true);
@@ -260,7 +268,9 @@ fn first_change(
     };
     let mut unexpected: BTreeSet<_> = changes(new);
     unexpected.retain(|(index, path)| !is_expected(*index, path));
-    unexpected.first()?;
+    if unexpected.is_empty() {
+        return None;
+    }
     let rerender = rerender();
     let random = if rerender.len() == old.len() { changes(&rerender) } else { BTreeSet::new() };
     let (index, path) = unexpected.difference(&random).next()?;

@@ -23,7 +23,7 @@ pub(super) fn approximate(snapshot: Snapshot<'_>, manifests: &Manifests) -> Vec<
         transform(snapshot, component, &mut resources, &mut Vec::new());
     }
     let overlay = kustomization::read(&Value::Object(manifests.overlay.clone()).to_string()).unwrap_or_default();
-    overlay.patches.iter().for_each(|patch| apply(snapshot, "", patch, &mut resources));
+    overlay.patches.iter().for_each(|patch| apply_patch(snapshot, "", patch, &mut resources));
     resources.into_iter().map(|resource| resource.object).collect()
 }
 
@@ -50,7 +50,7 @@ fn transform(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<Resource>, 
     for component in parsed.components.iter().filter_map(entry) {
         transform(snapshot, &component, resources, stack);
     }
-    parsed.patches.iter().for_each(|patch| apply(snapshot, folder(file), patch, resources));
+    parsed.patches.iter().for_each(|patch| apply_patch(snapshot, folder(file), patch, resources));
     for Resource { object, names } in resources {
         names.push(format!("{}{}{}", parsed.prefix, json::name(object), parsed.suffix));
         object["metadata"]["name"] = json!(names.last());
@@ -61,7 +61,7 @@ fn transform(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<Resource>, 
     stack.pop();
 }
 
-fn apply(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, resources: &mut Vec<Resource>) {
+fn apply_patch(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, resources: &mut Vec<Resource>) {
     let documents = match &patch.source {
         PatchSource::Inline(text) => json_documents(text),
         PatchSource::File(path) => join(directory, path).map(|file| snapshot.documents(&file)).unwrap_or_default(),
@@ -78,7 +78,7 @@ fn apply(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, resources:
         };
         resources.retain_mut(|resource| {
             let is_target = match &patch.target {
-                Some(target) => matches(target, resource),
+                Some(target) => selects(target, resource),
                 None => {
                     document["kind"] == resource.object["kind"]
                         && resource.names.iter().any(|name| metadata["name"] == *name)
@@ -92,15 +92,15 @@ fn apply(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, resources:
     }
 }
 
-fn matches(target: &PatchTarget, resource: &Resource) -> bool {
-    let fits = |pattern: &Option<String>, text: &str| {
+fn selects(target: &PatchTarget, resource: &Resource) -> bool {
+    let matches_pattern = |pattern: &Option<String>, text: &str| {
         pattern
             .as_ref()
             .is_none_or(|pattern| Regex::new(&format!("^(?:{pattern})$")).is_ok_and(|regex| regex.is_match(text)))
     };
-    fits(&target.kind, string(&resource.object["kind"]))
-        && resource.names.iter().any(|name| fits(&target.name, name))
-        && fits(&target.namespace, json::namespace(&resource.object).unwrap_or("default"))
+    matches_pattern(&target.kind, string(&resource.object["kind"]))
+        && resource.names.iter().any(|name| matches_pattern(&target.name, name))
+        && matches_pattern(&target.namespace, json::namespace(&resource.object).unwrap_or("default"))
 }
 
 /// Whether a JSON patch operation at this pointer can change requests, limits or Helm values.

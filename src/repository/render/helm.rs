@@ -67,9 +67,9 @@ impl Renderer {
         helm: &HelmBuild,
         release: Option<&Value>,
     ) -> Result<Output, ToolError> {
-        let directory = self.copy(snapshot, &[])?;
+        let directory = self.prepare_scratch(snapshot, &[])?;
         let (mut chart, mut incomplete_reasons) = (directory.path().join("chart"), Vec::new());
-        // A release does not store subcharts.
+        // A release does not store subcharts, so its chart is usable only if it has no dependencies.
         let stored = release.map(|release| &release["chart"]).filter(|chart| chart["templates"].is_array());
         match (&helm.chart, stored.filter(|chart| items(&chart["metadata"]["dependencies"]).is_empty())) {
             (ChartSource::Local(source), _) => self.copy_chart(snapshot, source, &chart, 0, &mut incomplete_reasons)?,
@@ -125,7 +125,7 @@ impl Renderer {
             let target = to.join("charts").join(name);
             let archive = format!("{prefix}charts/{name}");
             let is_vendored = |file: &str| is_name_with_version(file, &archive);
-            if depth >= MAX_DEPTH || !is_relative(name) || files.under(source).any(is_vendored) {
+            if depth >= MAX_DEPTH || !is_safe_path(name) || files.under(source).any(is_vendored) {
                 continue;
             }
             if let ChartSource::Local(directory) = &dependency.source {
@@ -163,8 +163,8 @@ impl Renderer {
             self.tools.helm(&directory, args).ok()?;
             directory.read_dir().ok()?.flatten().map(|entry| entry.path()).find(|path| path.is_file())
         };
-        let pull = || pull().ok_or_else(|| format!("helm could not download chart {name}"));
-        self.downloads.borrow_mut().entry(source.clone()).or_insert_with(pull).clone()
+        let pull_or_reason = || pull().ok_or_else(|| format!("helm could not download chart {name}"));
+        self.downloads.borrow_mut().entry(source.clone()).or_insert_with(pull_or_reason).clone()
     }
 }
 
@@ -181,7 +181,8 @@ fn lowest_version(source: &ChartSource) -> String {
     if first.is_empty() { "0.0.0".to_owned() } else { first.replace(".x", ".0").replace('*', "0") }
 }
 
-fn is_relative(path: &str) -> bool {
+/// Whether a path stays inside the directory that it is joined to.
+fn is_safe_path(path: &str) -> bool {
     Path::new(path).components().all(|component| matches!(component, Component::Normal(_)))
 }
 
@@ -194,7 +195,7 @@ fn unpack(chart: &Value, to: &Path, with_schema: bool) -> io::Result<()> {
         write(&to.join(SCHEMA), &decode(&chart["schema"]))?;
     }
     let files = items(&chart["templates"]).iter().chain(items(&chart["files"]));
-    let mut files = files.filter(|file| is_relative(string(&file["name"])));
+    let mut files = files.filter(|file| is_safe_path(string(&file["name"])));
     files.try_for_each(|file| write(&to.join(string(&file["name"])), &decode(&file["data"])))
 }
 

@@ -113,8 +113,8 @@ impl Renderer {
         self.transient_failure.take()
     }
 
-    /// Drops the cached outputs of trial edits, which would otherwise accumulate over many workloads.
-    pub fn trim(&self) {
+    /// Clears the output cache if it is too large. Outputs of trial edits accumulate over many workloads.
+    pub fn trim_cache(&self) {
         const MAX_CACHED: usize = 128;
         let mut outputs = self.outputs.borrow_mut();
         if outputs.len() > MAX_CACHED {
@@ -137,7 +137,7 @@ impl Renderer {
     fn render_uncached(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> Output {
         match build {
             Build::Manifests(manifests) => {
-                let mut output = self.manifests(snapshot, build, manifests);
+                let mut output = self.render_manifests(snapshot, build, manifests);
                 output.objects.iter_mut().for_each(|object| post_build(object, manifests));
                 if manifests.has_plugin {
                     output.incomplete_reason.get_or_insert_with(|| plugin_reason(&manifests.path));
@@ -151,7 +151,7 @@ impl Renderer {
         }
     }
 
-    fn manifests(&self, snapshot: Snapshot<'_>, build: &Build, manifests: &Manifests) -> Output {
+    fn render_manifests(&self, snapshot: Snapshot<'_>, build: &Build, manifests: &Manifests) -> Output {
         let mut files = manifests.entries.iter().chain(&manifests.components);
         if manifests.overlay.is_empty() && !files.any(|file| is_kustomization(file)) {
             let documents = manifests.entries.iter().flat_map(|file| snapshot.documents(file));
@@ -170,7 +170,7 @@ impl Renderer {
     }
 
     fn kustomize(&self, snapshot: Snapshot<'_>, manifests: &Manifests, files: &[String]) -> Result<String, ToolError> {
-        let directory = self.copy(snapshot, files)?;
+        let directory = self.prepare_scratch(snapshot, files)?;
         let path = |file: &String| format!("../repo/{}", if is_kustomization(file) { folder(file) } else { file });
         let mut wrapper = Value::Object(manifests.overlay.clone());
         wrapper["resources"] = manifests.entries.iter().map(path).collect();
@@ -180,8 +180,8 @@ impl Renderer {
         self.tools.kubectl(directory.path(), &["kustomize", "owner", "--load-restrictor=LoadRestrictionsNone"])
     }
 
-    /// A new scratch directory for one render, with a copy of `files` in `repo/`.
-    fn copy(&self, snapshot: Snapshot<'_>, files: &[String]) -> io::Result<TempDir> {
+    /// Counts a render and creates its scratch directory, with a copy of `files` in `repo/`.
+    fn prepare_scratch(&self, snapshot: Snapshot<'_>, files: &[String]) -> io::Result<TempDir> {
         self.runs.set(self.runs.get() + 1);
         let directory = tempfile::tempdir_in(self.scratch.path())?;
         for file in files {
@@ -199,7 +199,7 @@ fn copy(snapshot: Snapshot<'_>, file: &str, to: &Path) -> io::Result<()> {
         return write(to, text.as_bytes());
     }
     if files.has(file) {
-        return files.link(file).map_or_else(|| write(to, &files.contents(file)?), |_| Ok(()));
+        return if files.link(file).is_some() { Ok(()) } else { write(to, &files.contents(file)?) };
     }
     // Links in a linked directory are skipped: they could form a cycle.
     let mut below = files.under(file).filter(|inner| files.link(inner).is_none());

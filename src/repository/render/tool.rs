@@ -70,7 +70,7 @@ impl Tools {
 
     pub fn helm(&self, directory: &Path, args: &[&str]) -> Result<String, ToolError> {
         let mut command = Command::new(&self.helm);
-        // Plugins can act as downloaders.
+        // Disable plugins, which Helm could otherwise run as downloaders.
         command.env("HELM_PLUGINS", directory.join("no-plugins"));
         self.run("helm", command, directory, args)
     }
@@ -87,11 +87,11 @@ impl Tools {
             return Err(ToolError::Stopped(invocation));
         }
         // Unlike pipes, files need no reader thread and are not held open by an orphaned `git fetch`.
-        let mut streams = [tempfile::tempfile_in(directory)?, tempfile::tempfile_in(directory)?];
+        let (stdout, stderr) = (tempfile::tempfile_in(directory)?, tempfile::tempfile_in(directory)?);
         command.args(args).current_dir(directory).stdin(Stdio::null()).env("GIT_TERMINAL_PROMPT", "0");
         // Rendering needs no cluster.
         command.env("KUBECONFIG", directory.join("no-kubeconfig"));
-        let spawned = command.stdout(streams[0].try_clone()?).stderr(streams[1].try_clone()?).spawn();
+        let spawned = command.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?).spawn();
         let mut child = spawned.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => ToolError::Missing(name),
             _ => error.into(),
@@ -108,7 +108,8 @@ impl Tools {
             }
             std::thread::sleep(POLL_INTERVAL);
         };
-        let (stream, mut bytes) = (&mut streams[usize::from(!status.success())], Vec::new());
+        let mut stream = if status.success() { stdout } else { stderr };
+        let mut bytes = Vec::new();
         stream.rewind()?;
         stream.read_to_end(&mut bytes)?;
         let text = String::from_utf8_lossy(&bytes).into_owned();

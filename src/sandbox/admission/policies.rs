@@ -14,7 +14,7 @@ use crate::sandbox::apiserver::registry::{Kind, PODS};
 use crate::sandbox::object::{controller_of, items_of, name_of, namespace_of, remove_field, str_of};
 
 /// Delay until a policy or binding change takes effect: the median on a real server.
-const DELAY: Duration = Duration::from_millis(700);
+const PROPAGATION_DELAY: Duration = Duration::from_millis(700);
 
 const POLICY: &str = "MutatingAdmissionPolicy";
 const REVISION: &str = "kapr.dev/revision";
@@ -45,12 +45,13 @@ impl Policies {
     /// The policies in effect for this request.
     fn in_effect(&self, request: &Request<'_>) -> Vec<Arc<Value>> {
         let current_object = |kind: &str, name: &str| {
-            let mut propagated = self.changes.iter().filter(|change| change.at + DELAY <= Instant::now());
+            let mut propagated = self.changes.iter().filter(|change| change.at + PROPAGATION_DELAY <= Instant::now());
             propagated.rfind(|change| change.kind == kind && change.name == name)?.object.clone()
         };
-        let names: BTreeSet<&String> =
+        let binding_names: BTreeSet<&String> =
             self.changes.iter().filter(|change| change.kind != POLICY).map(|change| &change.name).collect();
-        let bindings = names.into_iter().filter_map(|name| current_object("MutatingAdmissionPolicyBinding", name));
+        let bindings =
+            binding_names.into_iter().filter_map(|name| current_object("MutatingAdmissionPolicyBinding", name));
         let bound = bindings.filter(|binding| {
             let labels = &binding["spec"]["matchResources"]["namespaceSelector"]["matchLabels"];
             labels["kubernetes.io/metadata.name"].as_str().is_none_or(|name| name == request.namespace)
@@ -82,7 +83,7 @@ impl Request<'_> {
 }
 
 /// A policy's variables.
-struct Rule {
+struct Variables {
     /// The target `resources`, by container name.
     want: Map<String, Value>,
     /// The `resources` values that the policy may replace, by container name.
@@ -92,7 +93,7 @@ struct Rule {
     revision: String,
 }
 
-impl Rule {
+impl Variables {
     fn of(policy: &Value) -> Option<Self> {
         let variables = policy["spec"]["variables"].as_array()?;
         let variable = |name: &str| {
@@ -134,8 +135,8 @@ pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, n
             "not-opted-out" => [&*new, old].into_iter().all(|object| !opted_out(object)),
             _ => false,
         });
-        if let Some(rule) = Rule::of(&policy).filter(|_| is_match) {
-            change_template(&rule, old, new);
+        if let Some(variables) = Variables::of(&policy).filter(|_| is_match) {
+            change_template(&variables, old, new);
         }
     }
 }
@@ -151,17 +152,17 @@ pub(crate) fn on_new_pod(policies: &Policies, pod: &mut Value) {
             "not-opted-out" => !opted_out(pod),
             _ => false,
         });
-        let Some(rule) = Rule::of(&policy).filter(|_| is_match) else { continue };
+        let Some(variables) = Variables::of(&policy).filter(|_| is_match) else { continue };
         let mut changed = false;
         for list in CONTAINER_FIELDS {
             let containers = pod["spec"][list].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default();
-            for at in rule.replaceable(containers) {
-                containers[at]["resources"] = rule.want[name(&containers[at])].clone();
+            for at in variables.replaceable(containers) {
+                containers[at]["resources"] = variables.want[name(&containers[at])].clone();
                 changed = true;
             }
         }
         if changed {
-            pod["metadata"]["annotations"][REVISION] = rule.revision.clone().into();
+            pod["metadata"]["annotations"][REVISION] = variables.revision.clone().into();
         }
     }
 }
@@ -181,21 +182,23 @@ fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
     expression.split('\'').skip(1).step_by(2)
 }
 
-fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
+/// Replaces the template's replaceable `resources` with the target values. An update that only re-applies stale
+/// `resources` keeps the live ones instead, so that no pod is replaced.
+fn change_template(variables: &Variables, old: &Value, new: &mut Value) {
     let template = |object: &Value| object["spec"]["template"].clone();
     let (before, mut after) = (template(old), template(new));
     let lists = CONTAINER_FIELDS.map(|list| (list, items_of(&after["spec"][list]).to_vec()));
     let stale = lists.iter().all(|(list, containers)| {
         let live = items_of(&before["spec"][*list]);
-        is_stale(rule, live, containers)
+        is_stale(variables, live, containers)
     });
     let is_stale_resync = stale && without_containers(&before) == without_containers(&after);
     let has_container = |expected: &str| {
         lists.iter().any(|(_, containers)| {
-            let replaceable = rule.replaceable(containers);
+            let replaceable = variables.replaceable(containers);
             let is_match = |(at, container): (usize, &Value)| {
                 name(container) == expected
-                    && (replaceable.contains(&at) || resources_of(container) == rule.want[expected])
+                    && (replaceable.contains(&at) || resources_of(container) == variables.want[expected])
             };
             containers.iter().enumerate().any(is_match)
         })
@@ -203,12 +206,12 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
     let revision_annotation = if is_stale_resync {
         before["metadata"]["annotations"][REVISION].as_str().map(str::to_owned)
     } else {
-        rule.want.keys().all(|name| has_container(name)).then(|| rule.revision.clone())
+        variables.want.keys().all(|name| has_container(name)).then(|| variables.revision.clone())
     };
     for (list, containers) in &lists {
-        for at in rule.replaceable(containers) {
+        for at in variables.replaceable(containers) {
             let live = || resources_of(&before["spec"][*list][at]);
-            let resources = if is_stale_resync { live() } else { rule.want[name(&containers[at])].clone() };
+            let resources = if is_stale_resync { live() } else { variables.want[name(&containers[at])].clone() };
             after["spec"][*list][at]["resources"] = resources;
         }
     }
@@ -218,8 +221,8 @@ fn change_template(rule: &Rule, old: &Value, new: &mut Value) {
 }
 
 /// Whether the only differences are stale `resources` that would overwrite persisted ones.
-fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
-    let replaceable = rule.replaceable(containers);
+fn is_stale(variables: &Variables, live: &[Value], containers: &[Value]) -> bool {
+    let replaceable = variables.replaceable(containers);
     let without_resources = |container: &Value| {
         let mut container = container.clone();
         remove_field(&mut container, "resources");
@@ -227,8 +230,8 @@ fn is_stale(rule: &Rule, live: &[Value], containers: &[Value]) -> bool {
     };
     live.len() == containers.len()
         && containers.iter().zip(live).enumerate().all(|(at, (container, live))| {
-            let persisted =
-                || replaceable.contains(&at) && items_of(&rule.kept[name(container)]).contains(&resources_of(live));
+            let is_kept = || items_of(&variables.kept[name(container)]).contains(&resources_of(live));
+            let persisted = || replaceable.contains(&at) && is_kept();
             without_resources(container) == without_resources(live)
                 && (resources_of(container) == resources_of(live) || persisted())
         })
@@ -265,39 +268,39 @@ fn parse_literal(text: &str) -> Option<Value> {
 
 fn parse_value(rest: &mut &str) -> Option<Value> {
     *rest = rest.trim_start();
-    if take(rest, "dyn(") {
+    if consume(rest, "dyn(") {
         let value = parse_value(rest)?;
-        return take(rest, ")").then_some(value);
+        return consume(rest, ")").then_some(value);
     }
-    if take(rest, "'") {
+    if consume(rest, "'") {
         let (text, after) = rest.split_once('\'')?;
         *rest = after;
         return Some(text.into());
     }
-    if take(rest, "[") {
+    if consume(rest, "[") {
         let mut list = Vec::new();
-        while !take(rest, "]") {
+        while !consume(rest, "]") {
             list.push(parse_value(rest)?);
-            take(rest, ",");
+            consume(rest, ",");
         }
         return Some(list.into());
     }
     let mut map = Map::new();
-    if !take(rest, "{") {
+    if !consume(rest, "{") {
         return None;
     }
-    while !take(rest, "}") {
+    while !consume(rest, "}") {
         let key = parse_value(rest)?;
-        if !take(rest, ":") {
+        if !consume(rest, ":") {
             return None;
         }
         map.insert(key.as_str()?.to_owned(), parse_value(rest)?);
-        take(rest, ",");
+        consume(rest, ",");
     }
     Some(map.into())
 }
 
-fn take(rest: &mut &str, token: &str) -> bool {
+fn consume(rest: &mut &str, token: &str) -> bool {
     let remainder = rest.trim_start().strip_prefix(token);
     if let Some(after) = remainder {
         *rest = after;

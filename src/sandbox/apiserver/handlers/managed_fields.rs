@@ -48,23 +48,23 @@ fn list_merge_key(field: &str) -> Option<(&'static str, bool)> {
 /// The fields that one manager owns.
 struct Entry {
     /// The `managedFields` entry, without `fieldsV1`.
-    head: Value,
+    header: Value,
     fields: Fields,
 }
 
 impl Entry {
-    fn is_of(&self, writer: &FieldManagerWrite) -> bool {
-        self.head["manager"] == writer.manager.as_str()
-            && self.head["operation"] == writer.operation
-            && self.head["subresource"].as_str() == writer.subresource.as_deref()
+    fn belongs_to(&self, writer: &FieldManagerWrite) -> bool {
+        self.header["manager"] == writer.manager.as_str()
+            && self.header["operation"] == writer.operation
+            && self.header["subresource"].as_str() == writer.subresource.as_deref()
     }
 
     /// The manager as a conflict message names it.
     fn display(&self) -> String {
-        let manager = &self.head["manager"];
-        let sub = self.head["subresource"].as_str().map_or(String::new(), |sub| format!(" with subresource {sub:?}"));
-        let version = str_of(&self.head["apiVersion"]);
-        let using = if self.head["operation"] == "Update" { format!(" using {version}") } else { String::new() };
+        let manager = &self.header["manager"];
+        let sub = self.header["subresource"].as_str().map_or(String::new(), |sub| format!(" with subresource {sub:?}"));
+        let version = str_of(&self.header["apiVersion"]);
+        let using = if self.header["operation"] == "Update" { format!(" using {version}") } else { String::new() };
         format!("{manager}{sub}{using}")
     }
 }
@@ -82,7 +82,7 @@ pub(crate) fn apply(
     let mut entries = read_entries(live);
     let is_changed = |path: &Path| value_at(live, path) != value_at(&applied, path);
     let mut conflicts: Vec<(Path, String)> = Vec::new();
-    for entry in entries.iter_mut().filter(|e| !e.is_of(writer)) {
+    for entry in entries.iter_mut().filter(|e| !e.belongs_to(writer)) {
         let contested: Fields = entry.fields.intersection(&sent).filter(|p| is_changed(p)).cloned().collect();
         if !force {
             conflicts.extend(contested.iter().map(|path| (path.clone(), entry.display())));
@@ -94,7 +94,7 @@ pub(crate) fn apply(
     }
     let mut merged = live.clone();
     merge(&mut merged, &applied, "");
-    let owned = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
+    let owned = entries.iter().position(|e| e.belongs_to(writer)).map(|at| entries.remove(at).fields);
     let others: Fields = entries.iter().flat_map(|e| e.fields.iter().cloned()).collect();
     let omitted: Vec<&Path> = owned.iter().flatten().filter(|p| !sent.contains(*p) && !others.contains(*p)).collect();
     // Remove whole items first: an item cannot be found once its key field is gone.
@@ -104,7 +104,7 @@ pub(crate) fn apply(
     if owned.as_ref() == Some(&sent) && without_managed_fields(&merged) == without_managed_fields(live) {
         return Ok(live.clone());
     }
-    entries.push(Entry { head: writer.entry(), fields: sent });
+    entries.push(Entry { header: writer.entry(), fields: sent });
     write_entries(&mut merged, entries);
     Ok(merged)
 }
@@ -117,16 +117,15 @@ pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, writer: &Field
     let present = fields_of(&after);
     let changed: Fields =
         present.iter().filter(|path| value_at(&before, path) != value_at(&after, path)).cloned().collect();
+    let is_removed = |path: &Path| value_at(&before, path).is_some() && !present.contains(path);
     let mut entries = old.map(read_entries).unwrap_or_default();
     for entry in &mut entries {
-        entry
-            .fields
-            .retain(|path| !changed.contains(path) && (value_at(&before, path).is_none() || present.contains(path)));
+        entry.fields.retain(|path| !changed.contains(path) && !is_removed(path));
     }
     if !changed.is_empty() {
-        let owned = entries.iter().position(|e| e.is_of(writer)).map(|at| entries.remove(at).fields);
+        let owned = entries.iter().position(|e| e.belongs_to(writer)).map(|at| entries.remove(at).fields);
         let fields = owned.into_iter().flatten().chain(changed).collect();
-        entries.push(Entry { head: writer.entry(), fields });
+        entries.push(Entry { header: writer.entry(), fields });
     }
     write_entries(new, entries);
 }
@@ -221,9 +220,10 @@ fn remove(object: &mut Value, path: &[String]) {
         Value::Array(items) => {
             let Some(at) = item_position(items, step) else { return };
             let key: Map<String, Value> = serde_json::from_str(&step[2..]).unwrap_or_default();
+            let is_key_field = rest.len() == 1 && key.keys().any(|name| rest[0] == format!("f:{name}"));
             if rest.is_empty() {
                 items.remove(at);
-            } else if !(rest.len() == 1 && key.keys().any(|k| rest[0] == format!("f:{k}"))) {
+            } else if !is_key_field {
                 remove(&mut items[at], rest);
             }
         }
@@ -306,11 +306,11 @@ fn without_managed_fields(object: &Value) -> Value {
 
 fn read_entries(object: &Value) -> Vec<Entry> {
     let entry = |value: &Value| {
-        let mut head = value.clone();
-        let tree = head.as_object_mut().and_then(|h| h.remove("fieldsV1")).unwrap_or_default();
+        let mut header = value.clone();
+        let tree = header.as_object_mut().and_then(|h| h.remove("fieldsV1")).unwrap_or_default();
         let mut fields = Fields::new();
         flatten(&tree, &mut Vec::new(), &mut fields);
-        Entry { head, fields }
+        Entry { header, fields }
     };
     items_of(&object["metadata"]["managedFields"]).iter().map(entry).collect()
 }
@@ -332,18 +332,18 @@ fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
 /// Writes `managedFields` in the server's order.
 fn write_entries(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|entry| !entry.fields.is_empty());
-    let text = |entry: &Entry, field: &str| str_of(&entry.head[field]).to_owned();
+    let text = |entry: &Entry, field: &str| str_of(&entry.header[field]).to_owned();
     entries.sort_by_key(|e| ["operation", "time", "manager", "subresource"].map(|field| text(e, field)));
     let list: Vec<Value> = entries
         .into_iter()
-        .map(|Entry { mut head, fields }| {
+        .map(|Entry { mut header, fields }| {
             let mut tree = json!({});
             for path in fields {
                 // Paths are sorted, so a parent comes before its children and overwrites none of them.
                 *path.into_iter().fold(&mut tree, |node, step| &mut node[step]) = json!({});
             }
-            head["fieldsV1"] = tree;
-            head
+            header["fieldsV1"] = tree;
+            header
         })
         .collect();
     object["metadata"]["managedFields"] = list.into();

@@ -33,7 +33,7 @@ pub(crate) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<V
         "application/merge-patch+json" => {
             json_patch::merge(&mut result, &serde_json::from_slice(body).map_err(invalid)?);
         }
-        "application/json-patch+json" => json_patch(&mut result, serde_json::from_slice(body).map_err(invalid)?)?,
+        "application/json-patch+json" => apply_json_patch(&mut result, serde_json::from_slice(body).map_err(invalid)?)?,
         _ => {
             let rejected = StatusError::new(415, "UnsupportedMediaType", "415: Unsupported Media Type");
             return Err(StatusError { details: serde_json::json!({}), ..rejected });
@@ -153,8 +153,8 @@ fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], before: &[Va
     list.extend(others);
 }
 
-/// Applies an RFC 6902 patch atomically.
-fn json_patch(object: &mut Value, operations: Vec<Value>) -> Result<(), StatusError> {
+/// Applies an RFC 6902 patch. After an error, `object` is partly patched and must be discarded.
+fn apply_json_patch(object: &mut Value, operations: Vec<Value>) -> Result<(), StatusError> {
     for operation in operations {
         let done = match serde_json::from_value(operation) {
             // Unlike the RFC, the API server lets a test for null pass on a missing path. Acquiring a free lease
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn strategic_merge_deletes_and_orders() {
+    fn strategic_merge_deletes_items_and_ignores_element_order() {
         let patch = json!({"spec": {"$setElementOrder/containers": [{"name": "b"}],
             "containers": [{"name": "a", "$patch": "delete"}]}});
         let result = patched("strategic-merge-patch+json", &patch).expect("the patch applies");

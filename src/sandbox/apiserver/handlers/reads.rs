@@ -29,7 +29,7 @@ pub(crate) struct WatchStart {
     pub timeout: Option<u64>,
     pub bookmarks: bool,
     /// Whether to send a bookmark that marks the end of the initial events.
-    pub initial_end: bool,
+    pub mark_initial_events_end: bool,
 }
 
 /// The namespace and selectors of a list or watch.
@@ -133,6 +133,6 @@ pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Sta
         filter,
         timeout: req.param("timeoutSeconds").and_then(|t| t.parse().ok()),
         bookmarks: req.flag("allowWatchBookmarks"),
-        initial_end: send_initial_events,
+        mark_initial_events_end: send_initial_events,
     }))
 }

@@ -24,6 +24,7 @@ struct Watch {
     shared: Arc<Shared>,
     kind: &'static Kind,
     format: ResponseFormat,
+    /// Advances as events are sent: `version` is the position in the storage log.
     start: WatchStart,
     versions: tokio::sync::watch::Receiver<u64>,
     deadline: Instant,
@@ -83,7 +84,7 @@ impl Watch {
         for object in std::mem::take(&mut self.start.initial_objects) {
             self.write_event(&mut chunk, "ADDED", &object);
         }
-        if std::mem::take(&mut self.start.initial_end) {
+        if std::mem::take(&mut self.start.mark_initial_events_end) {
             chunk.extend(self.bookmark_line(true));
         }
         let (id, version) = (self.kind.id, self.start.version);
@@ -121,9 +122,9 @@ impl Watch {
         chunk.extend_from_slice(b"}\n");
     }
 
-    fn bookmark_line(&self, initial: bool) -> Vec<u8> {
+    fn bookmark_line(&self, ends_initial_events: bool) -> Vec<u8> {
         let mut metadata = json!({"resourceVersion": self.start.version.to_string(), "creationTimestamp": null});
-        if initial {
+        if ends_initial_events {
             metadata["annotations"] = json!({"k8s.io/initial-events-end": "true"});
         }
         let object = json!({"kind": self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": metadata});

@@ -157,13 +157,13 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
     let dry_run = req.dry_run("PatchOptions")?;
     let kind = req.target.kind;
     let key = req.target.key();
-    let applying = req.is_apply();
-    if applying && req.param("fieldManager").is_none() {
+    let is_apply = req.is_apply();
+    if is_apply && req.param("fieldManager").is_none() {
         let cause = Cause::required("fieldManager", "is required for apply patch");
         return Err(StatusError::invalid("meta.k8s.io", "PatchOptions", "", &[cause]));
     }
     let Some(old) = state.get(kind, &key) else {
-        if applying && req.target.sub.is_none() {
+        if is_apply && req.target.sub.is_none() {
             let written = req.object()?;
             if let Some(uid) = written["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
                 let reason = "and no existing object was found";
@@ -175,15 +175,16 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         }
         return Err(StatusError::not_found(kind, &key.name));
     };
-    let scaling = req.target.sub.as_deref() == Some("scale");
-    let base = if scaling { scale::of(&old) } else { (*old).clone() };
-    let patched = if applying {
+    let is_scale = req.target.sub.as_deref() == Some("scale");
+    let base = if is_scale { scale::of(&old) } else { (*old).clone() };
+    let patched = if is_apply {
         let mut merged = base;
         let mut applied = req.object()?;
         remove_field(&mut applied["metadata"], "managedFields");
         if lifecycle::is_lifecycle_kind(kind) {
             lifecycle::truncate_timestamps(&mut applied["status"]);
             merged = managed_fields::apply(&merged, &applied, &writer(state, req), req.flag("force"))?;
+            // Everything is merged except the preconditions, which `commit_update` checks.
             applied = json!({"metadata": {"uid": applied["metadata"]["uid"],
                 "resourceVersion": applied["metadata"]["resourceVersion"]}});
         }
@@ -282,13 +283,13 @@ fn apply_update_strategy(req: &ApiRequest, old: &Value, mut written: Value, mino
             Ok(restore_metadata(kind, old, new))
         }
         Some("resize") => {
-            decode(kind, &mut written, req)?;
+            apply_defaults(kind, &mut written, req)?;
             let new = resize::prepare(old, &written);
             resize::check(old, &new, minor)?;
             Ok(new)
         }
         _ => {
-            decode(kind, &mut written, req)?;
+            apply_defaults(kind, &mut written, req)?;
             if kind.has_status() && kind.plural != "nodes" {
                 copy_field(old, &mut written, "status");
             }
@@ -301,14 +302,14 @@ fn apply_update_strategy(req: &ApiRequest, old: &Value, mut written: Value, mino
 }
 
 /// Defaults and canonicalizes a written object. As on a real server, the error quotes the patch.
-fn decode(kind: &Kind, written: &mut Value, req: &ApiRequest) -> Result<(), StatusError> {
+fn apply_defaults(kind: &Kind, written: &mut Value, req: &ApiRequest) -> Result<(), StatusError> {
     defaults::apply(kind, written).map_err(|mut error| {
         if req.method == http::Method::PATCH
             && let Ok(patch) = serde_json::from_slice::<Value>(&req.body)
         {
             let printed = go_map(&patch);
             let cause = error.details["causes"][0]["message"].as_str().unwrap_or_default().to_owned();
-            let message = cause.split_once("\": ").map_or(cause.as_str(), |(_, s)| s).to_owned();
+            let message = cause.split_once("\": ").map_or(cause.as_str(), |(_, detail)| detail).to_owned();
             error = StatusError::invalid("", "", "", &[Cause::invalid("patch", &printed, &message)]);
             error.details = json!({"causes": error.details["causes"]});
         }
@@ -358,7 +359,7 @@ const POD_UPDATE_FORBIDDEN: &str = "pod updates may not change fields other than
 fn check_immutable_fields(kind: &Kind, old: &Value, new: &Value) -> Result<(), StatusError> {
     let name = name_of(old);
     if kind.id == PODS.id {
-        let masked = |pod: &Value| {
+        let immutable_spec = |pod: &Value| {
             let mut spec = pod["spec"].clone();
             for field in ["containers", "initContainers"] {
                 for container in spec[field].as_array_mut().into_iter().flatten() {
@@ -370,7 +371,7 @@ fn check_immutable_fields(kind: &Kind, old: &Value, new: &Value) -> Result<(), S
             }
             spec
         };
-        if masked(old) != masked(new) {
+        if immutable_spec(old) != immutable_spec(new) {
             return Err(StatusError::invalid("", kind.kind, name, &[Cause::forbidden("spec", POD_UPDATE_FORBIDDEN)]));
         }
     }
