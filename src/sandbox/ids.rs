@@ -19,6 +19,7 @@ impl Ids {
 
     pub(super) fn uid(&mut self) -> String {
         let (a, b) = (self.number(), self.number());
+        // Set the version (4) and variant bits of a random UUID.
         let (high, low) = ((a & !0xf000) | 0x4000, (b & !(0b11 << 62)) | (0b10 << 62));
         format!(
             "{:08x}-{:04x}-{:04x}-{:04x}-{:012x}",

@@ -336,7 +336,7 @@ impl Sandbox {
         self.shared.with_state(|state| state.denied = denied);
     }
 
-    /// Sets or removes the interceptor.
+    /// Sets or removes the interceptor, which injects faults into requests.
     pub fn intercept(&self, hook: Option<Interceptor>) {
         self.shared.with_state(|state| state.interceptor = hook);
     }

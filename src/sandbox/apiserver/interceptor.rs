@@ -55,9 +55,9 @@ pub enum Fault {
     Delay(Duration),
     /// Return this error instead.
     Error(StatusError),
-    /// Handle the request, then truncate the response body.
+    /// Truncate the response body. Applies only in [`Phase::After`], and not to watches.
     Truncate,
-    /// End a watch after this time. Other requests are unaffected.
+    /// End a watch after this time. Applies only in [`Phase::After`], and only to watches.
     End(Duration, WatchEnd),
     /// Drop the connection without a response.
     Drop,

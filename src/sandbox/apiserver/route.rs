@@ -76,6 +76,7 @@ fn objects(group: &str, version: &str, rest: &[&str]) -> Route {
         _ => return Route::UnknownResource,
     };
     let Some(kind) = registry::find(group, version, plural) else { return Route::UnknownResource };
+    // A namespaced resource needs no namespace when the path is its collection across all namespaces.
     let is_valid_scope = if kind.namespaced { namespace.is_some() || name.is_none() } else { namespace.is_none() };
     if !is_valid_scope || sub.is_some_and(|s| !kind.subresources.contains(&s)) {
         return Route::UnknownResource;

@@ -76,7 +76,7 @@ fn split_outside_parentheses(text: &str) -> Vec<&str> {
 }
 
 fn parse_rule(part: &str) -> Result<Rule, StatusError> {
-    let set = |values: &str| {
+    let parse_set = |values: &str| {
         let inner = values.trim().trim_start_matches('(').trim_end_matches(')');
         inner.split(',').map(|value| value.trim().to_owned()).collect()
     };
@@ -85,9 +85,9 @@ fn parse_rule(part: &str) -> Result<Rule, StatusError> {
     } else if let Some((key, value)) = part.split_once("==").or_else(|| part.split_once('=')) {
         Rule::In(key.trim().to_owned(), singleton(value.trim()))
     } else if let Some((key, values)) = part.split_once(" notin ") {
-        Rule::NotIn(key.trim().to_owned(), set(values))
+        Rule::NotIn(key.trim().to_owned(), parse_set(values))
     } else if let Some((key, values)) = part.split_once(" in ") {
-        Rule::In(key.trim().to_owned(), set(values))
+        Rule::In(key.trim().to_owned(), parse_set(values))
     } else if let Some(key) = part.strip_prefix('!') {
         Rule::Absent(key.trim().to_owned())
     } else {

@@ -30,12 +30,15 @@ pub(crate) type SandboxBody = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 pub(crate) struct Shared {
     config: SandboxConfig,
     state: Mutex<SandboxState>,
+    /// Wakes the background task.
     wake: Arc<Notify>,
+    /// The latest resourceVersion.
     versions: watch::Receiver<u64>,
 }
 
 impl Drop for Shared {
     fn drop(&mut self) {
+        // Wake the background task so that it exits.
         self.wake.notify_one();
     }
 }
@@ -94,7 +97,6 @@ impl Shared {
         hook.map_or(Fault::None, |hook| hook(phase, logged))
     }
 
-    /// Handles a request.
     pub(crate) async fn handle(
         self: Arc<Self>,
         request: Request<Bytes>,
@@ -115,7 +117,7 @@ impl Shared {
         });
         match self.fault(Phase::After(logged.status), &logged) {
             Fault::Truncate if !logged.is_watch() => Ok(truncate(response).await),
-            Fault::End(after, ending_mode) if logged.is_watch() => Ok(end_watch(response, after, ending_mode)),
+            Fault::End(after, end) if logged.is_watch() => Ok(end_watch(response, after, end)),
             fault => Ok(inject_fault(fault).await?.unwrap_or(response)),
         }
     }
@@ -127,6 +129,7 @@ impl Shared {
                 let response = self.handle_resource(&ApiRequest::new(request, target));
                 return response.unwrap_or_else(|error| error_response(&error));
             }
+            // As on a real server, a group that is not served at all gets a plain-text 404, not a `Status`.
             Route::Objects(target) if discovery::group(config, target.kind.group).is_none() => None,
             Route::Objects(_) | Route::UnknownResource => return error_response(&StatusError::no_such_resource()),
             Route::CoreVersions => Some(discovery::core_versions()),

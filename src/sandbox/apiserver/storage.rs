@@ -39,10 +39,10 @@ struct Table {
     objects: BTreeMap<Key, Arc<Value>>,
     log: VecDeque<Change>,
     /// The version of the newest change that was dropped from the log.
-    dropped: u64,
+    compacted_version: u64,
 }
 
-/// All stored objects, by resource.
+/// All stored objects, by resource. Methods take the resource's `Kind::id` as `id`.
 #[derive(Debug)]
 pub(crate) struct Storage {
     tables: BTreeMap<&'static str, Table>,
@@ -106,7 +106,7 @@ impl Storage {
         if table.log.len() > self.window
             && let Some(old) = table.log.pop_front()
         {
-            table.dropped = old.version;
+            table.compacted_version = old.version;
         }
     }
 
@@ -114,14 +114,16 @@ impl Storage {
     pub(crate) fn compact(&mut self) {
         for table in self.tables.values_mut() {
             table.log.clear();
-            table.dropped = self.version;
+            table.compacted_version = self.version;
         }
     }
 
     /// Returns 410 if changes after `version` have been compacted.
     pub(crate) fn check_version(&self, id: &str, version: u64) -> Result<(), StatusError> {
         match self.tables.get(id) {
-            Some(table) if version < table.dropped => Err(StatusError::expired(version, table.dropped)),
+            Some(table) if version < table.compacted_version => {
+                Err(StatusError::expired(version, table.compacted_version))
+            }
             _ => Ok(()),
         }
     }

@@ -34,6 +34,7 @@ pub(crate) fn of<'a>(
         "rows": rows})
 }
 
+/// Computes a column's cell from an object.
 type Cell = fn(&Value) -> Value;
 
 fn columns(kind: &Kind) -> Vec<(&'static str, Cell)> {
@@ -142,13 +143,13 @@ fn node_status(node: &Value) -> Value {
     if node["spec"]["unschedulable"] == true { format!("{text},SchedulingDisabled").into() } else { text.into() }
 }
 
-fn containers(pod: &Value) -> impl Iterator<Item = &Value> {
+fn container_statuses(pod: &Value) -> impl Iterator<Item = &Value> {
     items_of(&pod["status"]["containerStatuses"]).iter()
 }
 
 fn pod_ready(pod: &Value) -> Value {
     let total = items_of(&pod["spec"]["containers"]).len();
-    format!("{}/{total}", containers(pod).filter(|c| c["ready"] == true).count()).into()
+    format!("{}/{total}", container_statuses(pod).filter(|c| c["ready"] == true).count()).into()
 }
 
 fn pod_status(pod: &Value) -> Value {
@@ -159,11 +160,11 @@ fn pod_status(pod: &Value) -> Value {
         let state = &c["state"];
         state["waiting"]["reason"].as_str().or(state["terminated"]["reason"].as_str()).map(str::to_owned)
     };
-    containers(pod).find_map(reason).map_or_else(|| pod["status"]["phase"].clone(), Value::from)
+    container_statuses(pod).find_map(reason).map_or_else(|| pod["status"]["phase"].clone(), Value::from)
 }
 
 fn pod_restarts(pod: &Value) -> Value {
-    containers(pod).filter_map(|c| c["restartCount"].as_u64()).sum::<u64>().to_string().into()
+    container_statuses(pod).filter_map(|c| c["restartCount"].as_u64()).sum::<u64>().to_string().into()
 }
 
 /// The age of a time as kubectl prints it. `now` is the cluster's time in seconds.

@@ -17,9 +17,9 @@ use crate::sandbox::validation::defaults;
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(rollout) = state.get(&ROLLOUTS, key).filter(|rollout| !is_deleting(rollout)) else { return };
     let sets = state.dependents(&rollout, &REPLICA_SETS);
-    let decoded = decode(rollout["spec"]["template"].clone());
-    let (template, collisions) = (&decoded, rollout["status"]["collisionCount"].as_u64().unwrap_or(0));
-    let hash = templates::hash(template, collisions);
+    let template = decode(rollout["spec"]["template"].clone());
+    let collisions = rollout["status"]["collisionCount"].as_u64().unwrap_or(0);
+    let hash = templates::hash(&template, collisions);
     let defaulted = with_defaults(json!({"spec": {"template": template}}))["spec"]["template"].take();
     // Argo prefers the ReplicaSet with the matching template hash.
     let by_hash = sets.iter().find(|set| hash_of(set) == hash.as_str());
@@ -28,7 +28,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(new) = matching else {
         // Recording the new revision writes the whole object back from the controller's Go types.
         let rollout =
-            state.update(&ROLLOUTS, key, |rollout| rollout["spec"]["template"] = decoded.clone()).unwrap_or(rollout);
+            state.update(&ROLLOUTS, key, |rollout| rollout["spec"]["template"] = template.clone()).unwrap_or(rollout);
         let replicas = if sets.is_empty() { desired } else { 0 };
         let set = replicaset::build(state, &ROLLOUTS, &rollout, ROLLOUT_HASH, &hash, replicas);
         state.put(&REPLICA_SETS, with_defaults(set));
@@ -37,9 +37,10 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let stable = sets.iter().find(|set| *hash_of(set) == rollout["status"]["stableRS"]).unwrap_or(new);
     let has_steps = rollout["spec"]["strategy"]["canary"]["steps"].as_array().is_some_and(|steps| !steps.is_empty());
     let is_update = key_of(stable) != key_of(new);
-    let new_replicas = if !is_update || !has_steps { desired } else { desired.min(1) };
+    let new_replicas = if is_update && has_steps { desired.min(1) } else { desired };
+    let is_paused = rollout["spec"]["paused"] == true;
     // A paused canary does not scale at all; a paused blue-green Rollout still starts its new ReplicaSet.
-    if rollout["spec"]["paused"] != true {
+    if !is_paused {
         for set in &sets {
             let is_new = key_of(set) == key_of(new);
             let old_replicas = if key_of(set) == key_of(stable) { desired - new_replicas } else { 0 };
@@ -48,8 +49,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     } else if rollout["spec"]["strategy"]["blueGreen"].is_object() {
         scale(state, new, desired);
     }
-    let is_promoted =
-        !is_update || !has_steps && rollout["spec"]["paused"] != true && state.pod_counts(new).ready == desired;
+    let is_promoted = !is_update || (!has_steps && !is_paused && state.pod_counts(new).ready == desired);
     update_status(state, &rollout, &sets, new, if is_promoted { new } else { stable });
 }
 
@@ -60,11 +60,11 @@ fn decode(value: Value) -> Value {
             let retained = fields
                 .into_iter()
                 .filter(|(key, field)| !(key == "value" && field == "" || key == "readOnly" && field == false));
-            let field = |key: &str, field: Value| match key {
+            let decode_field = |key: &str, field: Value| match key {
                 "cpu" | "memory" if field.is_number() => field.to_string().into(),
                 _ => decode(field),
             };
-            Value::Object(retained.map(|(key, value)| (key.clone(), field(&key, value))).collect())
+            Value::Object(retained.map(|(key, value)| (key.clone(), decode_field(&key, value))).collect())
         }
         Value::Array(items) => items.into_iter().map(decode).collect(),
         other => other,

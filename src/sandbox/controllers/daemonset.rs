@@ -26,9 +26,9 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     for pod in active_pods(state, &set) {
         pods.insert(scheduler::pinned_node(&pod).unwrap_or_default().to_owned(), pod);
     }
-    let terminating = state.dependents(&set, &PODS).len() > pods.len();
+    let has_inactive_pods = state.dependents(&set, &PODS).len() > pods.len();
     for node in &nodes {
-        if !pods.contains_key(node) && !terminating {
+        if !pods.contains_key(node) && !has_inactive_pods {
             let name = generate_pod_name(state, &set);
             // A rejected pod is retried on the next sync.
             let _ = create_pod(state, &DAEMON_SETS, &set, &name, |pod| {
@@ -39,8 +39,8 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
         }
     }
     let all_ready = pods.len() == nodes.len() && pods.values().all(|p| is_ready(p));
-    let stale = pods.values().find(|p| p["metadata"]["labels"][REVISION_HASH] != *hash);
-    if let Some(pod) = stale.filter(|_| all_ready && set["spec"]["updateStrategy"]["type"] != "OnDelete") {
+    let outdated = pods.values().find(|p| p["metadata"]["labels"][REVISION_HASH] != *hash);
+    if let Some(pod) = outdated.filter(|_| all_ready && set["spec"]["updateStrategy"]["type"] != "OnDelete") {
         delete_pod_gracefully(state, &key_of(pod), None);
     }
     let ready = pods.values().filter(|p| is_ready(p)).count();

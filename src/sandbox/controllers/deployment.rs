@@ -70,14 +70,14 @@ fn create_set(state: &mut SandboxState, deployment: &Value, old: &[Arc<Value>]) 
     state.put(&REPLICA_SETS, set);
 }
 
-fn desired_replicas(set: &Value) -> usize {
+fn spec_replicas(set: &Value) -> usize {
     count_or(&set["spec"]["replicas"], 0)
 }
 
 /// Scales a paused Deployment's only active ReplicaSet. If several are active, they are left unchanged,
 /// whereas the real controller scales them proportionally.
 fn scale_paused(state: &mut SandboxState, deployment: &Value, new: Option<&Arc<Value>>, old: &[Arc<Value>]) {
-    let active: Vec<&Arc<Value>> = old.iter().chain(new).filter(|set| desired_replicas(set) > 0).collect();
+    let active: Vec<&Arc<Value>> = old.iter().chain(new).filter(|set| spec_replicas(set) > 0).collect();
     let single = match active.as_slice() {
         [] => new.or(old.last()),
         [single] => Some(*single),
@@ -99,7 +99,7 @@ fn recreate(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Ar
 
 fn rolling_update(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Arc<Value>]) {
     let desired = count_or(&deployment["spec"]["replicas"], 1);
-    let active: Vec<&Arc<Value>> = old.iter().filter(|s| desired_replicas(s) > 0).collect();
+    let active: Vec<&Arc<Value>> = old.iter().filter(|s| spec_replicas(s) > 0).collect();
     if active.is_empty() {
         scale(state, new, desired);
         return;
@@ -107,32 +107,34 @@ fn rolling_update(state: &mut SandboxState, deployment: &Value, new: &Value, old
     let strategy = &deployment["spec"]["strategy"]["rollingUpdate"];
     let surge = int_or_percent(&strategy["maxSurge"], desired, true).unwrap_or_else(|| desired.div_ceil(4));
     let mut max_unavailable = int_or_percent(&strategy["maxUnavailable"], desired, false).unwrap_or(desired / 4);
+    // Otherwise the update could never make progress.
     if surge == 0 && max_unavailable == 0 {
         max_unavailable = 1;
     }
-    let total = desired_replicas(new) + active.iter().map(|s| desired_replicas(s)).sum::<usize>();
-    let new_size = if desired_replicas(new) > desired {
+    let total = spec_replicas(new) + active.iter().map(|s| spec_replicas(s)).sum::<usize>();
+    let new_size = if spec_replicas(new) > desired {
         desired
     } else {
-        desired.min(desired_replicas(new) + (desired + surge).saturating_sub(total))
+        desired.min(spec_replicas(new) + (desired + surge).saturating_sub(total))
     };
     scale(state, new, new_size);
+    // Scale down the old ReplicaSets, unhealthy pods first, while `min_available` pods stay ready.
     let min_available = desired.saturating_sub(max_unavailable);
     let new_ready = state.pod_counts(new).ready;
     let new_unready = new_size.saturating_sub(new_ready);
-    let total = new_size + active.iter().map(|s| desired_replicas(s)).sum::<usize>();
+    let total = new_size + active.iter().map(|s| spec_replicas(s)).sum::<usize>();
     let mut removable = total.saturating_sub(min_available + new_unready);
-    let ready = new_ready + active.iter().map(|s| state.pod_counts(s).ready.min(desired_replicas(s))).sum::<usize>();
+    let ready = new_ready + active.iter().map(|s| state.pod_counts(s).ready.min(spec_replicas(s))).sum::<usize>();
     let mut removable_healthy = ready.saturating_sub(min_available);
     for set in active {
-        let healthy = state.pod_counts(set).ready.min(desired_replicas(set));
-        let removed_unhealthy = (desired_replicas(set) - healthy).min(removable);
+        let healthy = state.pod_counts(set).ready.min(spec_replicas(set));
+        let removed_unhealthy = (spec_replicas(set) - healthy).min(removable);
         removable -= removed_unhealthy;
         let removed_healthy = healthy.min(removable_healthy).min(removable);
         removable -= removed_healthy;
         removable_healthy -= removed_healthy;
         if removed_unhealthy + removed_healthy > 0 {
-            scale(state, set, desired_replicas(set) - removed_unhealthy - removed_healthy);
+            scale(state, set, spec_replicas(set) - removed_unhealthy - removed_healthy);
         }
     }
 }
@@ -153,6 +155,7 @@ fn update_status(state: &mut SandboxState, key: &Key, new: Option<&Value>) {
         json!({"type": kind, "status": status, "reason": reason, "message": message, "lastUpdateTime": since,
             "lastTransitionTime": since})
     };
+    // This assumes the default `maxUnavailable` of 25%.
     let available = if ready >= desired - desired / 4 {
         condition("Available", "True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
     } else {

@@ -27,7 +27,7 @@ pub(crate) fn sync(state: &mut SandboxState, key: &Key) {
     let selector = LabelSelector::of_object(&budget["spec"]["selector"]);
     let (mut selected, mut healthy) = (0usize, 0usize);
     let mut unscalable_kind = None;
-    let mut owners: BTreeMap<String, usize> = BTreeMap::new();
+    let mut replicas_by_owner: BTreeMap<String, usize> = BTreeMap::new();
     for pod in state.list(&PODS, &key.namespace).filter(|pod| selector.matches(pod) && !is_terminated(pod)) {
         selected += 1;
         healthy += usize::from(is_healthy(pod));
@@ -35,12 +35,12 @@ pub(crate) fn sync(state: &mut SandboxState, key: &Key) {
             let uid = str_of(&owner["uid"]);
             let kind = owner_kind(owner).filter(|kind| !kind.subresources.contains(&"scale"));
             unscalable_kind = unscalable_kind.or(kind.map(|kind| kind.id));
-            if !owners.contains_key(uid) {
-                owners.insert(uid.to_owned(), owner_replicas(state, &key.namespace, owner));
+            if !replicas_by_owner.contains_key(uid) {
+                replicas_by_owner.insert(uid.to_owned(), owner_replicas(state, &key.namespace, owner));
             }
         }
     }
-    let total_replicas: usize = owners.values().sum();
+    let total_replicas: usize = replicas_by_owner.values().sum();
     let spec = &budget["spec"];
     let needs_replicas = spec.get("maxUnavailable").is_some() || spec["minAvailable"].is_string();
     if let Some(id) = unscalable_kind.filter(|_| needs_replicas) {

@@ -35,6 +35,7 @@ const AWAITING: ConditionState<'static> = ("False", "AwaitingEviction", "");
 
 /// The requests and Evictions of one target pod.
 pub(crate) struct EvictionTarget {
+    /// The pod's key.
     pub key: Key,
     pub uid: String,
     pub requests: Vec<Arc<Value>>,
@@ -60,6 +61,7 @@ impl EvictionTarget {
         state.after(wait, Timer::Queue(work));
     }
 
+    /// Whether the pod is gone or terminated.
     pub(super) fn has_ended(&self) -> bool {
         self.pod.as_ref().is_none_or(|pod| is_terminated(pod))
     }
@@ -113,10 +115,12 @@ fn next_eviction_name(state: &SandboxState, target_state: &EvictionTarget) -> St
 
 /// Applies an Eviction's labels and owners, creating it if needed.
 fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTarget, name: &str, old: Option<&Value>) {
+    // One label per requester and responder, whose value is its role.
     let mut labels: BTreeMap<String, &str> = BTreeMap::new();
     let mut responders = vec![EVICTOR.0.to_owned()];
     let declared = target_state.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
     responders.extend(declared.into_iter().flatten().filter_map(|r| r["name"].as_str().map(str::to_owned)));
+    // Once the pod is gone, only the existing labels name its responders.
     if target_state.pod.is_none() {
         let existing = old.and_then(|old| old["metadata"]["labels"].as_object()).into_iter().flatten();
         responders.extend(existing.filter(|(_, role)| *role != "requester").map(|(name, _)| name.clone()));
@@ -150,20 +154,20 @@ fn conditions(state: &SandboxState, old: &Value, states: [ConditionState<'_>; 2]
 
 /// Computes and writes an Eviction's next status.
 fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &Value) {
-    let mut targets = target_responders(target_state, eviction);
+    let mut responders = target_responders(target_state, eviction);
     let reports = items_of(&eviction["status"]["responders"]);
     let report = |name: &Value| reports.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
-    let mut started: Vec<Value> = targets.iter().map(|target| report(&target["name"])["startTime"].clone()).collect();
-    let active = targets.iter().position(|target| target["state"] == "Active");
-    let active_report = active.map(|at| report(&targets[at]["name"])).unwrap_or_default();
+    let mut start_times: Vec<Value> = responders.iter().map(|r| report(&r["name"])["startTime"].clone()).collect();
+    let active = responders.iter().position(|responder| responder["state"] == "Active");
+    let active_report = active.map(|at| report(&responders[at]["name"])).unwrap_or_default();
     let is_done = !active_report["completionTime"].is_null();
     let heartbeat = time_of(&active_report["heartbeatTime"]).or_else(|| time_of(&active_report["startTime"]));
     let now = state.clock.wall();
-    let mut next = None;
+    let mut to_activate = None;
     let condition_states = if target_state.has_ended() {
         let should_wait = active.is_some() && !is_done && awaits_final_report(state, target_state);
         if let Some(at) = active.filter(|_| !should_wait) {
-            targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
+            responders[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
         }
         let message = "Target is evicted, but waiting for the last active responder update.";
         let evicted = match &target_state.pod {
@@ -174,14 +178,14 @@ fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &V
         [if should_wait { AWAITING } else { ("False", "Succeeded", "") }, evicted]
     } else if !target_state.has_eviction_intent() {
         if let Some(at) = active {
-            targets[at]["state"] = "Canceled".into();
+            responders[at]["state"] = "Canceled".into();
         }
-        let reason = "No active requesters with eviction intent.";
-        [("True", "CanceledDueToNoRequesters", reason), ("False", "EvictionFailed", "")]
+        let message = "No active requesters with eviction intent.";
+        [("True", "CanceledDueToNoRequesters", message), ("False", "EvictionFailed", "")]
     } else if let Some(at) = active {
         if is_done || heartbeat.is_some_and(|heartbeat| now >= heartbeat + HEARTBEAT_DEADLINE) {
-            targets[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
-            next = Some(at + 1);
+            responders[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
+            to_activate = Some(at + 1);
         } else {
             let remaining = heartbeat.map_or(HEARTBEAT_DEADLINE, |heartbeat| {
                 Duration::try_from((heartbeat + HEARTBEAT_DEADLINE).duration_since(now)).unwrap_or_default()
@@ -189,35 +193,35 @@ fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &V
             target_state.requeue_after(state, remaining);
         }
         [AWAITING, AWAITING]
-    } else if targets.iter().all(|target| target["state"] == "Inactive") {
-        next = Some(0);
+    } else if responders.iter().all(|responder| responder["state"] == "Inactive") {
+        to_activate = Some(0);
         [AWAITING, AWAITING]
     } else {
-        let reason = "All responders have completed without evicting the target.";
-        [("True", "NoFurtherResponder", reason), ("False", "EvictionFailed", "")]
+        let message = "All responders have completed without evicting the target.";
+        [("True", "NoFurtherResponder", message), ("False", "EvictionFailed", "")]
     };
-    if let Some(at) = next.filter(|at| *at < targets.len()) {
-        targets[at]["state"] = "Active".into();
-        started[at] = state.clock.timestamp().into();
+    if let Some(at) = to_activate.filter(|at| *at < responders.len()) {
+        responders[at]["state"] = "Active".into();
+        start_times[at] = state.clock.timestamp().into();
     }
-    write_status(state, target_state, eviction, &targets, &started, condition_states);
+    write_status(state, target_state, eviction, &responders, &start_times, condition_states);
 }
 
 /// The Eviction's `targetResponders`. Before the first status, these are the pod's responders and the evictor.
 fn target_responders(target_state: &EvictionTarget, eviction: &Value) -> Vec<Value> {
-    let mut targets = items_of(&eviction["status"]["targetResponders"]).to_vec();
-    if targets.is_empty()
+    let mut responders = items_of(&eviction["status"]["targetResponders"]).to_vec();
+    if responders.is_empty()
         && let Some(pod) = &target_state.pod
     {
         let declared = items_of(&pod["spec"]["evictionResponders"]).to_vec();
-        let responders: Vec<Value> =
+        let unordered: Vec<Value> =
             declared.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
-        targets = in_activation_order(&responders)
+        responders = in_activation_order(&unordered)
             .into_iter()
             .map(|r| json!({"name": r["name"], "priority": r["priority"], "state": "Inactive"}))
             .collect();
     }
-    targets
+    responders
 }
 
 /// Whether the active responder still has time for its final report.
@@ -230,7 +234,7 @@ fn awaits_final_report(state: &mut SandboxState, target_state: &EvictionTarget) 
     !remaining.is_zero()
 }
 
-/// The Eviction's `requesters`: those that want it first, then the other current and all previous ones.
+/// The Eviction's `requesters`: those with eviction intent first, then all other current and previous ones.
 fn requesters(target_state: &EvictionTarget, eviction: &Value) -> Vec<Value> {
     let mut intents: Vec<(bool, &Value)> =
         target_state.requests.iter().map(|request| (wants_eviction(request), &request["spec"]["requester"])).collect();
@@ -249,22 +253,22 @@ fn write_status(
     state: &mut SandboxState,
     target_state: &EvictionTarget,
     eviction: &Value,
-    targets: &[Value],
-    started: &[Value],
+    responders: &[Value],
+    start_times: &[Value],
     condition_states: [ConditionState<'_>; 2],
 ) {
-    let reports: Vec<Value> = targets
+    let reports: Vec<Value> = responders
         .iter()
-        .zip(started)
-        .map(|(target, start)| match start {
-            Value::Null => json!({"name": target["name"]}),
-            start => json!({"name": target["name"], "startTime": start}),
+        .zip(start_times)
+        .map(|(responder, start)| match start {
+            Value::Null => json!({"name": responder["name"]}),
+            start => json!({"name": responder["name"], "startTime": start}),
         })
         .collect();
     let mut status = json!({"observedGeneration": 1, "conditions": conditions(state, eviction, condition_states),
         "requesters": requesters(target_state, eviction)});
-    if !targets.is_empty() {
-        (status["targetResponders"], status["responders"]) = (targets.into(), reports.into());
+    if !responders.is_empty() {
+        (status["targetResponders"], status["responders"]) = (responders.into(), reports.into());
     }
     apply_status(state, MANAGER, &EVICTIONS, eviction, &status);
 }

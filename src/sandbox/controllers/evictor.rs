@@ -24,22 +24,22 @@ pub(super) fn sync(state: &mut SandboxState, target_state: &EvictionTarget, evic
     let own_entry = |list: &str| -> Option<Value> {
         eviction["status"][list].as_array()?.iter().find(|entry| entry["name"] == EVICTOR.0).cloned()
     };
-    let (Some(target), Some(mut report)) = (own_entry("targetResponders"), own_entry("responders")) else { return };
-    if target["state"] != "Active" || !report["completionTime"].is_null() {
+    let (Some(responder), Some(mut report)) = (own_entry("targetResponders"), own_entry("responders")) else { return };
+    if responder["state"] != "Active" || !report["completionTime"].is_null() {
         return;
     }
     let now = Value::from(state.clock.timestamp());
     let old_message = str_of(&report["message"]).to_owned();
-    let pod = &target_state.key.name;
+    let name = &target_state.key.name;
     let message = match &target_state.pod {
         _ if target_state.has_ended() => {
             report["completionTime"] = now.clone();
             report["expectedCompletionTime"] = now.clone();
-            format!("{pod:?} pod has been deleted and fully terminated")
+            format!("{name:?} pod has been deleted and fully terminated")
         }
-        Some(live) if is_deleting(live) => {
-            report["expectedCompletionTime"] = live["metadata"]["deletionTimestamp"].clone();
-            format!("{pod:?} pod has been marked for deletion and is being terminated gracefully")
+        Some(pod) if is_deleting(pod) => {
+            report["expectedCompletionTime"] = pod["metadata"]["deletionTimestamp"].clone();
+            format!("{name:?} pod has been marked for deletion and is being terminated gracefully")
         }
         _ => attempt(state, target_state, &old_message).unwrap_or_else(|| old_message.clone()),
     };
@@ -54,7 +54,8 @@ pub(super) fn sync(state: &mut SandboxState, target_state: &EvictionTarget, evic
     apply_status(state, MANAGER, &EVICTIONS, &eviction, &json!({"responders": [report]}));
 }
 
-/// Attempts the eviction once the backoff has expired, and returns the status message.
+/// Attempts the eviction and returns the status message, or `None` during the backoff. The number of failed attempts
+/// is stored only in that message.
 fn attempt(state: &mut SandboxState, target_state: &EvictionTarget, old_message: &str) -> Option<String> {
     let count = old_message.split_once("(attempts=").and_then(|(_, rest)| rest.split(')').next()?.parse::<u32>().ok());
     let attempts = count.unwrap_or(0);

@@ -26,7 +26,7 @@ pub(crate) fn schedule(state: &mut SandboxState, key: &Key) {
     let pinned = pinned_node(&pod);
     let mut candidates = state.kubelets.nodes.iter().filter(|(name, _)| pinned.is_none_or(|pinned| pinned == *name));
     let fits =
-        |node: &KubeletNode| is_eligible(node, &pod) && node.pods < node.pods_allowed && requests.fits(node.free());
+        |node: &KubeletNode| is_eligible(node, &pod) && node.pod_count < node.max_pods && requests.fits(node.free());
     match candidates.find(|(_, node)| fits(node)).map(|(name, _)| name.clone()) {
         Some(node) => bind(state, key, &node),
         None => mark_unschedulable(state, key, &pod),
@@ -44,8 +44,8 @@ pub(crate) fn is_eligible(node: &KubeletNode, pod: &Value) -> bool {
     let selected = entries_of(&pod["spec"]["nodeSelector"]).all(|(key, value)| node.labels.get(key) == Some(value));
     let tolerations = || items_of(&pod["spec"]["tolerations"]).iter();
     let tainted = items_of(&node.taints).iter().any(|taint| {
-        let hard = matches!(taint["effect"].as_str(), Some("NoSchedule" | "NoExecute"));
-        hard && !tolerations().any(|t| t["key"].is_null() || t["key"] == taint["key"])
+        let blocks_scheduling = matches!(taint["effect"].as_str(), Some("NoSchedule" | "NoExecute"));
+        blocks_scheduling && !tolerations().any(|t| t["key"].is_null() || t["key"] == taint["key"])
     });
     node.ready && !node.unschedulable && selected && !tainted
 }

@@ -18,8 +18,9 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let desired = count_or(&set["spec"]["replicas"], 1);
     let revisions = Revisions::of(state, &set);
     let all_ready = create_missing_pods(state, &set, desired, &revisions);
-    if all_ready && scale_down(state, &set, desired) && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
-        replace_one(state, &set, desired, &revisions);
+    let is_scaled = all_ready && scale_down(state, &set, desired);
+    if is_scaled && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
+        delete_next_outdated_pod(state, &set, desired, &revisions);
     }
     update_status(state, key, &set, desired, &revisions);
 }
@@ -90,7 +91,7 @@ fn scale_down(state: &mut SandboxState, set: &Value, desired: usize) -> bool {
     false
 }
 
-fn replace_one(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revisions) {
+fn delete_next_outdated_pod(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revisions) {
     for ordinal in (partition(set)..desired).rev() {
         let key = pod_key(set, ordinal);
         let Some(pod) = state.get(&PODS, &key) else { return };

@@ -24,7 +24,7 @@ pub(super) fn is_same(a: &Value, b: &Value) -> bool {
     is_same_in("", a, b)
 }
 
-fn is_same_in(field: &str, a: &Value, b: &Value) -> bool {
+fn is_same_in(parent_key: &str, a: &Value, b: &Value) -> bool {
     // Fast path: usually only the hash label differs.
     if a == b {
         return true;
@@ -33,7 +33,7 @@ fn is_same_in(field: &str, a: &Value, b: &Value) -> bool {
         (Value::Object(left), Value::Object(right)) => {
             let keys =
                 left.keys().chain(right.keys()).filter(|key| ![TEMPLATE_HASH, ROLLOUT_HASH].contains(&key.as_str()));
-            let has_amounts = matches!(field, "requests" | "limits");
+            let has_amounts = matches!(parent_key, "requests" | "limits");
             keys.into_iter().all(|key| {
                 let (a, b) = (&a[key], &b[key]);
                 // `securityContext` is a pointer in Go, so an empty object differs from a missing one.

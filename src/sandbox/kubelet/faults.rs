@@ -60,7 +60,7 @@ fn clear_faults(kubelet_pod: &mut KubeletPod, now: &str, behavior: &Behavior) {
     }
 }
 
-/// Crashes a container. The first restart is immediate; later ones back off.
+/// Crashes the pod's first non-sidecar container. The first restart is immediate; later ones back off.
 pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| !pod.stopping) else { return };
     kubelet_pod.crashes += 1;
@@ -82,7 +82,7 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
     if crashes == 1 {
         container.restart(state.ids.container(), &now);
         container.ready = true;
-        schedule_next_crash(state, uid, oom);
+        after_restart(state, uid, oom);
     } else {
         let wait = BACKOFF_INITIAL.saturating_mul(1 << (crashes - 2).min(5)).min(BACKOFF_MAX);
         let message = format!(
@@ -98,7 +98,8 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
     status::write(state, uid);
 }
 
-fn schedule_next_crash(state: &mut SandboxState, uid: &str, oom: bool) {
+/// Begins a restarted container's startup, and schedules its next crash if one is configured.
+fn after_restart(state: &mut SandboxState, uid: &str, oom: bool) {
     startup::begin(state, uid);
     let Some((_, behavior)) = find_pod(state, uid) else { return };
     let wait = if oom { behavior.oom_after_resize } else { behavior.crash_after_resize };
@@ -107,7 +108,7 @@ fn schedule_next_crash(state: &mut SandboxState, uid: &str, oom: bool) {
     }
 }
 
-/// Restarts a container after its backoff and schedules the next crash.
+/// Restarts the containers that are in `CrashLoopBackOff`.
 pub(crate) fn restart_after_backoff(state: &mut SandboxState, uid: &str) {
     let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
@@ -117,7 +118,7 @@ pub(crate) fn restart_after_backoff(state: &mut SandboxState, uid: &str) {
         container.restart(state.ids.container(), &now);
         container.ready = true;
     }
-    schedule_next_crash(state, uid, oom);
+    after_restart(state, uid, oom);
     status::write(state, uid);
 }
 

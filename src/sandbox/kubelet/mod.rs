@@ -53,7 +53,7 @@ pub(crate) enum PodAction {
 /// How long after its kubelet stops a node is marked not ready.
 const NODE_MONITOR_GRACE: Duration = Duration::from_secs(40);
 
-/// A container's `state` or `lastState`.
+/// A container's `state`.
 #[derive(Clone, Debug)]
 pub(crate) enum ContainerState {
     Waiting { reason: &'static str, message: String },
@@ -128,14 +128,16 @@ pub(crate) struct KubeletPod {
     pub pod_resources: Value,
     pub started: bool,
     pub start_time: String,
+    /// The kubelet has seen the pod's deletion.
     pub stopping: bool,
     /// Set if the pod is in phase `Failed`. The value is its `status.reason`, or empty if it has none.
     pub failed: Option<&'static str>,
     pub observed_generation: i64,
     pub pending: Option<PendingResizeCondition>,
-    pub progress: Option<InProgressResizeCondition>,
+    pub in_progress: Option<InProgressResizeCondition>,
     /// Counts admitted resizes, so that the timers of an earlier resize can be ignored.
     pub epoch: u64,
+    /// Counts crashes for the crash-loop backoff.
     pub crashes: u32,
     /// The memory limit of the pod-level cgroup, if a resize did not update it.
     pub stale_memory_limit: Option<i64>,
@@ -149,14 +151,14 @@ pub(crate) struct KubeletPod {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct KubeletNode {
     pub allocatable: Amounts,
-    pub pods_allowed: usize,
+    pub max_pods: usize,
     pub ready: bool,
     pub unschedulable: bool,
     pub labels: Value,
     pub taints: Value,
     pub used: Amounts,
     pub reserved: Amounts,
-    pub pods: usize,
+    pub pod_count: usize,
     /// UIDs of pods whose resize is Deferred.
     pub deferred: BTreeSet<String>,
     /// Timers that came due while the node was not ready.
@@ -172,6 +174,7 @@ impl KubeletNode {
 
 #[derive(Debug, Default)]
 pub(crate) struct Kubelets {
+    /// By UID.
     pub pods: BTreeMap<String, KubeletPod>,
     pub nodes: BTreeMap<String, KubeletNode>,
     pub unscheduled: BTreeSet<Key>,
@@ -190,7 +193,7 @@ impl Kubelets {
             text.and_then(quantity::text_of).and_then(|t| quantity::amount(resource, &t)).unwrap_or(0)
         };
         kubelet_node.allocatable = Amounts { cpu: allocatable("cpu"), memory: allocatable("memory") };
-        kubelet_node.pods_allowed = usize::try_from(allocatable("pods")).unwrap_or(0);
+        kubelet_node.max_pods = usize::try_from(allocatable("pods")).unwrap_or(0);
         kubelet_node.ready = is_ready(node);
         kubelet_node.unschedulable = node["spec"]["unschedulable"] == true;
         kubelet_node.labels = node["metadata"]["labels"].clone();
@@ -203,7 +206,7 @@ impl Kubelets {
         let node = self.nodes.get_mut(&kubelet_pod.node)?;
         node.used = node.used.minus(kubelet_pod.used);
         node.reserved = node.reserved.minus(kubelet_pod.reserved);
-        node.pods -= 1;
+        node.pod_count -= 1;
         node.deferred.remove(uid);
         Some(kubelet_pod.node)
     }
@@ -285,7 +288,7 @@ fn admit(state: &mut SandboxState, pod: &Value) {
     };
     state.kubelets.pods.insert(kubelet_pod.uid.clone(), kubelet_pod);
     if let Some(node) = state.kubelets.nodes.get_mut(&node) {
-        node.pods += 1;
+        node.pod_count += 1;
     }
 }
 
@@ -308,6 +311,7 @@ pub(super) fn update_node_usage(state: &mut SandboxState, uid: &str, pod: &Value
     let Some(node) = state.kubelets.nodes.get_mut(&name) else { return };
     node.used = node.used.plus(used).minus(old_used);
     node.reserved = node.reserved.plus(reserved).minus(old_reserved);
+    // If the old amounts do not fit within the new ones, a resource has decreased.
     if !old_used.fits(used) {
         resize::capacity_freed(state, &name);
     }
@@ -430,7 +434,7 @@ pub(super) fn set_node_ready(state: &mut SandboxState, name: &str, ready: bool) 
     let uids: Vec<String> =
         state.kubelets.pods.values().filter(|pod| pod.node == name && pod.started).map(|pod| pod.uid.clone()).collect();
     for uid in uids {
-        status::write_with_node(state, &uid, ready);
+        status::write_with_node_readiness(state, &uid, ready);
     }
     if ready && let Some(node) = state.kubelets.nodes.get_mut(name) {
         node.ready = true;

@@ -23,6 +23,7 @@ const PREEMPTION_WAIT: Duration = Duration::from_secs(1);
 enum ResizeAdmission {
     Unchanged,
     Fits,
+    /// The reason and message of `PodResizePending`.
     Pending(&'static str, String),
 }
 
@@ -49,6 +50,7 @@ pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
             let since = kubelet_pod.pending.take().filter(|p| p.reason == reason).map_or(now, |p| p.since);
             kubelet_pod.pending = Some(PendingResizeCondition { reason, message: message.clone(), generation, since });
             status::write(state, uid);
+            // A 1.34 kubelet records no event for a pending resize.
             if changed && state.minor() != 34 {
                 record_resize_event(state, &pod, reason, generation, Some(&message));
             }
@@ -116,7 +118,7 @@ fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, b
     kubelet_pod.pod_resources = pod["spec"]["resources"].clone();
     kubelet_pod.pending = None;
     kubelet_pod.epoch += 1;
-    kubelet_pod.progress = Some(InProgressResizeCondition { generation, error: None, since: now });
+    kubelet_pod.in_progress = Some(InProgressResizeCondition { generation, error: None, since: now });
     if state.minor() >= 35 {
         record_resize_event(state, pod, "Started", generation, None);
     }
@@ -134,7 +136,7 @@ pub(crate) fn actuate(state: &mut SandboxState, uid: &str) {
         return;
     }
     if let Some(message) = memory_limit_error(kubelet_pod, &pod, behavior.memory_usage, state.minor()) {
-        let is_reported = kubelet_pod.progress.as_ref().is_some_and(|p| p.error.is_some());
+        let is_reported = kubelet_pod.in_progress.as_ref().is_some_and(|p| p.error.is_some());
         if !is_reported {
             schedule(state, uid, behavior.error_delay, PodAction::ReportResizeError(message));
         }
@@ -206,7 +208,7 @@ fn pod_memory_limit_error(kubelet_pod: &KubeletPod, usage: i64) -> Option<String
 pub(crate) fn report_error(state: &mut SandboxState, uid: &str, message: &str) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let generation = kubelet_pod.observed_generation;
-    let Some(progress) = kubelet_pod.progress.as_mut() else { return };
+    let Some(progress) = kubelet_pod.in_progress.as_mut() else { return };
     progress.error = Some(message.to_owned());
     status::write(state, uid);
     if let Some((pod, _)) = find_pod(state, uid).filter(|_| state.minor() >= 35) {
@@ -237,17 +239,17 @@ fn complete(state: &mut SandboxState, uid: &str, pod: &Value, behavior: &Behavio
     let minor = state.minor();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     // Older kubelets update the pod-level cgroup only together with a running container.
-    let is_stopped = kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Waiting { .. }));
+    let all_waiting = kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Waiting { .. }));
     let limits = kubelet_pod.containers.iter().map(|c| resources::amount(&c.actual, "limits", "memory"));
     kubelet_pod.stale_memory_limit =
-        kubelet_pod.stale_memory_limit.or_else(|| limits.sum()).filter(|_| is_stopped && minor < 37);
+        kubelet_pod.stale_memory_limit.or_else(|| limits.sum()).filter(|_| all_waiting && minor < 37);
     for container in &mut kubelet_pod.containers {
         container.actual = container.allocated.clone();
         if behavior.diverges && !resources::are_equal(&container.allocated, &container.initial) {
             diverge(&mut container.actual);
         }
     }
-    let generation = kubelet_pod.progress.take().map_or(kubelet_pod.observed_generation, |p| p.generation);
+    let generation = kubelet_pod.in_progress.take().map_or(kubelet_pod.observed_generation, |p| p.generation);
     if minor >= 34 {
         record_resize_event(state, pod, "Completed", generation, None);
     }

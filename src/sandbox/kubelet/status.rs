@@ -8,13 +8,12 @@ use crate::sandbox::object::{find_condition, has_condition, items_of, remove_fie
 use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
-/// Writes a pod's status.
+/// Writes a pod's status, assuming that its node is ready.
 pub(crate) fn write(state: &mut SandboxState, uid: &str) {
-    write_with_node(state, uid, true);
+    write_with_node_readiness(state, uid, true);
 }
 
-/// Writes a pod's status, given its node's readiness.
-pub(crate) fn write_with_node(state: &mut SandboxState, uid: &str, node_ready: bool) {
+pub(crate) fn write_with_node_readiness(state: &mut SandboxState, uid: &str, node_ready: bool) {
     let Some(kubelet_pod) = state.kubelets.pods.get(uid) else { return };
     let Some(pod) = state.get(&PODS, &kubelet_pod.key) else { return };
     if uid_of(&pod) != uid {
@@ -81,6 +80,7 @@ fn has_stopped(kubelet_pod: &KubeletPod) -> bool {
     kubelet_pod.stopping && kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Terminated(_)))
 }
 
+/// Sums the containers' resources. A limit has a total only if every container sets it.
 fn total(kubelet_pod: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> Value {
     let mut sum = json!({});
     for section in ["requests", "limits"] {
@@ -185,7 +185,7 @@ fn resize_conditions(kubelet_pod: &KubeletPod) -> Vec<Value> {
     if let Some(PendingResizeCondition { reason, message, generation, since }) = &kubelet_pod.pending {
         list.push(condition("PodResizePending", *generation, since, Some((reason, message))));
     }
-    if let Some(InProgressResizeCondition { generation, error, since }) = &kubelet_pod.progress {
+    if let Some(InProgressResizeCondition { generation, error, since }) = &kubelet_pod.in_progress {
         list.push(condition("PodResizeInProgress", *generation, since, error.as_deref().map(|error| ("Error", error))));
     }
     list

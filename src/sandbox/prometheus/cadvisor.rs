@@ -38,11 +38,11 @@ struct UsageInterval {
 
 #[derive(Clone, Debug, PartialEq)]
 struct ContainerLoad {
-    /// The CPU limit in millicores. Without a limit there are no CFS counters.
-    limit: Option<i64>,
-    demand: i64,
-    granted: Option<i64>,
-    memory: i64,
+    /// In millicores. Without a limit there are no CFS counters.
+    cpu_limit: Option<i64>,
+    cpu_demand: i64,
+    cpu_granted: Option<i64>,
+    memory_usage: i64,
     unscraped: bool,
     lag_ms: i64,
     request_rate: u32,
@@ -135,15 +135,15 @@ pub(crate) fn record_all(state: &mut SandboxState) {
 
 impl ContainerLoad {
     fn of(behavior: &Behavior, resources: &Value) -> Self {
-        let limit = amount(resources, "limits", "cpu");
+        let cpu_limit = amount(resources, "limits", "cpu");
         let memory_limit = amount(resources, "limits", "memory");
         Self {
             request_rate: behavior.request_rate,
             kills_children: behavior.child_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
-            limit,
-            demand: behavior.cpu_demand,
-            granted: behavior.cpu_granted,
-            memory: behavior.memory_usage,
+            cpu_limit,
+            cpu_demand: behavior.cpu_demand,
+            cpu_granted: behavior.cpu_granted,
+            memory_usage: behavior.memory_usage,
             unscraped: behavior.unscraped,
             lag_ms: super::millis(behavior.metrics_lag),
         }
@@ -151,16 +151,16 @@ impl ContainerLoad {
 
     /// Millicores in use.
     fn usage(&self) -> i64 {
-        [self.limit, self.granted].into_iter().flatten().fold(self.demand, i64::min)
+        [self.cpu_limit, self.cpu_granted].into_iter().flatten().fold(self.cpu_demand, i64::min)
     }
 
     /// The fraction of periods throttled: the share of demand above the limit. Zero if the node grants less than the
     /// limit.
     #[expect(clippy::cast_precision_loss, reason = "millicores have few digits")]
-    fn throttled(&self) -> f64 {
-        match self.limit {
-            Some(limit) if self.demand > limit && self.granted.is_none_or(|granted| granted >= limit) => {
-                1.0 - limit as f64 / self.demand as f64
+    fn throttled_ratio(&self) -> f64 {
+        match self.cpu_limit {
+            Some(limit) if self.cpu_demand > limit && self.cpu_granted.is_none_or(|granted| granted >= limit) => {
+                1.0 - limit as f64 / self.cpu_demand as f64
             }
             Some(_) | None => 0.0,
         }
@@ -172,6 +172,7 @@ impl Meter {
         self.intervals.first().map(|interval| interval.from)
     }
 
+    /// Records the running instance's container ID and load, or `None` if the container is not running.
     fn record(&mut self, running: Option<(String, ContainerLoad)>, now: Timestamp) {
         if let Some(last) = self.intervals.last_mut().filter(|last| last.to.is_none()) {
             if running.as_ref().is_some_and(|(id, load)| *id == last.id && *load == last.load) {
@@ -200,16 +201,16 @@ impl Meter {
             let served = seconds * f64::from(load.request_rate);
             let failed = if load.kills_children { served * OOM_ERROR_RATE } else { 0.0 };
             requests.failed += failed;
-            requests.slow += (served - failed) * load.throttled();
-            requests.fast += (served - failed) * (1.0 - load.throttled());
+            requests.slow += (served - failed) * load.throttled_ratio();
+            requests.fast += (served - failed) * (1.0 - load.throttled_ratio());
             oom_kills += if load.kills_children { (seconds * OOM_KILL_RATE).floor() } else { 0.0 };
-            if load.limit.is_some() && load.demand >= IDLE_MILLICORES {
+            if load.cpu_limit.is_some() && load.cpu_demand >= IDLE_MILLICORES {
                 periods += seconds * PERIODS_PER_SECOND;
-                throttled += seconds * PERIODS_PER_SECOND * load.throttled();
+                throttled += seconds * PERIODS_PER_SECOND * load.throttled_ratio();
             }
         }
-        let periods = current.load.limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
-        let (memory, throttled_seconds) = (current.load.memory as f64, throttled / PERIODS_PER_SECOND);
+        let periods = current.load.cpu_limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
+        let (memory, throttled_seconds) = (current.load.memory_usage as f64, throttled / PERIODS_PER_SECOND);
         let id = current.id.clone();
         Some(CadvisorSample { id, usage_seconds, periods, memory, throttled_seconds, oom_kills, requests })
     }
@@ -223,12 +224,12 @@ mod tests {
         Timestamp::from_second(second).expect("a valid timestamp")
     }
 
-    fn load(limit: Option<i64>, demand: i64) -> ContainerLoad {
+    fn load(cpu_limit: Option<i64>, cpu_demand: i64) -> ContainerLoad {
         ContainerLoad {
-            limit,
-            demand,
-            granted: None,
-            memory: 1,
+            cpu_limit,
+            cpu_demand,
+            cpu_granted: None,
+            memory_usage: 1,
             unscraped: false,
             lag_ms: 10_000,
             request_rate: 0,
@@ -273,7 +274,7 @@ mod tests {
         let mut meter = meter();
         meter.record(Some(("a".into(), load(None, 75))), at(0));
         assert_eq!(meter.scrape(at(60)).expect("the container is running").periods, None);
-        let starved = ContainerLoad { granted: Some(20), ..load(Some(60), 75) };
-        assert_eq!((starved.usage(), starved.throttled()), (20, 0.0));
+        let starved = ContainerLoad { cpu_granted: Some(20), ..load(Some(60), 75) };
+        assert_eq!((starved.usage(), starved.throttled_ratio()), (20, 0.0));
     }
 }
