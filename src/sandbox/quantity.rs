@@ -10,7 +10,7 @@ const BINARY_SUFFIXES: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
 /// A quantity in billionths, rounded up; `None` when the text is not a quantity.
 pub(super) fn nanos(text: &str) -> Option<i128> {
-    let (number, suffix) = split(text)?;
+    let (number, suffix) = split_suffix(text)?;
     let (negative, digits) = match number.strip_prefix('-') {
         Some(rest) => (true, rest),
         None => (false, number.strip_prefix('+').unwrap_or(number)),
@@ -52,11 +52,11 @@ pub(super) fn amount(resource: &str, text: &str) -> Option<i64> {
 /// The canonical form of a quantity: `1000m` is `1`, `1.5Gi` is `1536Mi`.
 pub(super) fn canonical(text: &str) -> Option<String> {
     let value = nanos(text)?;
-    let (_, suffix) = split(text)?;
+    let (_, suffix) = split_suffix(text)?;
     Some(match Scale::of(suffix)? {
-        Scale::Binary(_) => binary(value),
-        Scale::Exponent(_) => exponent(value),
-        Scale::Decimal(_) => decimal(value),
+        Scale::Binary(_) => format_binary(value),
+        Scale::Exponent(_) => format_exponent(value),
+        Scale::Decimal(_) => format_decimal(value),
     })
 }
 
@@ -69,6 +69,7 @@ pub(super) fn text_of(value: &Value) -> Option<String> {
     }
 }
 
+/// The power that a suffix stands for: of 1024 for `Binary`, otherwise of 10.
 enum Scale {
     Binary(u32),
     Decimal(i32),
@@ -87,7 +88,7 @@ impl Scale {
     }
 }
 
-fn split(text: &str) -> Option<(&str, &str)> {
+fn split_suffix(text: &str) -> Option<(&str, &str)> {
     let end = text
         .char_indices()
         .find(|&(i, c)| !(c.is_ascii_digit() || c == '.' || (i == 0 && (c == '-' || c == '+'))))
@@ -96,10 +97,10 @@ fn split(text: &str) -> Option<(&str, &str)> {
     (!number.is_empty() && number.matches('.').count() <= 1).then_some((number, suffix))
 }
 
-fn binary(value: i128) -> String {
+fn format_binary(value: i128) -> String {
     let mut units = (value + NANOS - 1).div_euclid(NANOS);
     if units.abs() < 1024 {
-        return decimal(value);
+        return format_decimal(value);
     }
     let mut steps = 0;
     while units % 1024 == 0 && steps < 6 {
@@ -109,7 +110,7 @@ fn binary(value: i128) -> String {
     format!("{units}{}", BINARY_SUFFIXES[steps])
 }
 
-fn decimal(value: i128) -> String {
+fn format_decimal(value: i128) -> String {
     if value == 0 {
         return "0".to_owned();
     }
@@ -121,7 +122,7 @@ fn decimal(value: i128) -> String {
     format!("{number}{}", DECIMAL_SUFFIXES[steps])
 }
 
-fn exponent(value: i128) -> String {
+fn format_exponent(value: i128) -> String {
     if value == 0 {
         return "0".to_owned();
     }

@@ -80,6 +80,7 @@ pub(crate) struct SandboxState {
     pub request_log: Vec<LoggedRequest>,
     /// The resource ID and key of each dependent, by owner UID.
     dependents_by_owner: BTreeMap<String, BTreeSet<(&'static str, Key)>>,
+    /// By due time, then in the order of scheduling.
     timers: BTreeMap<(Instant, u64), Timer>,
     timer_count: u64,
     queue: VecDeque<Work>,
@@ -235,12 +236,9 @@ impl SandboxState {
         let Some(object) = after.or(before) else { return };
         let key = key_of(object);
         if self.config.runs_eviction_controllers() {
-            let pod = if kind.plural == "pods" {
-                &object["metadata"]["uid"]
-            } else {
-                &object["spec"]["target"]["pod"]["uid"]
-            };
-            if let Some(uid) = pod.as_str() {
+            // An Eviction or an EvictionRequest names its pod as the target.
+            let pod = if kind.plural == "pods" { &object["metadata"] } else { &object["spec"]["target"]["pod"] };
+            if let Some(uid) = pod["uid"].as_str() {
                 self.queue(Work::Eviction { namespace: key.namespace.clone(), pod_uid: uid.to_owned() });
             }
         }
@@ -297,9 +295,9 @@ impl SandboxState {
                 }
             }
             Some(pod) => {
-                let relevant_fields =
+                let kubelet_inputs =
                     |o: &Value| (o["spec"]["nodeName"].clone(), o["metadata"]["generation"].clone(), is_deleting(o));
-                if before.map(relevant_fields) != Some(relevant_fields(pod)) {
+                if before.map(kubelet_inputs) != Some(kubelet_inputs(pod)) {
                     self.queue(Work::Pod(key.clone()));
                 }
             }
@@ -308,15 +306,13 @@ impl SandboxState {
 
     fn update_pod_counts(&mut self, before: Option<&Value>, after: Option<&Value>) {
         for (object, sign) in [(before, -1isize), (after, 1)] {
-            let Some((pod, owner)) = object.and_then(|o| Some((o, controller_of(o)?["uid"].as_str()?.to_owned())))
-            else {
-                continue;
-            };
-            let counts = self.pod_counts_by_owner.entry(owner.clone()).or_default();
+            let Some(pod) = object else { continue };
+            let Some(owner_uid) = controller_of(pod).and_then(|owner| owner["uid"].as_str()) else { continue };
+            let counts = self.pod_counts_by_owner.entry(owner_uid.to_owned()).or_default();
             counts.alive = counts.alive.saturating_add_signed(if is_alive(pod) { sign } else { 0 });
             counts.ready = counts.ready.saturating_add_signed(if is_healthy(pod) { sign } else { 0 });
             if *counts == OwnedPodCounts::default() {
-                self.pod_counts_by_owner.remove(&owner);
+                self.pod_counts_by_owner.remove(owner_uid);
             }
         }
     }

@@ -72,11 +72,11 @@ const SECRET_KEYS: [&str; 8] =
     ["authorization", "bearer", "cookie", "headers", "password", "prometheus", "secret", "token"];
 
 /// Whether the line or one of its YAML ancestors may contain a secret.
-fn may_hold_a_secret(content: &str, line: usize) -> bool {
+fn may_hold_a_secret(content: &str, line_number: usize) -> bool {
     // A list item may have the same indentation as its parent key, so its dash counts as half a column.
     let indent =
         |line: &str| 2 * (line.len() - line.trim_start().len()) + usize::from(line.trim_start().starts_with('-'));
-    let lines = content.lines().take(line).collect::<Vec<_>>();
+    let lines = content.lines().take(line_number).collect::<Vec<_>>();
     let mut child_indent = usize::MAX;
     lines.iter().rev().any(|line| {
         if line.trim().is_empty() || indent(line) >= child_indent {
@@ -84,7 +84,8 @@ fn may_hold_a_secret(content: &str, line: usize) -> bool {
         }
         child_indent = indent(line);
         let lowercase = line.to_ascii_lowercase();
-        SECRET_KEYS.iter().any(|key| lowercase.contains(key)) || line.contains("://") && line.contains(['@', '?'])
+        let has_url_credentials = line.contains("://") && line.contains(['@', '?']);
+        has_url_credentials || SECRET_KEYS.iter().any(|key| lowercase.contains(key))
     })
 }
 

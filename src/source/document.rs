@@ -116,17 +116,18 @@ pub(crate) fn read_function_config(
 ) -> Result<Option<LoadedRecommendation>, Diagnostic> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct List<T> {
+    struct ResourceList<T> {
         function_config: Option<Spanned<T>>,
     }
     let read = || {
         let Some(document) = documents(content).into_iter().next() else { return Ok(None) };
-        let Some(header) = document.read_first::<List<ObjectHeader>>()?.function_config else { return Ok(None) };
+        let list = document.read_first::<ResourceList<ObjectHeader>>()?;
+        let Some(header) = list.function_config else { return Ok(None) };
         let place = document.place(header.referenced);
-        let Kind::Recommendation = kind(&document, &header, "functionConfig")? else {
+        let Kind::Recommendation = identify_kind(&document, &header, "functionConfig")? else {
             return Err(InputError::at(place, "functionConfig must be a single Recommendation"));
         };
-        let Some(file) = document.read::<List<RecommendationFile>>()?.function_config else { return Ok(None) };
+        let Some(file) = document.read::<ResourceList<RecommendationFile>>()?.function_config else { return Ok(None) };
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
         file.value.into_recommendation(&document, default_namespace, origin).map(Some)
     };
@@ -141,7 +142,7 @@ fn read_document(
 ) -> Result<(), InputError> {
     let label = format!("document {}", document.number);
     let Some(header) = document.read_first::<Option<Spanned<ObjectHeader>>>()? else { return Ok(()) };
-    let objects = match kind(document, &header, &label)? {
+    let objects = match identify_kind(document, &header, &label)? {
         Kind::Recommendation => vec![(document.place(header.referenced), Object::Recommendation(document.read()?))],
         Kind::Vpa => vec![(document.place(header.referenced), Object::Vpa(document.read()?))],
         Kind::List => {
@@ -149,14 +150,14 @@ fn read_document(
             let mut kinds = Vec::with_capacity(items.len());
             for (index, item) in items.iter().enumerate() {
                 let label = format!("item {} of {label}", index + 1);
-                let kind = kind(document, item, &label)?;
+                let kind = identify_kind(document, item, &label)?;
                 if kind == Kind::List {
                     return Err(InputError::at(document.place(item.referenced), format!("{label} is a nested List")));
                 }
                 kinds.push(kind);
             }
             let places = items.iter().map(|item| document.place(item.referenced));
-            places.zip(document.read_with(List(&kinds))?).collect()
+            places.zip(document.read_with(ListSeed(&kinds))?).collect()
         }
     };
     for (place, object) in objects {
@@ -174,8 +175,8 @@ fn read_document(
     Ok(())
 }
 
-/// Identifies an object's kind, or reports what was expected.
-fn kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label: &str) -> Result<Kind, InputError> {
+/// The error says what was expected, and calls the object `label`.
+fn identify_kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label: &str) -> Result<Kind, InputError> {
     let expected = format!("expected kind {KIND} of {API_VERSION}");
     let missing =
         |field| InputError::at(document.place(header.referenced), format!("{label} has no {field}; {expected}"));
@@ -201,10 +202,10 @@ fn kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label: &str) ->
     }
 }
 
-/// Deserializes the items of a list, given the kind of each.
-struct List<'a>(&'a [Kind]);
+/// Deserializes the items of a list, given the kind of each. It visits the List object, then its `items`.
+struct ListSeed<'a>(&'a [Kind]);
 
-impl<'de> DeserializeSeed<'de> for List<'_> {
+impl<'de> DeserializeSeed<'de> for ListSeed<'_> {
     type Value = Vec<Object>;
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
@@ -212,7 +213,7 @@ impl<'de> DeserializeSeed<'de> for List<'_> {
     }
 }
 
-impl<'de> Visitor<'de> for List<'_> {
+impl<'de> Visitor<'de> for ListSeed<'_> {
     type Value = Vec<Object>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -223,7 +224,7 @@ impl<'de> Visitor<'de> for List<'_> {
         let mut items = Vec::new();
         while let Some(key) = map.next_key::<String>()? {
             if key == "items" {
-                items = map.next_value_seed(List(self.0))?;
+                items = map.next_value_seed(ListSeed(self.0))?;
             } else {
                 map.next_value::<IgnoredAny>()?;
             }

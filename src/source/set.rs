@@ -33,7 +33,7 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     if container.is_empty() || find_key(container).is_ok() || container.contains(',') {
         return Err(no_container());
     }
-    // Container names cannot contain a dot.
+    // `app.requests.cpu=250m` is a typo, because container names cannot contain a dot.
     if let Some((name, key)) = container.split_once('.').filter(|(_, key)| find_key(key).is_ok()) {
         return Err(SetError::DotAfterContainer {
             text: quote(text),
@@ -46,6 +46,7 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
         return Err(SetError::UnknownKey { text: quote(text), key: quote(container), column: 1, hint });
     }
     let mut resources = Resources::default();
+    // Columns start at 1, and the first assignment follows `CONTAINER=`.
     let mut column = container.chars().count() + 2;
     for piece in values.split(',') {
         let (key, value) = parse_assignment(text, piece, column)?;

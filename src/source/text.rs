@@ -38,6 +38,7 @@ pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, usize> {
         });
         text.collect::<Result<String, usize>>()
     };
+    // Without a byte order mark, UTF-16 is recognized by the zero byte of its first character.
     let text = match bytes.as_slice() {
         [0xFE, 0xFF, ..] | [0, 1..=0xFF, ..] => utf16(u16::from_be_bytes)?,
         [0xFF, 0xFE, ..] | [1..=0xFF, 0, ..] => utf16(u16::from_le_bytes)?,
@@ -82,19 +83,19 @@ pub(crate) struct Document<'a> {
 pub(crate) struct LineCounter<'a> {
     text: &'a str,
     at: usize,
-    before: usize,
+    count: usize,
 }
 
 impl<'a> LineCounter<'a> {
     pub(crate) const fn new(text: &'a str) -> Self {
-        Self { text, at: 0, before: 0 }
+        Self { text, at: 0, count: 0 }
     }
 
     /// The number of lines before offset `at`, which must not decrease between calls.
     pub(crate) fn count_before(&mut self, at: usize) -> usize {
-        self.before += self.text[self.at..at].matches('\n').count();
+        self.count += self.text[self.at..at].matches('\n').count();
         self.at = at;
-        self.before
+        self.count
     }
 }
 
@@ -135,8 +136,8 @@ fn split_yaml(text: &str) -> Vec<Range<usize>> {
     let mut is_before_content = true;
     for raw in text.split_inclusive('\n') {
         let line = raw.strip_prefix(BOM).unwrap_or(raw);
-        let has_marker =
-            |marker| line.strip_prefix(marker).is_some_and(|rest: &str| rest.trim_start() != rest || rest.is_empty());
+        let ends_marker = |rest: &str| rest.is_empty() || rest.starts_with(char::is_whitespace);
+        let has_marker = |marker: &str| line.strip_prefix(marker).is_some_and(ends_marker);
         if started && has_marker("---") {
             ranges.push(start..at);
             start = at;
@@ -145,8 +146,9 @@ fn split_yaml(text: &str) -> Vec<Range<usize>> {
         if raw.len() > line.len() && (is_before_content || has_marker("---")) {
             start = at + BOM.len_utf8();
         }
-        let is_marker = (has_marker("---") || has_marker("...")) && line.trim_end().len() == 3;
-        is_before_content = is_marker || is_before_content && (line.trim().is_empty() || line.starts_with('#'));
+        let is_bare_marker = (has_marker("---") || has_marker("...")) && line.trim_end().len() == 3;
+        let is_blank_or_comment = line.trim().is_empty() || line.starts_with('#');
+        is_before_content = is_bare_marker || (is_before_content && is_blank_or_comment);
         at += raw.len();
         if has_marker("...") {
             ranges.extend(started.then_some(start..at));
@@ -195,8 +197,9 @@ impl Document<'_> {
 
     /// Converts a position in the document to one in the whole text.
     pub(crate) fn to_absolute(self, place: SourceSpan) -> SourceSpan {
-        let column = if place.line == 1 { self.before.1 + place.column } else { place.column };
-        SourceSpan { line: self.before.0 + place.line, column, ..place }
+        let (lines_before, columns_before) = self.before;
+        let column = if place.line == 1 { columns_before + place.column } else { place.column };
+        SourceSpan { line: lines_before + place.line, column, ..place }
     }
 
     fn input_error(&self, error: &Error) -> InputError {

@@ -85,7 +85,7 @@ impl KubeStore {
         cache.list(|map| map.metadata.name == name).await
     }
 
-    fn api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
+    fn write_api(&self, owner: &RecordOwner) -> Api<ConfigMap> {
         Api::namespaced(self.write.clone(), &owner.workload.namespace)
     }
 }
@@ -110,14 +110,14 @@ pub(super) fn metadata(record_owner: &RecordOwner) -> ObjectMeta {
         uid: record_owner.uid.clone(),
         ..OwnerReference::default()
     };
-    let label = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    let pair = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     ObjectMeta {
         name: Some(object_name(workload)),
         namespace: Some(workload.namespace.clone()),
-        labels: Some(BTreeMap::from([label(MANAGED_BY.0, MANAGED_BY.1), label(KIND_LABEL, workload.kind.singular())])),
+        labels: Some(BTreeMap::from([pair(MANAGED_BY.0, MANAGED_BY.1), pair(KIND_LABEL, workload.kind.singular())])),
         annotations: Some(BTreeMap::from([
-            label(NAME_ANNOTATION, &workload.name),
-            label(UID_ANNOTATION, &record_owner.uid),
+            pair(NAME_ANNOTATION, &workload.name),
+            pair(UID_ANNOTATION, &record_owner.uid),
         ])),
         owner_references: Some(vec![owner]),
         ..ObjectMeta::default()
@@ -169,7 +169,7 @@ impl Store for KubeStore {
                 let patch = patch(resource_version, &key, &packed, compacted.map(|history| (history, keys.as_slice())));
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
                 let name = object_name(&owner.workload);
-                let response = self.api(owner).patch(&name, &params, &Patch::Merge(patch)).await;
+                let response = self.write_api(owner).patch(&name, &params, &Patch::Merge(patch)).await;
                 let retained = if compacted.is_some() { &[] } else { keys.as_slice() };
                 (response, retained.iter().cloned().chain([key]).collect())
             }
@@ -219,7 +219,7 @@ impl KubeStore {
         map.map_err(|e| read_error("cannot read the record", &e))
     }
 
-    /// Writes a new record, replacing a foreign one.
+    /// Writes a new record, replacing one left by a deleted workload of the same name.
     async fn create(
         &self,
         owner: &RecordOwner,
@@ -232,9 +232,10 @@ impl KubeStore {
         data.extend(compacted.map(|history| (encoding::COMPACTED_KEY.to_owned(), ByteString(encoding::pack(history)))));
         let mut map = ConfigMap { metadata: metadata(owner), binary_data: Some(data), ..ConfigMap::default() };
         let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
-        let Version::Foreign { resource_version } = version else { return self.api(owner).create(&params, &map).await };
+        let api = self.write_api(owner);
+        let Version::Foreign { resource_version } = version else { return api.create(&params, &map).await };
         map.metadata.resource_version = Some(resource_version.clone());
-        self.api(owner).replace(&object_name(&owner.workload), &params, &map).await
+        api.replace(&object_name(&owner.workload), &params, &map).await
     }
 }
 

@@ -48,7 +48,8 @@ fn newer_format_error(bytes: &[u8]) -> Option<String> {
     struct Versioned {
         schema: u32,
     }
-    let Versioned { schema } = unpack(bytes, &mut MAX_DECOMPRESSED.clone()).ok()?;
+    let mut budget = MAX_DECOMPRESSED;
+    let Versioned { schema } = unpack(bytes, &mut budget).ok()?;
     (schema > SCHEMA).then(|| JournalError::NewerSchema(schema).to_string())
 }
 
@@ -57,15 +58,14 @@ pub(crate) fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<St
     let mut budget = MAX_DECOMPRESSED;
     let compacted = match data.get(COMPACTED_KEY) {
         Some(bytes) => unpack::<CompactedHistory>(bytes, &mut budget).map_err(|error| {
-            data.values()
-                .next()
-                .and_then(|first| newer_format_error(first))
-                .unwrap_or_else(|| format!("key {COMPACTED_KEY}: {error}"))
+            // Entries carry the record format, and their keys sort before `COMPACTED_KEY`.
+            let newer_format = data.values().next().and_then(|first_entry| newer_format_error(first_entry));
+            newer_format.unwrap_or_else(|| format!("key {COMPACTED_KEY}: {error}"))
         })?,
         None => CompactedHistory::default(),
     };
     let keys = data.keys().filter(|key| sequence_number(key).is_some()).cloned().collect::<Vec<_>>();
-    // A valid record has at least one entry.
+    // The ConfigMap is created with its first entry, so an empty one is damaged.
     if keys.is_empty() && !data.contains_key(COMPACTED_KEY) {
         return Err("it has no entries".to_owned());
     }

@@ -14,7 +14,7 @@ use super::{LeaseClaim, RecordOwner, StoreError};
 use crate::cluster::error_class::ApiErrorClass;
 use crate::core::lease::{LEASE_DURATION, LeaseView};
 
-fn api(store: &KubeStore, owner: &RecordOwner) -> Api<Lease> {
+fn write_api(store: &KubeStore, owner: &RecordOwner) -> Api<Lease> {
     Api::namespaced(store.write.clone(), &owner.workload.namespace)
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn acquire(
         LeaseClaim::New => {
             let lease = Lease { metadata: metadata(owner), spec: Some(acquired) };
             let params = PostParams { field_manager: Some(store.field_manager.clone()), ..PostParams::default() };
-            api(store, owner).create(&params, &lease).await
+            write_api(store, owner).create(&params, &lease).await
         }
         LeaseClaim::Free => acquire_if_free(store, owner, &acquired).await,
         LeaseClaim::Acquire(version) => merge_patch(store, owner, version, json!({"spec": acquired})).await,
@@ -109,5 +109,5 @@ async fn merge_patch(store: &KubeStore, owner: &RecordOwner, version: &str, mut 
 
 async fn patch(store: &KubeStore, owner: &RecordOwner, patch: Patch<Value>) -> kube::Result<Lease> {
     let params = PatchParams { field_manager: Some(store.field_manager.clone()), ..PatchParams::default() };
-    api(store, owner).patch(&object_name(&owner.workload), &params, &patch).await
+    write_api(store, owner).patch(&object_name(&owner.workload), &params, &patch).await
 }

@@ -48,9 +48,11 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
         let series = matrix.into_iter().map(|(mut labels, points)| {
             labels.remove("__name__");
             let index = |time: i64| points.partition_point(|(at, _)| *at <= time);
-            let value =
-                |end: &i64| Some((*end, function(&points[index(end - length)..index(*end)], end - length, *end)?));
-            (labels, times.iter().filter_map(value).collect())
+            let point_at = |&end: &i64| {
+                let start = end - length;
+                Some((end, function(&points[index(start)..index(end)], start, end)?))
+            };
+            (labels, times.iter().filter_map(point_at).collect())
         });
         Ok(series.collect())
     };
@@ -105,11 +107,9 @@ fn rate(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
     let sampled = (last_at - first_at) as f64;
     let interval = sampled / (points.len() - 1) as f64;
     let margin = |gap: i64| if (gap as f64) < interval * 1.1 { gap as f64 } else { interval / 2.0 };
-    Some(
-        (last - first) * (sampled + margin(first_at - start) + margin(end - last_at))
-            / sampled
-            / ((end - start) as f64 / 1e3),
-    )
+    let extrapolated = sampled + margin(first_at - start) + margin(end - last_at);
+    let range_seconds = (end - start) as f64 / 1e3;
+    Some((last - first) * extrapolated / sampled / range_seconds)
 }
 
 #[expect(
@@ -158,7 +158,7 @@ fn top(matrix: &Matrix, by: &[String]) -> Matrix {
     for (index, (labels, points)) in matrix.iter().enumerate() {
         let highest = groups.entry(group(labels, by)).or_default();
         for (at, value) in points {
-            if highest.get(at).is_none_or(|(highest, _)| value > highest) {
+            if highest.get(at).is_none_or(|(max, _)| value > max) {
                 highest.insert(*at, (*value, index));
             }
         }

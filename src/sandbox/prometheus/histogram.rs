@@ -1,5 +1,5 @@
-//! The OpenTelemetry HTTP server histogram of containers that serve requests, and the one aggregation that is applied to
-//! it: `sum by (LABELS) (increase(SELECTOR[RANGE]))`.
+//! The OpenTelemetry HTTP server histogram of containers that serve requests, and the one aggregation that is applied
+//! to it: `sum by (LABELS) (increase(SELECTOR[RANGE]))`.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +23,7 @@ const SLOW_SECONDS: f64 = 0.2;
 
 /// The `data` of the response, or `None` if the query is not about the histogram.
 pub(super) fn evaluate(state: &SandboxState, query: &str, at: i64) -> Option<Value> {
-    let aggregation =
-        query.strip_prefix("sum by (").and_then(|rest| rest.strip_suffix("))")?.split_once(") (increase("));
+    let aggregation = split_aggregation(query);
     let inner = aggregation.map_or(query, |(_, selector)| selector);
     let Ok(Expression::Select(selector)) = parse(inner.starts_with(HISTOGRAM).then_some(inner)?) else { return None };
     let series = select(state, &selector, at);
@@ -33,6 +32,11 @@ pub(super) fn evaluate(state: &SandboxState, query: &str, at: i64) -> Option<Val
     let increases = series.map(|(labels, points)| (labels, vec![(at, increase(&points))])).collect();
     let by: Vec<String> = grouping.split(',').map(|label| label.trim().to_owned()).collect();
     Some(encode(aggregate(increases, &by, |a, b| a + b), false, at))
+}
+
+/// Splits `sum by (LABELS) (increase(SELECTOR))` into the labels and the selector.
+fn split_aggregation(query: &str) -> Option<(&str, &str)> {
+    query.strip_prefix("sum by (")?.strip_suffix("))")?.split_once(") (increase(")
 }
 
 /// The increase of a counter that may reset, without extrapolation.

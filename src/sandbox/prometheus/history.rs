@@ -24,7 +24,7 @@ pub(crate) struct UsageHistory {
     /// A name that the pod's controller could have generated.
     pub pod: String,
     pub until: Timestamp,
-    scrapes: i64,
+    scrape_count: i64,
     cores: f64,
     memory: f64,
     startup_memory: Option<f64>,
@@ -33,12 +33,12 @@ pub(crate) struct UsageHistory {
 #[expect(clippy::cast_precision_loss, reason = "millicores, bytes and milliseconds fit in an f64 mantissa")]
 impl UsageHistory {
     pub(crate) fn of(pod: &str, behavior: &Behavior, now: Timestamp) -> Option<Self> {
-        let scrapes = i64::try_from(behavior.history.as_millis()).ok()? / SCRAPE_INTERVAL_MS;
-        let (prefix, _) = pod.rsplit_once('-').filter(|_| scrapes > 0)?;
+        let scrape_count = i64::try_from(behavior.history.as_millis()).ok()? / SCRAPE_INTERVAL_MS;
+        let (prefix, _) = pod.rsplit_once('-').filter(|_| scrape_count > 0)?;
         Some(Self {
             pod: format!("{prefix}-99999"),
             until: now,
-            scrapes,
+            scrape_count,
             cores: behavior.cpu_demand as f64 / 1e3,
             memory: behavior.memory_usage as f64,
             startup_memory: behavior.startup_memory.map(|bytes| bytes as f64),
@@ -47,8 +47,9 @@ impl UsageHistory {
 
     /// The samples of a metric in `(start, end]`, in milliseconds. Empty for a metric without history.
     pub(crate) fn samples(&self, metric: &str, start: i64, end: i64) -> Vec<(i64, f64)> {
+        // An age is the number of scrapes before `until`.
         let value = |age: i64| {
-            let seconds = ((self.scrapes - age) * SCRAPE_INTERVAL_MS) as f64 / 1e3;
+            let seconds = ((self.scrape_count - age) * SCRAPE_INTERVAL_MS) as f64 / 1e3;
             let phase = TAU * seconds / DAY_SECONDS;
             match (metric, self.startup_memory) {
                 // The integral of the daily cycle.
@@ -63,7 +64,7 @@ impl UsageHistory {
             }
         };
         let at = |age: i64| self.until.as_millisecond() - age * SCRAPE_INTERVAL_MS;
-        let oldest = self.scrapes.min((at(0) - start) / SCRAPE_INTERVAL_MS);
+        let oldest = self.scrape_count.min((at(0) - start) / SCRAPE_INTERVAL_MS);
         let ages = (0..=oldest).rev().filter(|age| at(*age) > start && at(*age) <= end);
         ages.map_while(|age| Some((at(age), value(age)?))).collect()
     }

@@ -189,7 +189,7 @@ fn parse_time(text: &str) -> Option<Timestamp> {
     Timestamp::from_millisecond(ms).ok()
 }
 
-/// A JSON number: an integer, or up to three decimals.
+/// A time in seconds as a JSON number: an integer, or up to three decimals.
 #[expect(clippy::cast_precision_loss, reason = "Unix milliseconds fit in an f64 mantissa")]
 fn seconds(ms: i64) -> Value {
     if ms % 1000 == 0 { (ms / 1000).into() } else { (ms as f64 / 1e3).into() }
@@ -286,8 +286,8 @@ fn may_match(selector: &Selector, meter: &Meter) -> bool {
 fn scrapes(state: &SandboxState, meter: &Meter, start: i64, end: i64) -> Vec<(i64, CadvisorSample)> {
     let interval = millis(state.prometheus.interval).max(1);
     let offset = i64::try_from(fnv(&meter.node) % interval.unsigned_abs()).unwrap_or(0);
-    let end =
-        end.min(state.clock.wall().min(state.prometheus.scraped_until.unwrap_or(Timestamp::MAX)).as_millisecond());
+    let scraped_until = state.clock.wall().min(state.prometheus.scraped_until.unwrap_or(Timestamp::MAX));
+    let end = end.min(scraped_until.as_millisecond());
     let start = start.max(meter.started().map_or(end, |started| started.as_millisecond() - 1));
     let first = (start - offset).div_euclid(interval) + 1;
     let times = (first..).map(|index| index * interval + offset).take_while(|at| *at <= end);

@@ -39,7 +39,7 @@ pub(crate) struct Selector {
 #[derive(Clone, Debug)]
 pub(crate) struct Matcher {
     pub label: String,
-    pub test: MatchOperator,
+    pub operator: MatchOperator,
     pub value: String,
 }
 
@@ -65,7 +65,7 @@ impl Selector {
 
 impl Matcher {
     pub(crate) fn matches(&self, value: &str) -> bool {
-        match &self.test {
+        match &self.operator {
             MatchOperator::Equal => value == self.value,
             MatchOperator::NotEqual => value != self.value,
             MatchOperator::Matches(regex) => regex.is_match(value),
@@ -102,8 +102,8 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn error(&self) -> String {
-        let rest = self.text[self.at..].chars().next();
-        let unexpected = rest.map_or_else(|| "end of input".to_owned(), |c| format!("character {c:?}"));
+        let next = self.text[self.at..].chars().next();
+        let unexpected = next.map_or_else(|| "end of input".to_owned(), |c| format!("character {c:?}"));
         format!("1:{}: parse error: unexpected {unexpected}", self.at + 1)
     }
 
@@ -141,7 +141,10 @@ impl<'a> Parser<'a> {
     }
 
     fn term(&mut self) -> Option<Expression> {
-        self.terms = Some(self.terms + 1).filter(|terms| *terms <= MAX_TERMS)?;
+        if self.terms >= MAX_TERMS {
+            return None;
+        }
+        self.terms += 1;
         self.skip_spaces();
         let number = self.take_while(|byte| byte.is_ascii_digit() || *byte == b'.');
         if !number.is_empty() {
@@ -190,7 +193,8 @@ impl<'a> Parser<'a> {
     fn selector(&mut self, name: &str) -> Option<Selector> {
         let mut matchers = Vec::new();
         if !name.is_empty() {
-            matchers.push(Matcher { label: "__name__".to_owned(), test: MatchOperator::Equal, value: name.to_owned() });
+            let label = "__name__".to_owned();
+            matchers.push(Matcher { label, operator: MatchOperator::Equal, value: name.to_owned() });
         }
         if self.take("{").is_some() {
             self.matchers(&mut matchers)?;
@@ -211,18 +215,18 @@ impl<'a> Parser<'a> {
             }
             let label = self.name().to_owned();
             self.skip_spaces();
-            let operator = ["=~", "!~", "!=", "="].into_iter().find(|operator| self.take(operator).is_some())?;
+            let token = ["=~", "!~", "!=", "="].into_iter().find(|token| self.take(token).is_some())?;
             self.skip_spaces();
             let value = self.quoted()?;
             // Prometheus anchors every regular expression.
             let regex = || Regex::new(&format!("^(?s:{value})$")).ok();
-            let test = match operator {
+            let operator = match token {
                 "=~" => MatchOperator::Matches(regex()?),
                 "!~" => MatchOperator::MatchesNot(regex()?),
                 "!=" => MatchOperator::NotEqual,
                 _ => MatchOperator::Equal,
             };
-            matchers.push(Matcher { label, test, value });
+            matchers.push(Matcher { label, operator, value });
             self.skip_spaces();
             if self.take(",").is_none() && !self.text[self.at..].starts_with('}') {
                 return None;

@@ -70,7 +70,7 @@ pub(crate) fn check(spec: &Value) -> Vec<Cause> {
 }
 
 /// Rejects a resize that removes pod-level resources.
-pub(crate) fn removals(old: &Value, new: &Value) -> Vec<Cause> {
+pub(crate) fn check_removals(old: &Value, new: &Value) -> Vec<Cause> {
     let forbidden = |section: &str| {
         let detail = format!("pod-level resource {section} cannot be removed");
         Cause::forbidden(format!("spec.resources.{section}"), &detail)

@@ -7,7 +7,8 @@ use crate::sandbox::apiserver::error::{Cause, StatusError};
 use crate::sandbox::object::{items_of, name_of, remove_field};
 use crate::sandbox::resources;
 
-/// The old pod with the written pod's resources and resize policies.
+/// The old pod with the written pod's resources and resize policies. Added, removed and renamed containers are copied
+/// too, so that [`check`] rejects them.
 pub(crate) fn prepare(old: &Value, written: &Value) -> Value {
     let mut pod = old.clone();
     for field in ["containers", "initContainers"] {
@@ -50,7 +51,7 @@ pub(crate) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), StatusEr
     }
     let mut causes = workloads::check_containers(&new["spec"], "spec");
     causes.extend(pod_resources::check(&new["spec"]));
-    causes.extend(pod_resources::removals(&old["spec"], &new["spec"]));
+    causes.extend(pod_resources::check_removals(&old["spec"], &new["spec"]));
     let container_causes = check_same_containers(old, new);
     if !container_causes.is_empty() {
         causes.extend(container_causes);
@@ -84,6 +85,7 @@ fn check_same_containers(old: &Value, new: &Value) -> Vec<Cause> {
     causes
 }
 
+/// The index, old container and new container for each item of `spec.FIELD`.
 fn pairs<'a>(old: &'a Value, new: &'a Value, field: &'a str) -> impl Iterator<Item = (usize, &'a Value, &'a Value)> {
     let list = |pod: &'a Value| items_of(&pod["spec"][field]).iter();
     list(old).zip(list(new)).enumerate().map(|(i, (a, b))| (i, a, b))
@@ -158,7 +160,7 @@ mod tests {
         json!({"requests": {"cpu": "20m", "memory": "20Mi"}, "limits": {"memory": "64Mi"}})
     }
 
-    fn refusal(old: &Value, new: Value, minor: u32) -> String {
+    fn rejection(old: &Value, new: Value, minor: u32) -> String {
         let new = prepare(old, &pod(new));
         check(old, &new, minor).err().map(|f| f.message).unwrap_or_default()
     }
@@ -185,7 +187,7 @@ mod tests {
                 "Pod \"a\" is invalid: spec: Forbidden: only cpu and memory resources are mutable",
             ),
         ] {
-            assert_eq!(refusal(&old, new, 37), expected);
+            assert_eq!(rejection(&old, new, 37), expected);
         }
     }
 
@@ -193,8 +195,8 @@ mod tests {
     fn only_1_33_refuses_a_lower_memory_limit() {
         let old = pod(burstable());
         let lower = json!({"requests": {"cpu": "20m", "memory": "20Mi"}, "limits": {"memory": "32Mi"}});
-        assert!(refusal(&old, lower.clone(), 33).contains("memory limits cannot be decreased"));
-        assert_eq!(refusal(&old, lower, 34), "");
+        assert!(rejection(&old, lower.clone(), 33).contains("memory limits cannot be decreased"));
+        assert_eq!(rejection(&old, lower, 34), "");
     }
 
     #[test]

@@ -64,6 +64,7 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
             result.unusable.push(unusable(format!("line {line} is missing the workload or container name")));
             continue;
         }
+        // A continuation row is assigned to the workload above it. Only a check of its container name can confirm that.
         if !scan.is_named && !sources.validates_containers {
             let text = format!(
                 "container {} may belong to another workload named {}: this table omits the kind; use krr's csv-raw",
@@ -141,6 +142,7 @@ fn container_values(
     if values.is_empty() {
         return Err("KRR has no values for a container".to_owned());
     }
+    // Validate the container alone, so that an invalid one is skipped instead of failing the whole report.
     let containers = ContainerResources::from([(container.to_owned(), values)]);
     Recommendation::new(workload.clone(), containers).map_err(|error| error.to_string())?;
     Ok(values)

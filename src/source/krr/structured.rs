@@ -52,7 +52,7 @@ struct Amounts {
 struct KrrValue(String);
 
 impl Entry {
-    fn scan(self, line: usize) -> Scan {
+    fn into_scan(self, line: usize) -> Scan {
         let Recommended { requests, limits } = self.recommended;
         let values = vec![
             (ResourceKey::RequestsCpu, requests.cpu.0),
@@ -77,7 +77,7 @@ pub(crate) fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
     // Fall back to the YAML parser, which accepts the NaN that Python writes in JSON.
     let document = document_from(content, start);
     let report = document.read::<Report<Spanned<Entry>>>()?;
-    let scan = |entry: Spanned<Entry>| entry.value.scan(document.place(entry.referenced).line);
+    let scan = |entry: Spanned<Entry>| entry.value.into_scan(document.place(entry.referenced).line);
     Ok(Some(report.scans.into_iter().map(scan).collect()))
 }
 
@@ -85,23 +85,25 @@ fn line_starts(content: &str) -> impl Iterator<Item = usize> {
     std::iter::once(0).chain(content.match_indices('\n').map(|(at, _)| at + 1))
 }
 
-/// Parses every JSON report in the text, skipping unused fields. `None` unless all `reports` are valid JSON.
-fn parse_json(content: &str, mut reports: usize) -> Option<Vec<Scan>> {
-    let (mut scans, mut parsed_end, mut lines) = (Vec::new(), 0, LineCounter::new(content));
+/// Parses every JSON report in the text, skipping unused fields. `None` if fewer than `expected` are valid JSON.
+fn parse_json(content: &str, expected: usize) -> Option<Vec<Scan>> {
+    let (mut scans, mut lines) = (Vec::new(), LineCounter::new(content));
+    let (mut parsed_count, mut parsed_end) = (0, 0);
     for start in line_starts(content) {
         if start < parsed_end || !content[start..].trim_start_matches([' ', '\t']).starts_with('{') {
             continue;
         }
         let mut values = serde_json::Deserializer::from_str(&content[start..]).into_iter::<Report<&RawValue>>();
         let Some(Ok(report)) = values.next() else { continue };
-        reports = reports.saturating_sub(1);
+        parsed_count += 1;
         parsed_end = start + values.byte_offset();
         for raw in report.scans {
+            // `raw` borrows from `content`, so the difference is its byte offset.
             let at = raw.get().as_ptr().addr() - content.as_ptr().addr();
-            scans.push(serde_json::from_str::<Entry>(raw.get()).ok()?.scan(lines.count_before(at) + 1));
+            scans.push(serde_json::from_str::<Entry>(raw.get()).ok()?.into_scan(lines.count_before(at) + 1));
         }
     }
-    (reports == 0).then_some(scans)
+    (parsed_count >= expected).then_some(scans)
 }
 
 impl<'de> Deserialize<'de> for KrrValue {

@@ -19,7 +19,7 @@ const REQUIRED_COLUMNS: [&str; 4] = ["Type", "Namespace", "Name", "Container"];
 
 /// Parses the rows, skipping any title or log lines above the header. `None` if there is no table.
 pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
-    let (start, delimiter) = header(content)?;
+    let (start, delimiter) = find_header(content)?;
     let mut builder = ReaderBuilder::new();
     builder.delimiter(delimiter).flexible(true).trim(Trim::All);
     let mut reader = builder.from_reader(&content.as_bytes()[start..]);
@@ -27,7 +27,7 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
     let column = |name: &str| columns.iter().position(|column| column.eq_ignore_ascii_case(name));
     let [kind, namespace, name, container] = REQUIRED_COLUMNS.map(column);
     let cluster = column("Cluster");
-    let values =
+    let value_columns =
         VALUE_COLUMNS.map(|(key, name)| (key, column(&format!("{name} Recommended")).or_else(|| column(name))));
     let mut scans = Vec::<Scan>::new();
     let mut lines = LineCounter::new(content);
@@ -46,7 +46,7 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
             // If the delimiter is not a comma, a comma is a decimal separator.
             if delimiter != b',' && new.matches(',').count() == 1 { new.replace(',', ".") } else { new.to_owned() }
         };
-        let values = values.into_iter().map(|(key, at)| (key, recommended(cell(at)))).collect();
+        let values = value_columns.into_iter().map(|(key, at)| (key, recommended(cell(at)))).collect();
         let (cluster, kind, namespace, name) = match scans.last() {
             Some(last) if !is_named => {
                 (last.cluster.clone(), last.kind.clone(), last.namespace.clone(), last.name.clone())
@@ -58,8 +58,8 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
     Some(scans)
 }
 
-/// Finds the header row. Returns its offset and the delimiter.
-fn header(content: &str) -> Option<(usize, u8)> {
+/// The offset of the header row, and its delimiter.
+fn find_header(content: &str) -> Option<(usize, u8)> {
     let mut at = 0;
     for line in content.split_inclusive('\n') {
         let has_required_columns = |delimiter: &u8| {

@@ -43,9 +43,9 @@ pub(crate) fn check(
     }
     let causes = match (subresource, old) {
         (Some("status"), Some(old)) if kind.id == EVICTIONS.id => {
-            status::of_eviction(&old["status"], &new["status"], now)
+            status::check_eviction(&old["status"], &new["status"], now)
         }
-        (Some("status"), Some(old)) => status::of_request(&old["status"], &new["status"]),
+        (Some("status"), Some(old)) => status::check_request(&old["status"], &new["status"]),
         (_, Some(old)) => check_spec_update(kind, &old["spec"], &new["spec"]),
         (_, None) => check_new_spec(kind, &new["spec"]),
     };
@@ -78,7 +78,7 @@ fn check_spec_update(kind: &Kind, old: &Value, new: &Value) -> Vec<Cause> {
         .map(|field| Cause::invalid_unquoted(format!("spec.{field}"), "null", "field is immutable"))
         .collect();
     if kind.id == EVICTION_REQUESTS.id {
-        causes.extend(one_of("spec.intent", &new["intent"], &["Eviction", "Withdrawn"]));
+        causes.extend(check_one_of("spec.intent", &new["intent"], &["Eviction", "Withdrawn"]));
     }
     causes
 }
@@ -105,7 +105,7 @@ fn check_new_spec(kind: &Kind, spec: &Value) -> Vec<Cause> {
     }
     if kind.id == EVICTION_REQUESTS.id {
         causes.extend(check_third_party_name("spec.requester", &spec["requester"]));
-        causes.extend(one_of("spec.intent", &spec["intent"], &["Eviction", "Withdrawn"]));
+        causes.extend(check_one_of("spec.intent", &spec["intent"], &["Eviction", "Withdrawn"]));
     }
     causes
 }
@@ -164,24 +164,24 @@ fn is_reserved(domain: &str) -> bool {
 
 fn is_subdomain(text: &str) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let label = |part: &str| {
+    let is_label = |part: &str| {
         part.starts_with(is_alphanumeric)
             && part.ends_with(is_alphanumeric)
             && part.chars().all(|c| is_alphanumeric(c) || c == '-')
     };
-    text.len() <= 253 && text.split('.').all(label)
+    text.len() <= 253 && text.split('.').all(is_label)
 }
 
 fn is_uid(text: &str) -> bool {
-    let parts: Vec<usize> = text.split('-').map(str::len).collect();
-    parts == [8, 4, 4, 4, 12] && text.chars().all(|c| matches!(c, '0'..='9' | 'a'..='f' | '-'))
+    let lengths: Vec<usize> = text.split('-').map(str::len).collect();
+    lengths == [8, 4, 4, 4, 12] && text.chars().all(|c| matches!(c, '0'..='9' | 'a'..='f' | '-'))
 }
 
 fn non_empty(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
 }
 
-fn one_of(field: &str, value: &Value, allowed: &[&str]) -> Option<Cause> {
+fn check_one_of(field: &str, value: &Value, allowed: &[&str]) -> Option<Cause> {
     let Some(value) = non_empty(value) else { return Some(Cause::required(field, "")) };
     if allowed.contains(&value) {
         return None;

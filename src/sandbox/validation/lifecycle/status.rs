@@ -1,5 +1,5 @@
 //! Validation of Eviction status updates: responders become active in order, one at a time, and only the active one may
-//! report.
+//! report. A target is an item of `status.targetResponders`, and a report is an item of `status.responders`.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{EVICTOR, HEARTBEAT_DEADLINE, RESERVED_PRIORITY, non_empty, one_of};
+use super::{EVICTOR, HEARTBEAT_DEADLINE, RESERVED_PRIORITY, check_one_of, non_empty};
 use crate::sandbox::apiserver::error::Cause;
 use crate::sandbox::object::{items_of, str_of, time_of};
 
@@ -18,13 +18,13 @@ const MAX_EXPECTED_DURATION: Duration = Duration::from_hours(24 * 365 * 10);
 const STATES: [&str; 5] = ["Active", "Canceled", "Completed", "Inactive", "Interrupted"];
 const FINAL_STATES: [&str; 3] = ["Canceled", "Completed", "Interrupted"];
 
-pub(super) fn of_request(old: &Value, new: &Value) -> Vec<Cause> {
+pub(super) fn check_request(old: &Value, new: &Value) -> Vec<Cause> {
     let mut causes = check_generation(old, new);
     causes.extend(check_conditions(new));
     causes
 }
 
-pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
+pub(super) fn check_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut is_final = false;
     for kind in ["Failed", "TargetEvicted"] {
@@ -32,11 +32,12 @@ pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause
         let was_true = before.is_some_and(|c| c["status"] == "True");
         let is_preserved =
             after.is_some_and(|a| a["status"] != "False" && before.is_some_and(|b| b["reason"] == a["reason"]));
-        if was_true && !is_preserved {
+        let is_reverted = was_true && !is_preserved;
+        if is_reverted {
             let detail = format!("{kind} condition status cannot be reverted");
             causes.push(Cause::invalid_unquoted("status.conditions", format_conditions(new), &detail));
         }
-        is_final |= (was_true && !is_preserved) || after.is_some_and(|c| c["status"] == "True");
+        is_final |= is_reverted || after.is_some_and(|c| c["status"] == "True");
     }
     causes.extend(check_target_responders(old, new, is_final, now));
     causes.extend(check_reports(old, new, now));
@@ -44,7 +45,7 @@ pub(super) fn of_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause
     causes.extend(check_conditions(new));
     for (index, requester) in items_of(&new["requesters"]).iter().enumerate() {
         let field = format!("status.requesters[{index}].intent");
-        causes.extend(one_of(&field, &requester["intent"], &["Eviction", "Withdrawn"]));
+        causes.extend(check_one_of(&field, &requester["intent"], &["Eviction", "Withdrawn"]));
     }
     causes.extend(check_fields(old, new));
     causes
@@ -80,7 +81,7 @@ fn check_conditions(new: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, condition) in items_of(&new["conditions"]).iter().enumerate() {
         let at = |field: &str| format!("status.conditions[{index}].{field}");
-        causes.extend(one_of(&at("status"), &condition["status"], &["False", "True", "Unknown"]));
+        causes.extend(check_one_of(&at("status"), &condition["status"], &["False", "True", "Unknown"]));
         for field in ["lastTransitionTime", "reason"] {
             if non_empty(&condition[field]).is_none() {
                 causes.push(Cause::required(at(field), ""));
@@ -108,6 +109,7 @@ struct ResponderTransition<'a> {
     active: Option<usize>,
     /// Whether the write moves the active responder to another state.
     active_has_ended: bool,
+    /// Whether the Eviction has failed or its target is evicted.
     is_final: bool,
 }
 
@@ -117,8 +119,8 @@ impl ResponderTransition<'_> {
         let state = |at: usize| self.before.get(at).and_then(|r| r["state"].as_str()).unwrap_or_default();
         let all_done = self.before.last().is_some_and(|last| FINAL_STATES.iter().any(|state| last["state"] == *state));
         let settled = !self.before.is_empty() && self.active.is_none() && (self.is_final || all_done);
-        let next =
-            self.before.is_empty() && index == 0 || self.active_has_ended && self.active.map(|a| a + 1) == Some(index);
+        let follows_ended = self.active_has_ended && self.active.map(|a| a + 1) == Some(index);
+        let is_next = follows_ended || (self.before.is_empty() && index == 0);
         if settled || self.active.is_some_and(|active| index < active) {
             (vec![state(index)], "final state is immutable")
         } else if self.active == Some(index) && self.active_has_ended {
@@ -127,9 +129,9 @@ impl ResponderTransition<'_> {
             (FINAL_STATES.to_vec(), "the eviction request has finished processing")
         } else if self.active == Some(index) {
             (vec!["Active"], "the eviction request stays active")
-        } else if next && self.is_final {
+        } else if is_next && self.is_final {
             (vec!["Inactive"], "the eviction request has finished processing")
-        } else if next {
+        } else if is_next {
             (vec!["Active"], "this responder is next in line")
         } else {
             (vec!["Inactive"], "the previously active has not finished processing")
@@ -301,7 +303,7 @@ fn check_fields(old: &Value, new: &Value) -> Vec<Cause> {
         if target["priority"].is_null() {
             causes.push(Cause::required(format!("status.targetResponders[{index}].priority"), ""));
         }
-        causes.extend(one_of(&format!("status.targetResponders[{index}].state"), &target["state"], &STATES));
+        causes.extend(check_one_of(&format!("status.targetResponders[{index}].state"), &target["state"], &STATES));
     }
     for (index, report) in items_of(&new["responders"]).iter().enumerate() {
         if report["message"].as_str().is_some_and(|message| message.chars().count() > 4000) {
