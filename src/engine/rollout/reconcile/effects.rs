@@ -165,7 +165,13 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 Err(ClusterError::Unknown { .. }) if self.lease.is_valid() => {
                     tokio::time::sleep(RECONCILE_INTERVAL).await;
                 }
-                current => break current.ok().flatten(),
+                // The workload may still exist, and no pod may be resized without a record.
+                Err(error) => {
+                    let message = format!("the record was deleted during the run and cannot be recreated: {error}");
+                    self.stop = Some(StopReason::Refused { message });
+                    return Ok(());
+                }
+                Ok(current) => break current,
             }
         };
         let exists = current.is_some_and(|workload| workload.uid == journal.subject.uid && !workload.terminating);

@@ -252,6 +252,25 @@ async fn the_lease_is_renewed_until_the_record_can_be_recreated() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_run_stops_if_its_record_is_deleted_and_its_workload_is_unreadable() {
+    let harness = RunHarness::with_eleven_pods().await;
+    let path = "/api/v1/namespaces/shop/configmaps/kapr-deployment-web".to_owned();
+    request_after(&harness, 3, "DELETE", path, Value::Null);
+    let started = tokio::time::Instant::now();
+    harness.sandbox.intercept(Some(Arc::new(move |_, request: &LoggedRequest| {
+        if request.path.ends_with("/deployments/web") && (3..120).contains(&started.elapsed().as_secs()) {
+            Fault::Error(StatusError::new(500, "InternalError", "etcdserver: request timed out"))
+        } else {
+            Fault::None
+        }
+    })));
+    let result = rollout(&harness).await;
+    let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else { panic!("{result:?}") };
+    assert!(message.contains("cannot be recreated"), "{message}");
+    assert!(!harness.all_have("150m"), "{:?}", harness.cpus());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_full_quota_rolls_back_without_a_denial() {
     let harness = RunHarness::with_eleven_pods().await;
     let quota = "{apiVersion: v1, kind: ResourceQuota, metadata: {name: most, namespace: shop}, \
