@@ -95,7 +95,7 @@ impl Renderer {
     /// Renders a build. `release`: the installed Helm release, if it is readable.
     pub fn render(&self, snapshot: Snapshot<'_>, build: &Build, release: Option<&Value>) -> Arc<Output> {
         let mut hasher = DefaultHasher::new();
-        (format!("{build:?}"), release.is_some()).hash(&mut hasher);
+        (format!("{build:?}"), release).hash(&mut hasher);
         for file in self.input_files(snapshot, build) {
             snapshot.edits.get_key_value(&file).hash(&mut hasher);
         }
