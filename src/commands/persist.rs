@@ -137,7 +137,8 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
         pending_revision: engine::pending_revision(&session.cluster, &reference, &template).await,
         now: session.clock.now(),
     };
-    show(session, || persist_view::json(&view), |_, columns| persist_view::detail(&view, columns))
+    let text = |_, columns| session.with_context(&[persist_view::detail(&view, columns)]).concat();
+    show(session, || persist_view::json(&view), text)
 }
 
 async fn read_template(session: &Session, reference: &WorkloadRef) -> CommandResult<TemplateResources> {
