@@ -109,7 +109,7 @@ impl Variables {
     fn replaceable(&self, containers: &[Value]) -> Vec<usize> {
         let is_replaceable = |container: &Value| {
             let name = name(container);
-            self.want.contains_key(name) && items_of(&self.from[name]).contains(&resources_of(container))
+            self.want.contains_key(name) && has_block(&self.from, name, container)
         };
         containers.iter().enumerate().filter(|(_, container)| is_replaceable(container)).map(|(at, _)| at).collect()
     }
@@ -117,6 +117,11 @@ impl Variables {
 
 fn name(container: &Value) -> &str {
     str_of(&container["name"])
+}
+
+/// Whether `blocks` lists the container's resources under `name`.
+fn has_block(blocks: &Map<String, Value>, name: &str, container: &Value) -> bool {
+    blocks.get(name).is_some_and(|listed| items_of(listed).contains(&resources_of(container)))
 }
 
 /// A container's `resources`, or an empty object.
@@ -230,7 +235,7 @@ fn is_stale(variables: &Variables, live: &[Value], containers: &[Value]) -> bool
     };
     live.len() == containers.len()
         && containers.iter().zip(live).enumerate().all(|(at, (container, live))| {
-            let is_kept = || items_of(&variables.kept[name(container)]).contains(&resources_of(live));
+            let is_kept = || has_block(&variables.kept, name(container), live);
             let persisted = || replaceable.contains(&at) && is_kept();
             without_resources(container) == without_resources(live)
                 && (resources_of(container) == resources_of(live) || persisted())
