@@ -109,6 +109,7 @@ impl Writer<'_> {
     /// `json` selects JSON syntax for new text, here and below; see [`uses_json_style`].
     fn edit_resources(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
         self.reject_if_aliased(&block.value)?;
+        reject_alias(&block.value)?;
         if block.value.entries().is_empty() {
             if block.value.text().is_some() || !block.value.items().is_empty() {
                 return Err(InputError::at(block.value.place, format!("{} is not a map", block.name())));
@@ -147,6 +148,7 @@ impl Writer<'_> {
         values: &[(ResourceKey, u64)],
         json: bool,
     ) -> Result<Vec<Edit>, InputError> {
+        reject_alias(&section.value)?;
         if section.value.entries().is_empty() {
             return Ok(vec![self.replace_empty(section, &flow_quantities(values, json))]);
         }
@@ -312,4 +314,12 @@ fn block_section(section: &str, values: &[(ResourceKey, u64)], indent: usize, ne
     let lines =
         values.iter().map(|&(key, value)| format!("{newline}{indent}{}: {}", resource_name(key), key.exact(value)));
     format!("{section}:{}", lines.collect::<String>())
+}
+
+/// An alias has no entries of its own, and replacing it would drop the values that it refers to.
+pub(super) fn reject_alias(node: &Node) -> Result<(), InputError> {
+    if node.value == Value::Alias {
+        return Err(InputError::at(node.place, "cannot edit a YAML alias; replace it with its values"));
+    }
+    Ok(())
 }

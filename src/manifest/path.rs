@@ -8,7 +8,7 @@ use serde_saphyr::DuplicateKeyPolicy;
 
 use super::edit::{
     Edit, Writer, apply, block_below, column, flow_entry, in_flow_maps, nested_keys, newline, quote_if_json,
-    uses_json_style,
+    reject_alias, uses_json_style,
 };
 use super::embedded::EmbeddedYaml;
 use super::tree::{Node, Quotes, Value, parse};
@@ -136,10 +136,7 @@ fn reject_path_to_alias(mut node: &Node, keys: &[&str]) -> Result<(), InputError
         let Some(next) = node.get(key) else { return Ok(()) };
         node = next;
     }
-    if node.value == Value::Alias {
-        return Err(InputError::at(node.place, "cannot edit a YAML alias; replace it with its values"));
-    }
-    Ok(())
+    reject_alias(node)
 }
 
 /// Formats a quantity. A bare number is quoted, because a key such as `cpuRequest` may have to hold a string.

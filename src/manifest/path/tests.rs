@@ -51,6 +51,7 @@ fn a_path_enters_documents_and_block_scalars() {
 #[rstest]
 #[case::missing_item("a: [{b: 1}]\n", "a[3].resources", "does not exist")]
 #[case::alias("a: &x {b: 1}\nresources: *x\n", "resources", "alias")]
+#[case::aliased_requests("a: &x {memory: 1Gi}\nresources: {requests: *x}\n", "resources", "alias")]
 #[case::anchor("resources: &x {requests: {cpu: 1}}\nb: *x\n", "resources", "alias")]
 #[case::scalar("resources: small\n", "resources", "not a map")]
 fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
@@ -80,4 +81,11 @@ fn only_plain_lines_of_a_template_are_edited(#[case] text: &str, #[case] is_edit
 )]
 fn a_patch_is_appended_to_a_kustomization(#[case] text: &str, #[case] want: &str) {
     assert_eq!(kustomization::with_patch(text, "new.yaml").unwrap(), want);
+}
+
+#[test]
+fn a_container_with_aliased_resources_is_not_edited() {
+    let text = "a: &x {limits: {memory: 1Gi}}\napp: {resources: *x}\n";
+    let error = set(text, &at(0, "app"), Shape::Container, &cpu()).unwrap_err();
+    assert!(error.text.contains("alias"), "{error:?}");
 }
