@@ -1,7 +1,11 @@
-//! Benchmarks of the pure core by pod count: planning, the reconcile that starts a step, and a reconcile during an idle
-//! pause. All should scale linearly.
+//! Benchmarks of the pure core by pod count. All should scale linearly.
 //!
 //!     benches/run core
+//!
+//! - `plan`: planning a run.
+//! - `step/take`: the reconcile that starts a step.
+//! - `step/answer`: a reconcile that handles one patch response while every pod is in flight.
+//! - `step/quiet`: a reconcile during a pause, with no pod changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hint::black_box;
@@ -23,6 +27,7 @@ use kapr::core::rollout::{Rollout, reconcile};
 use kapr::source::set;
 
 const SIZES: [usize; 3] = [100, 1_000, 10_000];
+/// The Kubernetes minor version.
 const MINOR: u32 = 37;
 
 fn resources(text: &str) -> ContainerResources {

@@ -84,11 +84,14 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         advice: loaded.advice.as_ref(),
     });
     let injections = injections.collect::<Vec<_>>();
-    let (mut out, mut notes, mut found) = (String::new(), String::new(), vec![false; injections.len()]);
+    let (mut out, mut notes) = (String::new(), String::new());
+    // For each injection, whether any input has a manifest of its workload.
+    let mut found = vec![false; injections.len()];
     let inject_into =
         |(name, text): &(&str, String)| inject(text, &injections).map_err(|error| diagnostic(error, name, text));
     let results = texts.iter().map(inject_into).collect::<CommandResult<Vec<_>>>()?;
-    // It is an error if explicit values apply to no container, but not if a recommender's output applies to none.
+    // A skipped container is normally a warning. It is an error with --strict, or if nothing was applied and the user
+    // gave explicit values. Only a recommender's output has `advice`.
     let has_explicit_values = recommendations.iter().any(|loaded| loaded.advice.is_none());
     let fails_on_skip = args.strict || (has_explicit_values && results.iter().all(|result| result.applied == 0));
     for ((name, text), injected) in texts.iter().zip(results) {
@@ -138,7 +141,7 @@ async fn validated_for(
                 policy: PolicyPatch::default(),
                 origin: Origin { source, document: None, line: None },
                 namespaced: true,
-                // Skip and report injected sidecars instead of failing.
+                // Treat these as a recommender's output, so that a sidecar missing from the manifest is only a warning.
                 advice: Some(RecommenderOptions::default()),
             });
         }

@@ -231,9 +231,11 @@ pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScop
     let selects_entry = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
     let needs_kubeconfig = options.namespace.is_none();
     let selected = match load(&options, &Environment::from_process()).map(|loaded| choose(&loaded, &options)) {
+        // The kubeconfig cannot be loaded.
         Err(error) if needs_kubeconfig => return Err(error.into()),
+        // It was loaded, but the selection by --context, --cluster or --user failed.
         Ok(Err(error)) if needs_kubeconfig && selects_entry => return Err(error.into()),
-        // The kubeconfig is optional here.
+        // Ignore any other error: the namespace is then `-n` or `default`.
         read => read.ok().and_then(Result::ok),
     };
     let context_namespace = || selected.as_ref().and_then(|selected| selected.namespace.clone());

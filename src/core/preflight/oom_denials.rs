@@ -15,8 +15,8 @@ pub(crate) fn warnings(record: &Record, target: &ContainerResources) -> Vec<Stri
         let (shown, denied_shown) = ResourceKey::LimitsMemory.display_pair(limit, denied);
         (limit <= denied).then(|| {
             format!(
-                "container {container} was OOM-killed at limits.memory {denied_shown} in run {run}, which was denied; {shown} is \
-                 likely to fail too"
+                "container {container} was OOM-killed at limits.memory {denied_shown} in run {run}, whose revision is \
+                 denied; {shown} is likely to fail too"
             )
         })
     };

@@ -173,7 +173,7 @@ impl Sizing {
     fn limit(&self, demand: &Demand, current: u64) -> Proposal {
         let key = demand.limit_key;
         if self.is_memory_limit_fixed && !key.is_cpu() {
-            return Proposal::new(current, "Kubernetes 1.33 cannot change it reversibly in place");
+            return Proposal::new(current, "Kubernetes 1.33 cannot lower it in place or undo an increase");
         }
         let with_margin = |label: &str, base| Proposal::with_margin(key, label, base, self.margins.limit);
         let starved_at = demand.starvation.and_then(|starvation| Some((starvation.label, starvation.limit?)));

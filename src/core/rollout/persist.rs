@@ -1,4 +1,5 @@
-//! The persistence phase of a run: persists validated values, and restores the previous policy on rollback.
+//! The persistence phase of a run: persists validated values with an admission policy, and restores the previous
+//! admission policy on rollback.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,7 @@ pub(super) fn outcome(
             let revision = rollout.run.started.revision.clone();
             (RunOutcome::Persisted, Some(Entry::Persisted { revision }), None)
         }
-        // Only occurs with `--persist=adopt`.
+        // The result of an adoption (`--persist=adopt`), not of an admission policy.
         PersistOutcome::Template(_) => (RunOutcome::ValidatedWithoutPersistence, None, None),
         PersistOutcome::Failed { message, leftovers } => {
             let message = format!("the values are not persisted: {message}");
@@ -34,6 +35,7 @@ pub(super) fn outcome(
     }
 }
 
+/// The request to install the admission policy, with the owners of the pods that the run selected.
 pub(super) fn request(rollout: &Rollout, observation: &Observation<'_>) -> PersistRequest {
     let started = &rollout.run.started;
     let selected = rollout.run.pods.iter().filter(|(_, recorded)| recorded.disposition.is_selected());
@@ -62,7 +64,7 @@ pub(super) fn roll_back_mutated_pods(rollout: &mut Rollout, observation: &Observ
     rollout.add_to_rollback(&pods, observation, out);
 }
 
-/// An earlier run's policy that this run removed.
+/// An earlier run's admission policy that this run removed.
 #[derive(Clone, Debug)]
 pub(super) struct RemovedPolicy {
     pub request: PersistRequest,
@@ -98,6 +100,7 @@ pub(super) fn restore_removed_policy(
     }
     let revision = &removed_policy.request.revision;
     let (state, level, message) = match &observation.persist_outcome {
+        // No result yet (`Template` is the result of an adoption). Send the request once, then wait.
         None | Some(PersistOutcome::Template(_)) => {
             if std::mem::replace(&mut removed_policy.state, RestoreState::Requested) == RestoreState::Removed {
                 let owners = observation.pods.values().filter_map(|pod| pod.owner_uid.as_deref().map(str::to_owned));

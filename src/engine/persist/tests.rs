@@ -51,6 +51,8 @@ impl FakePolicyClient {
         (state.cpu, state.revision) = (response.get("app").unwrap().requests["cpu"].clone(), response.revision);
     }
 
+    /// Simulates admission of a template with this CPU request. The active policy replaces a value in its `from`
+    /// blocks with `want`. Each call also counts down `requests_until_active`.
     fn admit(&self, cpu: &str) -> TemplateResources {
         let mut state = self.0.lock().unwrap();
         if state.requests_until_active == 0 {

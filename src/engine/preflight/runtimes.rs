@@ -18,7 +18,8 @@ use crate::core::preflight::runtime::{
 /// The maximum number of concurrent requests.
 const CONCURRENCY: usize = 8;
 
-/// The maximum number of pod groups to read.
+/// The maximum number of pod groups to read. Pods in a group have the same template, values and changes, so one pod
+/// represents them all.
 const MAX_GROUPS: usize = 32;
 
 impl PreflightRunner<'_> {
@@ -35,8 +36,9 @@ impl PreflightRunner<'_> {
         let groups = pod_groups(plan, pods);
         if groups.len() > MAX_GROUPS {
             let total = groups.len();
-            warnings
-                .push(format!("heap settings and volumes were checked for only {MAX_GROUPS} of {total} pod groups"));
+            warnings.push(format!(
+                "heap settings and volumes were checked for only {MAX_GROUPS} of {total} distinct pod configurations"
+            ));
         }
         let names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
         let reads = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });

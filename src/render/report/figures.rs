@@ -1,4 +1,5 @@
-//! Report amounts in cores, GiB, percent and money. CPU is exact to the millicore; memory is rounded.
+//! Formats a report's amounts (cores, GiB, percent, money and evaluator values) and their labels. CPU is exact to the
+//! millicore; memory is rounded.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, requests};
@@ -35,7 +36,7 @@ pub(crate) struct Figure {
     pub after: String,
     /// `4.4 cores freed`, `192 MiB added`, `unchanged`.
     pub difference: String,
-    /// `−69 %`; empty where nothing changed.
+    /// The relative change, such as `−69 %`; empty where nothing changed.
     pub share: String,
     /// The change in millicores or bytes, used as the sort key.
     pub sort_key: i64,
@@ -52,9 +53,9 @@ impl Figure {
         Self::new("Memory", [raw(change.before.memory), raw(change.after.memory)], change.memory(), memory)
     }
 
-    fn new(name: &'static str, sides: [Option<u64>; 2], delta: Option<i64>, show: fn(u64) -> String) -> Self {
-        let [before, after] = sides;
-        let side = |amount: Option<u64>| amount.map_or_else(|| "none requested".to_owned(), show);
+    fn new(name: &'static str, totals: [Option<u64>; 2], delta: Option<i64>, show: fn(u64) -> String) -> Self {
+        let [before, after] = totals;
+        let display = |amount: Option<u64>| amount.map_or_else(|| "none requested".to_owned(), show);
         let difference = match delta {
             None => "no requests".to_owned(),
             Some(0) => "unchanged".to_owned(),
@@ -63,10 +64,10 @@ impl Figure {
             }
         };
         let share = match (before, delta) {
-            (Some(before), Some(delta)) if before > 0 && delta != 0 => share(delta, before),
+            (Some(before), Some(delta)) if before > 0 && delta != 0 => percent_change(delta, before),
             _ => String::new(),
         };
-        Self { name, before: side(before), after: side(after), difference, share, sort_key: delta.unwrap_or(0) }
+        Self { name, before: display(before), after: display(after), difference, share, sort_key: delta.unwrap_or(0) }
     }
 
     pub(crate) const fn is_changed(&self) -> bool {
@@ -74,7 +75,7 @@ impl Figure {
     }
 }
 
-fn share(delta: i64, before: u64) -> String {
+fn percent_change(delta: i64, before: u64) -> String {
     let (delta, before, sign) =
         (u128::from(delta.unsigned_abs()), u128::from(before), if delta < 0 { '−' } else { '+' });
     match (delta * 100 + before / 2) / before {
@@ -153,7 +154,8 @@ mod tests {
     }
 
     #[test]
-    fn a_share_is_never_rounded_to_zero() {
-        assert_eq!((share(-1, 1000), share(250, 1000)), ("−<1 %".to_owned(), "+25 %".to_owned()));
+    fn a_percent_change_is_never_rounded_to_zero() {
+        assert_eq!(percent_change(-1, 1000), "−<1 %");
+        assert_eq!(percent_change(250, 1000), "+25 %");
     }
 }

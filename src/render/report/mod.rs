@@ -103,7 +103,8 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
     let mut notes = Vec::new();
     if totals.changed > 0 {
         notes.push(
-            "Totals are the capacity that the scheduler reserves for the running pods that still have the new values, including their init containers and sidecars."
+            "Totals count only running pods that still have the new values. They show the capacity that the \
+             scheduler reserves, including init containers and sidecars."
                 .to_owned(),
         );
     } else if let Some(run) = report.single_run() {

@@ -42,7 +42,8 @@ fn json(workdir: &TestDir, args: &[&str]) -> Value {
     serde_json::from_str(&output.stdout).unwrap()
 }
 
-/// Requested millicores and MiB before and after the last run, summed independently of `report`.
+/// The last run's total requests, summed independently of `report`:
+/// `[millicores before, millicores after, MiB before, MiB after]`.
 fn request_totals(history: &Value) -> [u64; 4] {
     let amount = |values: &Value, key: &str| {
         let text = values["requests"][key].as_str()?;
@@ -53,11 +54,11 @@ fn request_totals(history: &Value) -> [u64; 4] {
     let mut sums = [0; 4];
     for before in run["before"].as_array().unwrap() {
         for (name, resources) in before["values"].as_object().unwrap() {
-            for (at, key) in [(0, "cpu"), (2, "memory")] {
+            for (index, key) in [(0, "cpu"), (2, "memory")] {
                 let old = amount(resources, key).unwrap_or(0);
                 let pods = before["pods"].as_u64().unwrap();
-                sums[at] += old * pods;
-                sums[at + 1] += amount(&run["target"][name], key).unwrap_or(old) * pods;
+                sums[index] += old * pods;
+                sums[index + 1] += amount(&run["target"][name], key).unwrap_or(old) * pods;
             }
         }
     }
@@ -71,7 +72,7 @@ async fn totals_are_the_sum_of_the_histories() {
     let histories = ["deploy/web", "deploy/api"].map(|name| request_totals(&json(&workdir, &["history", name])));
     // The scheduler also reserves the requests of the two proxy containers.
     let proxies = [100, 100, 0, 0];
-    let want = [0, 1, 2, 3].map(|at| histories[0][at] + histories[1][at] + proxies[at]);
+    let want = [0, 1, 2, 3].map(|index| histories[0][index] + histories[1][index] + proxies[index]);
     let report = json(&workdir, &["report"]);
     let change = &report["totals"]["change"];
     let cpu = |side: &str| change["cpuMillicores"][side].as_u64().unwrap();

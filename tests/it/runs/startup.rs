@@ -151,10 +151,10 @@ async fn an_inconclusive_adopt_keeps_the_run_validated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
+async fn a_failed_check_under_gitops_rolls_back_the_pods_and_asks_to_revert_the_manifest() {
     let harness = cluster().await;
     run(&harness, TestCommand::Rollout(TOO_LOW, policy())).await;
-    let deliver = async {
+    let gitops_sync = async {
         let paused = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
             view.get("deployments", NAMESPACE, "web").unwrap()["spec"]["paused"] == true
         });
@@ -172,7 +172,7 @@ async fn under_gitops_the_pods_are_restored_and_the_manifest_is_named() {
         verify_startup: Some(Replace),
         allow_unhealthy: false,
     };
-    let (result, ()) = tokio::join!(run(&harness, TestCommand::Adopt(request)), deliver);
+    let (result, ()) = tokio::join!(run(&harness, TestCommand::Adopt(request)), gitops_sync);
     assert_eq!(result.exit_code, 3, "{result:?}");
     assert_eq!(result.revert_manifest_to, *recommendation("app=limits.memory=128Mi").containers());
     assert_limits(&harness, "80Mi", "128Mi");
@@ -227,6 +227,7 @@ async fn killed_before_and_after_every_write(
         let harness = cluster().await;
         let before = uids(&harness);
         if run_until_crash(&harness, &harness.process("ann"), rollout(values, mode), crash_point).await {
+            // The run finished before this crash point, so every write is covered. It makes at least nine.
             assert!(matches!(crash_point, CrashPoint::Before(10..)));
             break;
         }

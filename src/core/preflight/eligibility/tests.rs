@@ -104,17 +104,17 @@ fn a_pod_that_cannot_be_resized_says_why() {
     restarts=[] at_target=false pod-counts: the scheduler still counts the pod-level requests.cpu=200m (spec.resources), so the decrease frees no capacity"
 )]
 fn pod_level_resources(#[case] pod_level_values: &str, #[case] desired: &str, #[case] want: &str) {
-    let named = parse_resources(pod_level_values).combine(&parse_resources("requests.cpu=0"), u64::max);
+    let with_cpu_request = parse_resources(pod_level_values).combine(&parse_resources("requests.cpu=0"), u64::max);
     let pod = PodView { pod_level: parse_resources(pod_level_values), ..pod(&WEB) };
-    // The template sets every value except a request that equals the containers' sum.
-    let template =
-        if pod_level_values.starts_with("requests.cpu=110m") { parse_resources("limits.cpu=150m") } else { named };
+    // A pod-level request that equals the containers' sum was defaulted by the API server, so the template omits it.
+    let is_request_defaulted = pod_level_values.starts_with("requests.cpu=110m");
+    let template = if is_request_defaulted { parse_resources("limits.cpu=150m") } else { with_cpu_request };
     let output =
         show(check_eligibility(&pod, &target(desired), &EligibilityContext { pod_level: template, ..context() }));
     assert!(output.starts_with(want), "{output}");
-    let old = show(check_eligibility(&pod, &target(desired), &EligibilityContext { server_minor: 34, ..context() }));
+    let on_134 = show(check_eligibility(&pod, &target(desired), &EligibilityContext { server_minor: 34, ..context() }));
     assert_eq!(
-        old,
+        on_134,
         "pod-level-resources: has pod-level resources (spec.resources): resizing it requires Kubernetes 1.36, or 1.35 with the InPlacePodLevelResourcesVerticalScaling feature gate"
     );
 }
