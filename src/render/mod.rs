@@ -162,7 +162,7 @@ mod tests {
         let text = term::text::wrap_hanging_lines(&buffer.text(), columns);
         let wide = text.lines().filter(|line| term::text::width(line) > columns && !line.contains("  kubectl "));
         assert_eq!(wide.collect::<Vec<_>>(), [""; 0]);
-        insta::assert_snapshot!(format!("last_words_{name}_{columns}"), text);
+        insta::assert_snapshot!(format!("wrapped_summary_{name}_{columns}"), text);
     }
 
     #[test]

@@ -175,7 +175,7 @@ fn read_document(
     Ok(())
 }
 
-/// The error says what was expected, and calls the object `label`.
+/// `label` names the object in errors.
 fn identify_kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label: &str) -> Result<Kind, InputError> {
     let expected = format!("expected kind {KIND} of {API_VERSION}");
     let missing =

@@ -136,8 +136,8 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     let is_partial = is_rolling_back || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut workloads);
     if let Some(Waves::Shares(_)) = options.waves {
-        // Workloads whose run is unfinished or validated go first, so that a rerun has the same first waves. Those
-        // whose run failed do not, so that each wave still tests something.
+        // Workloads with an unfinished or validated run of this revision go first, so that a rerun has the same first
+        // waves. Those whose run failed or is rolling back do not, so that each wave still tests something.
         workloads.sort_by_key(|surveyed| !surveyed.member.is_started);
     }
     let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);

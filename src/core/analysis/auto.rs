@@ -102,7 +102,7 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
     let warnings = warnings.collect::<Vec<_>>();
     let selected = |name: &str| evaluators.iter().any(|spec| spec.name == name);
     let has_no_metrics = evaluators.iter().all(|spec| spec.name == restarts::NAME);
-    // Latency can stand in for the missing metric of a lowered limit.
+    // Latency can substitute for the missing metric of a lowered limit.
     if has_no_metrics || (has_unchecked_limit && !selected(requests::LATENCY)) {
         return Err(format!("--analyze auto found no usable metrics for this change; {}", warnings.join("; ")));
     }

@@ -130,7 +130,7 @@ fn statements(script: &str) -> Option<Vec<Statement>> {
         let text = &script[start..end];
         // Splitting fails if the separator is quoted or escaped.
         let Some(mut words) = shlex::split(text) else { continue };
-        // A comment swallows an appended word.
+        // Inside a comment, an appended word does not change the word count.
         let is_in_comment = || shlex::split(&format!("{text} x")).is_some_and(|extended| extended.len() == words.len());
         if separator != "\n" && is_in_comment() {
             continue;

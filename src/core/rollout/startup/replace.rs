@@ -176,7 +176,7 @@ impl Rollout {
             self.startup.phase.has_acted = true;
             out.events.push(notice(&format!("deleting pod {}, so that it is recreated with the old values", pod.name)));
         } else if self.startup.last_request.as_ref().is_none_or(|(last, _)| *last != action) {
-            // The one deletion of this phase was rejected, or was for another pod.
+            // Each phase deletes at most one pod; that request was rejected or targeted another pod.
             return false;
         }
         self.request(action, observation, out);
