@@ -295,6 +295,10 @@ impl TrackedRunPod {
             self.lost_patch_until = Some(now + SERVER_REQUEST_TIMEOUT);
         }
         self.mutated |= matches!(response, ResizePatchResult::Mutated { .. });
+        // The kubelet gets the whole resize timeout, however long the failed attempts took.
+        if tries > 0 && matches!(response, ResizePatchResult::Accepted) {
+            self.attempt_started = Some(now);
+        }
         let retry_after = |wait: Duration| PodProgress::NeedsPatch { tries: tries + 1, retry_at: Some(now + wait) };
         let refused = |message: &str, cause: fn(Box<str>, String) -> Cause, state: PodState| {
             PodProgress::Failed(state, Box::new(cause(name.into(), message.to_owned())))
