@@ -255,7 +255,7 @@ impl Checker {
         let was_patched_while_unready = known.resized_by_kapr && !known.restarting && self.restarts(known, known);
         if known.ready && self.restarts(known, pod) && !was_patched_while_unready {
             pod.restarting = true;
-            self.check_pdb(uid, &pod.name);
+            self.check_pdb(uid, &pod.name, known.resize_pending);
         }
         let run = self.run.as_mut().expect("checked above");
         if !run.before.contains_key(uid) && known.resized_externally.is_some() {
@@ -360,12 +360,13 @@ impl Checker {
     }
 
     /// Checks the PDB when a resize is about to restart a pod.
-    fn check_pdb(&mut self, uid: &str, name: &str) {
+    fn check_pdb(&mut self, uid: &str, name: &str, was_pending: bool) {
         if self.scenario.budget().is_none() {
             return;
         }
-        let others =
-            self.owned().into_iter().filter(|(other, pod)| *other != uid && (pod.unavailable || pod.restarting));
+        // Replacing one pending resize with another adds no restart to those that are already pending.
+        let counts = |pod: &Pod| pod.unavailable || (pod.restarting && !(was_pending && pod.resize_pending));
+        let others = self.owned().into_iter().filter(|(other, pod)| *other != uid && counts(pod));
         let others = others.map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
         let allowed = self.allowed_history.iter().map(|(_, allowed)| *allowed).max().unwrap_or(0);
         if i64::try_from(others.len() + self.unreplaced).unwrap_or(0) >= allowed {

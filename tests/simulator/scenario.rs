@@ -227,9 +227,10 @@ impl Scenario {
         // These pods crash-loop at the old values too, so the result depends on their backoff.
         let cannot_restart =
             self.has(|action| matches!(action, Action::RestartOnResize(_))) && !can_start(self, &initial_resources());
-        let crashes_after_setup =
-            self.template_has_values && self.has(|action| *action == Action::PodBehavior(PodFault::CrashesAfterResize));
-        exceeds_timeout || cannot_restart || crashes_after_setup
+        // Without `--min-ready`, an uninterrupted run can end before the crash.
+        let may_miss_crash = (self.template_has_values || self.policy.min_ready.is_zero())
+            && self.has(|action| *action == Action::PodBehavior(PodFault::CrashesAfterResize));
+        exceeds_timeout || cannot_restart || may_miss_crash
     }
 
     pub fn is_only_interrupted(&self) -> bool {
