@@ -99,3 +99,23 @@ fn disconnected<T>(error: &watcher::Error) -> WatchEvent<T> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use http::{Request, Response};
+    use k8s_openapi::api::core::v1::ConfigMap;
+    use kube::client::Body;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failing_list_is_retried_with_backoff() {
+        let unavailable = |_: Request<Body>| async { Response::builder().status(503).body(Body::empty()) };
+        let api = Api::<ConfigMap>::all(kube::Client::new(tower::service_fn(unavailable), "shop"));
+        let started = Instant::now();
+        let failures = watch_objects(api, watcher::Config::default(), |_| Some(()));
+        let millis = failures.take(6).map(|_| started.elapsed().as_millis()).collect::<Vec<_>>().await;
+        assert_eq!(millis, [0, 500, 1500, 3500, 5500, 7500]);
+    }
+}
