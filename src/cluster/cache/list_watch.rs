@@ -3,16 +3,20 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::{BoxStream, StreamExt, TryStreamExt as _};
 use kube::api::ListParams;
 use kube::runtime::WatchStreamExt as _;
-use kube::runtime::utils::Backoff;
+use kube::runtime::utils;
 use kube::runtime::watcher::{self, watcher};
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 
-use super::pod_watch::WATCH_BACKOFF;
 use crate::cluster::{ClusterError, WatchEvent, errors};
+use crate::core::backoff::Backoff;
+
+/// Backoff after a failed list or watch. The cap is low because `evict` must see the controllers' progress within 5 s,
+/// or it treats them as stalled.
+const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(2) };
 
 /// Lists all objects of a kind, with pagination.
 pub(crate) async fn list<K, V>(
@@ -47,39 +51,39 @@ where
     V: Send + 'static,
 {
     let mut listed = Vec::new();
-    let convert = move |event: watcher::Result<watcher::Event<K>>| match event {
-        Ok(watcher::Event::Init) => {
+    let mut convert = move |event: watcher::Event<K>| match event {
+        watcher::Event::Init => {
             listed = Vec::new();
             None
         }
-        Ok(watcher::Event::InitApply(object)) => {
+        watcher::Event::InitApply(object) => {
             listed.extend(view(&object));
             None
         }
-        Ok(watcher::Event::InitDone) => Some(WatchEvent::Listed(std::mem::take(&mut listed))),
-        Ok(watcher::Event::Apply(object)) => view(&object).map(WatchEvent::Applied),
-        Ok(watcher::Event::Delete(object)) => Some(WatchEvent::Deleted(object.meta().uid.clone()?.into())),
-        Err(error) => Some(disconnected(&error)),
+        watcher::Event::InitDone => Some(WatchEvent::Listed(std::mem::take(&mut listed))),
+        watcher::Event::Apply(object) => view(&object).map(WatchEvent::Applied),
+        watcher::Event::Delete(object) => Some(WatchEvent::Deleted(object.meta().uid.clone()?.into())),
     };
-    let stream = watcher(api, config).backoff(WatchBackoff::default()).map(convert);
-    stream.filter_map(|change| async move { change }).boxed()
+    // Convert first: every `Ok` item resets the backoff, and the watcher emits `Init` before each attempt to list.
+    let events = watcher(api, config).try_filter_map(move |event| futures::future::ok(convert(event)));
+    events.backoff(WatcherBackoff::default()).map(|event| event.unwrap_or_else(|error| disconnected(&error))).boxed()
 }
 
-/// [`WATCH_BACKOFF`] as a kube `Backoff`. Holds the number of consecutive failures.
+/// [`RETRY_BACKOFF`] as a kube `Backoff`. Holds the number of consecutive failures.
 #[derive(Default)]
-struct WatchBackoff(u32);
+struct WatcherBackoff(u32);
 
-impl Iterator for WatchBackoff {
+impl Iterator for WatcherBackoff {
     type Item = Duration;
 
     fn next(&mut self) -> Option<Duration> {
-        let delay = WATCH_BACKOFF.delay(self.0);
+        let delay = RETRY_BACKOFF.delay(self.0);
         self.0 += 1;
         Some(delay)
     }
 }
 
-impl Backoff for WatchBackoff {
+impl utils::Backoff for WatcherBackoff {
     fn reset(&mut self) {
         self.0 = 0;
     }

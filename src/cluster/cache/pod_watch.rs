@@ -19,7 +19,7 @@ use crate::cluster::{ClusterError, PodListing, WatchEvent};
 use crate::core::backoff::Backoff;
 
 /// Retry backoff. It starts short, because a restarting API server is back within seconds.
-pub(crate) const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(5) };
+const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(5) };
 
 /// Delay before reopening a watch, to avoid a hot loop if an intermediary closes every watch immediately.
 const REOPEN_DELAY: Duration = Duration::from_millis(100);
