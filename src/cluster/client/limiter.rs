@@ -79,7 +79,19 @@ pub(crate) fn retry_after(headers: &HeaderMap) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use rstest::rstest;
+
     use super::*;
+
+    #[rstest]
+    #[case("/apis/coordination.k8s.io/v1/namespaces/shop/leases/kapr-web", true)]
+    #[case("/api/v1/namespaces/shop/configmaps/kapr-web", true)]
+    #[case("/api/v1/namespaces/shop/configmaps", false)]
+    #[case("/api/v1/namespaces/leases/pods/web-0/resize", false)]
+    #[case("/api/v1/namespaces/shop/pods/configmaps/resize", false)]
+    fn only_leases_and_config_maps_bypass_the_limiter(#[case] path: &str, #[case] want: bool) {
+        assert_eq!(bypasses_limiter(&Request::get(path).body(Body::empty()).unwrap()), want);
+    }
 
     /// Seconds taken by ten concurrent reads that each return `status` after one second.
     async fn seconds_for_ten_reads(limiter: &ConcurrencyLimiter, status: u16) -> u64 {
