@@ -9,6 +9,7 @@ use kube::client::Body;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use super::request_path::resource_path;
 use crate::core::backoff::Backoff;
 
 /// Maximum number of in-flight requests per process, excluding watches.
@@ -58,7 +59,7 @@ impl ConcurrencyLimiter {
 
 /// Lease and record requests bypass the limiter, because a run cannot proceed without them.
 pub(crate) fn bypasses_limiter(request: &Request<Body>) -> bool {
-    ["/leases/", "/configmaps/"].iter().any(|part| request.uri().path().contains(part))
+    matches!(resource_path(request.uri().path())[..], ["leases" | "configmaps", _])
 }
 
 /// Retryable statuses: throttling, an API server restart, or an etcd leader change.

@@ -13,6 +13,7 @@ pub(crate) mod limiter;
 pub mod middleware;
 mod options;
 pub(crate) mod proxy;
+mod request_path;
 pub(crate) mod response_cache;
 pub(crate) mod tls;
 pub(crate) mod transport;

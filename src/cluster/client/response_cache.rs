@@ -8,6 +8,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use kube::client::Body;
 
+use super::request_path::resource_path;
 use crate::cluster::cache::ttl_cache::DEFAULT_TTL;
 
 const ACCESS_REVIEWS: &str = "selfsubjectaccessreviews";
@@ -21,17 +22,6 @@ fn is_shared(path: &str) -> bool {
             | ["nodes", _]
             | ["configmaps", "cluster-autoscaler-status"]
     )
-}
-
-/// The resource, name and subresource in a request path, without the API group and the namespace.
-fn resource_path(path: &str) -> Vec<&str> {
-    match &path.split('/').collect::<Vec<_>>()[..] {
-        ["", "api", _, rest @ ..] | ["", "apis", _, _, rest @ ..] => match rest {
-            ["namespaces", _, namespaced @ ..] => namespaced.to_vec(),
-            _ => rest.to_vec(),
-        },
-        _ => Vec::new(),
-    }
 }
 
 /// The cache key, or `None` if the request is not cacheable.
