@@ -10,7 +10,7 @@ use serde_json::Value;
 use super::cache::pod_watch::list_pods;
 use super::error_class::ApiErrorClass;
 use super::persist::{
-    as_json_patch, core_api, get, get_workload, list_items, send_json, workloads as workload_requests,
+    as_json_patch, core_requests, get_workload, list_items, send_json, send_json_opt, workload_requests,
 };
 use super::resources::workloads;
 use super::wire::convert::pod_view;
@@ -123,7 +123,9 @@ impl AdoptionApi for KubeCluster {
                     let params = DeleteParams { dry_run, preconditions, ..DeleteParams::default() };
                     ("a ReplicaSet", replica_set_requests(workload).delete(name, &params))
                 }
-                AdoptionWrite::Pod { name, patch } => ("a pod", json_patch(core_api(workload, "pods"), name, patch)),
+                AdoptionWrite::Pod { name, patch } => {
+                    ("a pod", json_patch(core_requests(workload, "pods"), name, patch))
+                }
             };
             let operation = format!("cannot write {target} of {workload}");
             match send_json(&self.write, request).await {
@@ -157,7 +159,8 @@ fn replica_set_requests(workload: &WorkloadRef) -> RequestBuilder {
 }
 
 async fn replica_sets(client: &Client, workload: &WorkloadRef, selector: &str) -> Result<Vec<Value>, ClusterError> {
-    let list = get(client, replica_set_requests(workload).list(&ListParams::default().labels(selector))).await;
+    let list =
+        send_json_opt(client, replica_set_requests(workload).list(&ListParams::default().labels(selector))).await;
     let list = list.map_err(|error| ClusterError::of(format!("cannot list the ReplicaSets of {workload}"), &error))?;
     Ok(list_items(list))
 }

@@ -75,24 +75,25 @@ fn policy_requests(policy_type: PolicyType, resource: &str) -> RequestBuilder {
 }
 
 /// The request builder for a workload's kind and namespace.
-pub(super) fn workloads(workload: &WorkloadRef) -> RequestBuilder {
+pub(super) fn workload_requests(workload: &WorkloadRef) -> RequestBuilder {
     let (namespace, plural) = (&workload.namespace, workload.kind.plural());
     RequestBuilder::new(format!("/apis/{}/namespaces/{namespace}/{plural}", workload.kind.api_version()))
 }
 
 /// The request builder for a core resource in the workload's namespace.
-pub(super) fn core_api(workload: &WorkloadRef, resource: &str) -> RequestBuilder {
+pub(super) fn core_requests(workload: &WorkloadRef, resource: &str) -> RequestBuilder {
     RequestBuilder::new(format!("/api/v1/namespaces/{}/{resource}", workload.namespace))
 }
 
 pub(super) type BuiltRequest = Result<Request<Vec<u8>>, kube::core::request::Error>;
 
+/// Sends a request and decodes the response as JSON.
 pub(super) async fn send_json(client: &Client, request: BuiltRequest) -> kube::Result<Value> {
     client.request(request.map_err(kube::Error::BuildRequest)?).await
 }
 
-/// Sends a request of any method. `None` on 404, including when the server does not serve the resource.
-pub(super) async fn get(client: &Client, request: BuiltRequest) -> kube::Result<Option<Value>> {
+/// Like [`send_json`], but `None` on 404, including when the server does not serve the resource.
+pub(super) async fn send_json_opt(client: &Client, request: BuiltRequest) -> kube::Result<Option<Value>> {
     match send_json(client, request).await {
         Ok(object) => Ok(Some(object)),
         Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
@@ -102,7 +103,7 @@ pub(super) async fn get(client: &Client, request: BuiltRequest) -> kube::Result<
 
 /// The workload as JSON; `None` if it does not exist.
 pub(super) async fn get_workload(client: &Client, workload: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
-    let object = get(client, workloads(workload).get(&workload.name, &GetParams::default())).await;
+    let object = send_json_opt(client, workload_requests(workload).get(&workload.name, &GetParams::default())).await;
     object.map_err(|error| ClusterError::of(format!("cannot read {workload}"), &error))
 }
 
@@ -137,7 +138,7 @@ fn split_rejection<T>(
     }
 }
 
-fn template_of(object: &Value) -> Result<TemplateResources, AdmissionRejection> {
+fn parse_template(object: &Value) -> Result<TemplateResources, AdmissionRejection> {
     TemplateResources::of(object)
         .ok_or_else(|| AdmissionRejection("the API server's response has no valid pod template".to_owned()))
 }
@@ -154,9 +155,10 @@ impl PolicyClient for KubeCluster {
         async move {
             let operation = format!("cannot dry-run a template change of {workload}");
             let params = PatchParams { dry_run: true, ..PatchParams::default() };
-            let request = as_json_patch(workloads(workload).patch(&workload.name, &params, &Patch::Merge(&probe.0)));
+            let request =
+                as_json_patch(workload_requests(workload).patch(&workload.name, &params, &Patch::Merge(&probe.0)));
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
-            Ok(response.and_then(|object| template_of(&object)))
+            Ok(response.and_then(|object| parse_template(&object)))
         }
         .boxed()
     }
@@ -173,10 +175,10 @@ impl PolicyClient for KubeCluster {
             let Some(object) = object else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
             let body = pod_from_template(&object, workload, owner, overrides).to_string().into_bytes();
             let params = PostParams { dry_run: true, ..PostParams::default() };
-            let request = core_api(workload, "pods").create(&params, body);
+            let request = core_requests(workload, "pods").create(&params, body);
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
-            // Wrap the pod as a workload, which is the shape that `template_of` parses.
-            Ok(response.and_then(|pod| template_of(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
+            // Wrap the pod as a workload, which is the shape that `parse_template` parses.
+            Ok(response.and_then(|pod| parse_template(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
         }
         .boxed()
     }
@@ -232,7 +234,7 @@ impl PolicyClient for KubeCluster {
         async move {
             for resource in [BINDINGS, POLICIES] {
                 let request = policy_requests(policy_type, resource).delete(name, &DeleteParams::default());
-                let removed = get(&self.write, request).await;
+                let removed = send_json_opt(&self.write, request).await;
                 removed.map_err(|e| ClusterError::of(format!("cannot remove {} {name}", policy_type.kind()), &e))?;
             }
             Ok(())
@@ -305,23 +307,25 @@ async fn get_policy(
     workload: &WorkloadRef,
 ) -> kube::Result<Option<InstalledPolicy>> {
     let name = policy_name(policy_type, workload);
-    let policy = match get(client, policy_requests(policy_type, POLICIES).get(&name, &GetParams::default())).await {
-        // Only `--persist-warn` needs permission to read warning policies.
-        Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
-        response => response?,
-    };
+    let policy =
+        match send_json_opt(client, policy_requests(policy_type, POLICIES).get(&name, &GetParams::default())).await {
+            // Only `--persist-warn` needs permission to read warning policies.
+            Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
+            response => response?,
+        };
     let Some(policy) = policy else { return Ok(None) };
-    let bound = match get(client, policy_requests(policy_type, BINDINGS).get(&name, &GetParams::default())).await {
-        // If the binding cannot be read, assume that the policy is bound.
-        Err(kube::Error::Api(status)) if status.is_forbidden() => true,
-        binding => binding?.is_some(),
-    };
+    let bound =
+        match send_json_opt(client, policy_requests(policy_type, BINDINGS).get(&name, &GetParams::default())).await {
+            // If the binding cannot be read, assume that the policy is bound.
+            Err(kube::Error::Api(status)) if status.is_forbidden() => true,
+            binding => binding?.is_some(),
+        };
     Ok(InstalledPolicy::of(&policy, bound))
 }
 
 async fn list_policies(client: &Client, policy_type: PolicyType) -> kube::Result<Vec<InstalledPolicy>> {
     let params = ListParams::default().labels(MANAGED_BY_SELECTOR);
-    let read = |resource| get(client, policy_requests(policy_type, resource).list(&params));
+    let read = |resource| send_json_opt(client, policy_requests(policy_type, resource).list(&params));
     let lists = futures::try_join!(read(POLICIES), read(BINDINGS));
     let (policies, bindings) = match lists {
         Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => (None, None),

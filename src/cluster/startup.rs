@@ -9,7 +9,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::error_class::ApiErrorClass;
-use super::persist::{core_api, get, send_json, workloads};
+use super::persist::{core_requests, send_json, send_json_opt, workload_requests};
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};
@@ -39,12 +39,12 @@ impl KubeCluster {
 
     async fn read_trial_context(&self, reference: &WorkloadRef) -> kube::Result<TrialContext> {
         let params = GetParams::default();
-        let workload = send_json(&self.read, workloads(reference).get(&reference.name, &params)).await?;
-        let services = send_json(&self.read, core_api(reference, "services").list(&ListParams::default())).await?;
-        let claim_api = core_api(reference, "persistentvolumeclaims");
+        let workload = send_json(&self.read, workload_requests(reference).get(&reference.name, &params)).await?;
+        let services = send_json(&self.read, core_requests(reference, "services").list(&ListParams::default())).await?;
+        let claim_requests = core_requests(reference, "persistentvolumeclaims");
         let claims = claim_names(&workload)
             .into_iter()
-            .map(|name| get(&self.read, claim_api.get(name, &params)))
+            .map(|name| send_json_opt(&self.read, claim_requests.get(name, &params)))
             .collect::<Vec<_>>();
         let claims = try_join_all(claims).await?.into_iter().flatten().collect();
         Ok(TrialContext { workload, services: services["items"].as_array().cloned().unwrap_or_default(), claims })
@@ -56,8 +56,11 @@ impl KubeCluster {
             Action::CreateTrial { values, deadline } => self.create_trial(&request.workload, values, *deadline).await,
             Action::DeleteReplacement(pod) => self.delete_pod(&request.workload, &pod.name, Some(&pod.uid.0)).await,
             Action::GetTrial | Action::DeleteTrial => {
-                let pod =
-                    get(&self.read, core_api(&request.workload, "pods").get(&name, &GetParams::default())).await?;
+                let pod = send_json_opt(
+                    &self.read,
+                    core_requests(&request.workload, "pods").get(&name, &GetParams::default()),
+                )
+                .await?;
                 // A pod that merely has the same name is never deleted.
                 match pod.filter(|pod| pod["metadata"]["labels"][TRIAL] == *request.workload_uid) {
                     None => Ok(Response::NotFound),
@@ -85,7 +88,7 @@ impl KubeCluster {
         };
         let create = |dry_run| {
             let params = PostParams { dry_run, field_manager: Some(self.field_manager.clone()) };
-            send_json(&self.write, core_api(workload, "pods").create(&params, pod.to_string().into_bytes()))
+            send_json(&self.write, core_requests(workload, "pods").create(&params, pod.to_string().into_bytes()))
         };
         // Admission webhooks add readiness gates, so only a dry run reveals them.
         if let Some(gate) = load_balancer_gate(&create(true).await?) {
@@ -102,7 +105,7 @@ impl KubeCluster {
     async fn delete_pod(&self, workload: &WorkloadRef, name: &str, uid: Option<&str>) -> kube::Result<Response> {
         let preconditions = Some(Preconditions { uid: uid.map(str::to_owned), resource_version: None });
         let params = DeleteParams { preconditions, ..DeleteParams::default() };
-        let deleted = get(&self.write, core_api(workload, "pods").delete(name, &params)).await?;
+        let deleted = send_json_opt(&self.write, core_requests(workload, "pods").delete(name, &params)).await?;
         Ok(deleted.map_or(Response::NotFound, |_| Response::Terminating))
     }
 

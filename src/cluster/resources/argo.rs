@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::workloads::{ReplicaSetInfo, list_replica_sets, read_error, view, with_replica_sets};
 use crate::cluster::ClusterError;
-use crate::cluster::persist::{get, workloads};
+use crate::cluster::persist::{send_json_opt, workload_requests};
 use crate::cluster::wire::partial_workload::{self, PartialWorkload, api};
 use crate::core::adopt::argo::MIN_COLLISION_COUNT;
 use crate::core::adopt::quote_quantities;
@@ -26,7 +26,7 @@ struct Status {
 /// `None` if the Rollout or its CRD does not exist.
 pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
     let namespace = &reference.namespace;
-    let rollout = get(client, workloads(reference).get(&reference.name, &GetParams::default())).await;
+    let rollout = send_json_opt(client, workload_requests(reference).get(&reference.name, &GetParams::default())).await;
     let rollout = rollout.and_then(|json| json.map(decode).transpose());
     let Some(mut rollout) = rollout.map_err(|error| read_error(reference, &error))? else { return Ok(None) };
     if let Some(workload_ref) =
