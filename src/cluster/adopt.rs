@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::cache::pod_watch::list_pods;
 use super::error_class::ApiErrorClass;
-use super::persist::{
+use super::json_api::{
     as_json_patch, core_requests, get_workload, list_items, send_json, send_json_opt, workload_requests,
 };
 use super::resources::workloads;

@@ -16,6 +16,7 @@ pub(crate) mod adopt;
 pub(crate) mod cache;
 pub mod client;
 pub(crate) mod error_class;
+mod json_api;
 mod resize_mutation;
 pub(crate) mod resources;
 pub mod wire;

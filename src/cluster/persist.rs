@@ -3,14 +3,15 @@
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, try_join_all};
-use http::Request;
-use http::header::{CONTENT_TYPE, HeaderValue};
 use kube::Client;
 use kube::api::{DeleteParams, GetParams, ListParams, Patch, PatchParams, PostParams, ValidationDirective};
 use kube::core::Request as RequestBuilder;
 use serde_json::{Value, json};
 
 use super::error_class::ApiErrorClass;
+use super::json_api::{
+    as_json_patch, core_requests, get_workload, list_items, send_json, send_json_opt, workload_requests,
+};
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::{InstalledPolicy, PolicyManifest, PolicyType, Probe, TemplateResources, policy_name};
@@ -72,51 +73,6 @@ fn policy_requests(policy_type: PolicyType, resource: &str) -> RequestBuilder {
         PolicyType::Warning => "validating",
     };
     RequestBuilder::new(format!("{ADMISSION_API}/{prefix}{resource}"))
-}
-
-/// The request builder for a workload's kind and namespace.
-pub(super) fn workload_requests(workload: &WorkloadRef) -> RequestBuilder {
-    let (namespace, plural) = (&workload.namespace, workload.kind.plural());
-    RequestBuilder::new(format!("/apis/{}/namespaces/{namespace}/{plural}", workload.kind.api_version()))
-}
-
-/// The request builder for a core resource in the workload's namespace.
-pub(super) fn core_requests(workload: &WorkloadRef, resource: &str) -> RequestBuilder {
-    RequestBuilder::new(format!("/api/v1/namespaces/{}/{resource}", workload.namespace))
-}
-
-pub(super) type BuiltRequest = Result<Request<Vec<u8>>, kube::core::request::Error>;
-
-/// Sends a request and decodes the response as JSON.
-pub(super) async fn send_json(client: &Client, request: BuiltRequest) -> kube::Result<Value> {
-    client.request(request.map_err(kube::Error::BuildRequest)?).await
-}
-
-/// Like [`send_json`], but `None` on 404, including when the server does not serve the resource.
-pub(super) async fn send_json_opt(client: &Client, request: BuiltRequest) -> kube::Result<Option<Value>> {
-    match send_json(client, request).await {
-        Ok(object) => Ok(Some(object)),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// The workload as JSON; `None` if it does not exist.
-pub(super) async fn get_workload(client: &Client, workload: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
-    let object = send_json_opt(client, workload_requests(workload).get(&workload.name, &GetParams::default())).await;
-    object.map_err(|error| ClusterError::of(format!("cannot read {workload}"), &error))
-}
-
-/// Turns a merge patch request into a JSON patch request, because kube's `Patch::Json` needs its own types.
-pub(super) fn as_json_patch(request: BuiltRequest) -> BuiltRequest {
-    let mut request = request?;
-    request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json-patch+json"));
-    Ok(request)
-}
-
-/// The items of a list response.
-pub(super) fn list_items(list: Option<Value>) -> Vec<Value> {
-    list.and_then(|list| list["items"].as_array().cloned()).unwrap_or_default()
 }
 
 /// Separates rejections from other errors, such as missing permissions.

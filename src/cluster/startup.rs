@@ -9,7 +9,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::error_class::ApiErrorClass;
-use super::persist::{core_requests, send_json, send_json_opt, workload_requests};
+use super::json_api::{core_requests, send_json, send_json_opt, workload_requests};
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};

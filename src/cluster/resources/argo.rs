@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::workloads::{ReplicaSetInfo, list_replica_sets, read_error, view, with_replica_sets};
 use crate::cluster::ClusterError;
-use crate::cluster::persist::{send_json_opt, workload_requests};
+use crate::cluster::json_api::{send_json_opt, workload_requests};
 use crate::cluster::wire::partial_workload::{self, PartialWorkload, api};
 use crate::core::adopt::argo::MIN_COLLISION_COUNT;
 use crate::core::adopt::quote_quantities;
