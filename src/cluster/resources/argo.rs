@@ -77,10 +77,74 @@ pub(crate) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
 
 #[cfg(test)]
 mod tests {
+    use http::{Method, Request, Response};
+    use http_body_util::BodyExt as _;
+    use kube::client::Body;
     use rstest::rstest;
     use serde_json::json;
 
     use super::*;
+    use crate::cluster::KubeCluster;
+    use crate::cluster::client::connection::Connection;
+    use crate::cluster::persist::PolicyClient as _;
+    use crate::cluster::resources::names;
+
+    /// Serves a Rollout that takes its template and selector from a Deployment. Lists are empty, and a POST is echoed.
+    async fn serve_workload_ref(request: Request<Body>) -> http::Result<Response<Body>> {
+        if request.method() == Method::POST {
+            return Response::builder().body(Body::from(request.into_body().collect().await.unwrap().to_bytes()));
+        }
+        let object = match request.uri().path() {
+            "/apis/argoproj.io/v1alpha1/namespaces/shop/rollouts/web" => json!({
+                "metadata": {"name": "web", "uid": "rollout"},
+                "spec": {"workloadRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "base"}},
+            }),
+            "/apis/apps/v1/namespaces/shop/deployments/base" => json!({
+                "metadata": {"name": "base", "uid": "deployment"},
+                "spec": {
+                    "selector": {"matchLabels": {"app": "web"}},
+                    "template": {"spec": {"containers": [{"name": "app"}]}},
+                },
+            }),
+            _ => json!({"metadata": {}, "items": []}),
+        };
+        Response::builder().body(Body::from(object.to_string().into_bytes()))
+    }
+
+    fn rollout_with_workload_ref() -> (Connection, WorkloadRef) {
+        let client = Client::new(tower::service_fn(serve_workload_ref), "shop");
+        let web = WorkloadRef { kind: WorkloadKind::Rollout, namespace: "shop".into(), name: "web".into() };
+        (Connection::from_client(client, "shop"), web)
+    }
+
+    #[tokio::test]
+    async fn workload_ref_provides_the_container_names() {
+        let (connection, web) = rollout_with_workload_ref();
+        assert_eq!(names::containers(&connection, &web).await.unwrap(), ["app"]);
+    }
+
+    #[tokio::test]
+    async fn workload_ref_provides_a_missing_selector() {
+        let (connection, web) = rollout_with_workload_ref();
+        assert_eq!(rollout(&connection.read, &web).await.unwrap().unwrap().selector, "app=web");
+    }
+
+    #[tokio::test]
+    async fn workload_ref_provides_the_template_for_persistence() {
+        let (connection, web) = rollout_with_workload_ref();
+        let cluster = KubeCluster::new(&connection, "test");
+        let template = cluster.template(&web).await.unwrap().unwrap();
+        assert_eq!((template.uid.as_str(), template.get("app").is_some()), ("rollout", true));
+        let pod = cluster.dry_run_create_pod(&web, "owner", None).await.unwrap().unwrap();
+        assert!(pod.get("app").is_some());
+    }
+
+    #[tokio::test]
+    async fn workload_ref_provides_the_template_of_the_trial_pod() {
+        let (connection, web) = rollout_with_workload_ref();
+        let context = KubeCluster::new(&connection, "test").trial_context(&web).await.unwrap();
+        assert_eq!(context.workload["spec"]["template"]["spec"]["containers"][0]["name"], "app");
+    }
 
     fn entry_owning(spec: &[&str]) -> Value {
         let fields = json!({"f:spec": {"f:containers": {"k:{\"name\":\"app\"}": {"f:resources": {}}}}});
