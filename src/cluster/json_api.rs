@@ -8,7 +8,8 @@ use kube::core::Request as RequestBuilder;
 use serde_json::Value;
 
 use super::ClusterError;
-use crate::core::model::workload::WorkloadRef;
+use super::resources::workloads::read_error;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The request builder for a workload's kind and namespace.
 pub(super) fn workload_requests(workload: &WorkloadRef) -> RequestBuilder {
@@ -37,10 +38,38 @@ pub(super) async fn send_json_opt(client: &Client, request: BuiltRequest) -> kub
     }
 }
 
-/// The workload as JSON; `None` if it does not exist.
+/// The workload as stored, for building patches; `None` if it does not exist. To read its pod template, use
+/// [`get_resolved_workload`].
 pub(super) async fn get_workload(client: &Client, workload: &WorkloadRef) -> Result<Option<Value>, ClusterError> {
     let object = send_json_opt(client, workload_requests(workload).get(&workload.name, &GetParams::default())).await;
-    object.map_err(|error| ClusterError::of(format!("cannot read {workload}"), &error))
+    object.map_err(|error| read_error(workload, &error))
+}
+
+/// The workload after [`resolve_workload_ref`]; `None` if it does not exist.
+pub(super) async fn get_resolved_workload(
+    client: &Client,
+    workload: &WorkloadRef,
+) -> Result<Option<Value>, ClusterError> {
+    let Some(object) = get_workload(client, workload).await? else { return Ok(None) };
+    resolve_workload_ref(client, workload, object).await.map(Some).map_err(|error| read_error(workload, &error))
+}
+
+/// Fills in what an Argo Rollout takes from the Deployment in its `workloadRef`: the pod template, and the selector
+/// unless it has its own. Other workloads are returned unchanged.
+pub(super) async fn resolve_workload_ref(
+    client: &Client,
+    workload: &WorkloadRef,
+    mut object: Value,
+) -> kube::Result<Value> {
+    let (kind, target) = (WorkloadKind::Deployment, &object["spec"]["workloadRef"]);
+    let Some(name) = target["name"].as_str().filter(|_| target["kind"] == kind.name()) else { return Ok(object) };
+    let request = workload_requests(&WorkloadRef { kind, ..workload.clone() }).get(name, &GetParams::default());
+    let deployment = send_json_opt(client, request).await?.unwrap_or_default();
+    object["spec"]["template"] = deployment["spec"]["template"].clone();
+    if object["spec"]["selector"].is_null() {
+        object["spec"]["selector"] = deployment["spec"]["selector"].clone();
+    }
+    Ok(object)
 }
 
 /// Turns a merge patch request into a JSON patch request, because kube's `Patch::Json` needs its own types.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::error_class::ApiErrorClass;
 use super::json_api::{
-    as_json_patch, core_requests, get_workload, list_items, send_json, send_json_opt, workload_requests,
+    as_json_patch, core_requests, get_resolved_workload, list_items, send_json, send_json_opt, workload_requests,
 };
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::workload::WorkloadRef;
@@ -104,7 +104,8 @@ impl PolicyClient for KubeCluster {
         &'a self,
         workload: &'a WorkloadRef,
     ) -> BoxFuture<'a, Result<Option<TemplateResources>, ClusterError>> {
-        async move { Ok(get_workload(&self.read, workload).await?.as_ref().and_then(TemplateResources::of)) }.boxed()
+        async move { Ok(get_resolved_workload(&self.read, workload).await?.as_ref().and_then(TemplateResources::of)) }
+            .boxed()
     }
 
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources> {
@@ -127,7 +128,7 @@ impl PolicyClient for KubeCluster {
     ) -> AdmissionFuture<'a, TemplateResources> {
         async move {
             let operation = format!("cannot dry-run a new pod of {workload}");
-            let object = get_workload(&self.read, workload).await?;
+            let object = get_resolved_workload(&self.read, workload).await?;
             let Some(object) = object else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
             let body = pod_from_template(&object, workload, owner, overrides).to_string().into_bytes();
             let params = PostParams { dry_run: true, ..PostParams::default() };

@@ -9,7 +9,7 @@ use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::error_class::ApiErrorClass;
-use super::json_api::{core_requests, send_json, send_json_opt, workload_requests};
+use super::json_api::{core_requests, resolve_workload_ref, send_json, send_json_opt, workload_requests};
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, errors};
@@ -40,6 +40,7 @@ impl KubeCluster {
     async fn read_trial_context(&self, reference: &WorkloadRef) -> kube::Result<TrialContext> {
         let params = GetParams::default();
         let workload = send_json(&self.read, workload_requests(reference).get(&reference.name, &params)).await?;
+        let workload = resolve_workload_ref(&self.read, reference, workload).await?;
         let services = send_json(&self.read, core_requests(reference, "services").list(&ListParams::default())).await?;
         let claim_requests = core_requests(reference, "persistentvolumeclaims");
         let claims = claim_names(&workload)

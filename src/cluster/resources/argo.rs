@@ -2,17 +2,16 @@
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Client;
-use kube::api::GetParams;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::workloads::{ReplicaSetInfo, list_replica_sets, read_error, view, with_replica_sets};
 use crate::cluster::ClusterError;
-use crate::cluster::json_api::{send_json_opt, workload_requests};
-use crate::cluster::wire::partial_workload::{self, PartialWorkload, api};
+use crate::cluster::json_api::get_resolved_workload;
+use crate::cluster::wire::partial_workload::PartialWorkload;
 use crate::core::adopt::argo::MIN_COLLISION_COUNT;
 use crate::core::adopt::quote_quantities;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -25,18 +24,8 @@ struct Status {
 
 /// `None` if the Rollout or its CRD does not exist.
 pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
-    let namespace = &reference.namespace;
-    let rollout = send_json_opt(client, workload_requests(reference).get(&reference.name, &GetParams::default())).await;
-    let rollout = rollout.and_then(|json| json.map(decode).transpose());
-    let Some(mut rollout) = rollout.map_err(|error| read_error(reference, &error))? else { return Ok(None) };
-    if let Some(workload_ref) =
-        rollout.spec.workload_ref.take_if(|target| target.kind == WorkloadKind::Deployment.name())
-    {
-        let deployments = api::<partial_workload::Status>(client, WorkloadKind::Deployment, namespace);
-        let deployment =
-            deployments.get_opt(&workload_ref.name).await.map_err(|error| read_error(reference, &error))?;
-        rollout.spec.template = deployment.and_then(|deployment| deployment.spec.template);
-    }
+    let Some(rollout) = get_resolved_workload(client, reference).await? else { return Ok(None) };
+    let rollout = decode(rollout).map_err(|error| read_error(reference, &error))?;
     let view = view(reference, &rollout);
     let status = rollout.status.unwrap_or_default();
     let sets = list_replica_sets(client, &view).await?;
@@ -88,6 +77,7 @@ mod tests {
     use crate::cluster::client::connection::Connection;
     use crate::cluster::persist::PolicyClient as _;
     use crate::cluster::resources::names;
+    use crate::core::model::workload::WorkloadKind;
 
     /// Serves a Rollout that takes its template and selector from a Deployment. Lists are empty, and a POST is echoed.
     async fn serve_workload_ref(request: Request<Body>) -> http::Result<Response<Body>> {

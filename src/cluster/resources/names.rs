@@ -4,11 +4,10 @@ use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::ListParams;
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
-use super::workloads::manifest;
 use crate::cluster::ClusterError;
 use crate::cluster::client::connection::Connection;
+use crate::cluster::json_api::get_resolved_workload;
 use crate::cluster::wire::partial_workload::{Status, api};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
@@ -36,8 +35,7 @@ pub(crate) async fn pods(connection: Connection) -> Vec<String> {
 
 /// The containers of a workload's template, excluding init containers and injected sidecars.
 pub(crate) async fn containers(connection: &Connection, workload: &WorkloadRef) -> Result<Vec<String>, ClusterError> {
-    let text = manifest(&connection.read, workload).await?.unwrap_or_default();
-    let manifest = serde_json::from_str::<Value>(&text).unwrap_or_default();
+    let manifest = get_resolved_workload(&connection.read, workload).await?.unwrap_or_default();
     let containers = manifest["spec"]["template"]["spec"]["containers"].as_array().cloned().unwrap_or_default();
     Ok(containers.iter().filter_map(|container| container["name"].as_str()).map(str::to_owned).collect())
 }

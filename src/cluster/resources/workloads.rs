@@ -72,7 +72,7 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
     WorkloadView { conflicting_controllers, related, ..view }
 }
 
-/// The workload as JSON. `None` if it does not exist.
+/// The workload as stored, without resolving a Rollout's `workloadRef`. `None` if it does not exist.
 pub(crate) async fn manifest(client: &Client, reference: &WorkloadRef) -> Result<Option<String>, ClusterError> {
     let resource = resource(reference.kind);
     let api = Api::<DynamicObject>::namespaced_with(client.clone(), &reference.namespace, &resource);

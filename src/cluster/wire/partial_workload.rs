@@ -23,8 +23,6 @@ pub(crate) struct Spec {
     pub template: Option<Template>,
     pub paused: Option<bool>,
     pub update_strategy: Option<UpdateStrategy>,
-    /// The workload whose template an Argo Rollout uses.
-    pub workload_ref: Option<RolloutWorkloadRef>,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -42,12 +40,6 @@ pub(crate) struct UpdateStrategy {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct RollingUpdate {
     pub partition: Option<i32>,
-}
-
-#[derive(Clone, Debug, Deserialize)]
-pub(crate) struct RolloutWorkloadRef {
-    pub kind: String,
-    pub name: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
