@@ -161,8 +161,8 @@ pub(crate) async fn read_policies(
         response => return response,
     }
     let Some(template) = policies.template(workload).await? else { return Ok(Vec::new()) };
-    let revision = match policies.probe(workload, &Probe::new(&template, &BTreeMap::new())).await {
-        Ok(Ok(response)) => response.revision.filter(|revision| template.revision.as_ref() != Some(revision)),
+    let revision = match probe_pending_revision(policies, workload, &template).await {
+        Ok(Ok(revision)) => revision,
         // The dry run failed, so trust the record.
         Ok(Err(_)) | Err(_) => recorded.map(str::to_owned),
     };
@@ -229,8 +229,17 @@ pub(crate) async fn pending_revision(
     workload: &WorkloadRef,
     template: &TemplateResources,
 ) -> Option<String> {
-    let response = policies.probe(workload, &Probe::new(template, &BTreeMap::new())).await.ok()?.ok()?;
-    response.revision.filter(|revision| template.revision.as_ref() != Some(revision))
+    probe_pending_revision(policies, workload, template).await.ok()?.ok()?
+}
+
+/// Dry-runs a template update and returns the revision that admission sets, unless the template already has it.
+async fn probe_pending_revision(
+    policies: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    template: &TemplateResources,
+) -> Result<Result<Option<String>, AdmissionRejection>, ClusterError> {
+    let response = policies.probe(workload, &Probe::new(template, &BTreeMap::new())).await?;
+    Ok(response.map(|mutated| mutated.revision.filter(|revision| template.revision.as_ref() != Some(revision))))
 }
 
 /// Removes all of a workload's policies, verifies with a dry run that none is active, and returns them.
