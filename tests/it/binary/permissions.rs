@@ -105,3 +105,17 @@ async fn grant_fails_if_the_permissions_cannot_be_checked() {
     })));
     workdir.run(&["check", "-n", "shop", "--grant"]).assert_error(7, &["cannot determine the missing permissions"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn grant_reports_that_no_permissions_are_missing() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let granted = workdir.run(&["check", "-n", "shop", "--grant"]);
+    assert_eq!((granted.code, granted.stdout.as_str()), (Some(0), ""), "{granted:?}");
+    assert!(granted.stderr.contains("No permissions are missing for rollout in namespace shop."), "{granted:?}");
+
+    cluster.sandbox.deny(vec![DenyRule::new("create", "coordination.k8s.io", "leases", "")]);
+    let denied = workdir.run(&["check", "-n", "shop", "--grant"]);
+    assert_eq!(denied.code, Some(7), "{denied:?}");
+    assert!(denied.stdout.contains("leases") && !denied.stderr.contains("No permissions"), "{denied:?}");
+}
