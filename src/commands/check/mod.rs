@@ -14,15 +14,16 @@ use serde::Serialize;
 use serde_json::json;
 
 use self::metrics::metrics_group;
-use self::permissions::{feature_name, namespace_check, permissions_group};
+use self::permissions::{AccessReviews, feature_name, namespace_check};
 use super::args::analysis::PrometheusFlags;
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
+use super::session::write_stderr;
 use super::ui::printer::document;
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::environment::Environment;
 use crate::cluster::discovery::{ServerVersion, server_version, serves_resize};
 use crate::cluster::errors::OperationError;
-use crate::cluster::rbac::{RbacFeature, grant_yaml, user_name};
+use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, user_name};
 use crate::core::exit::Exit;
 use crate::core::persist::supports_policies;
 use crate::error::{CommandError, CommandResult};
@@ -113,7 +114,7 @@ pub(crate) struct Report {
     /// The exit code of the command.
     pub exit_code: u8,
     pub groups: Vec<Group>,
-    /// RBAC manifests for the permissions that the `--grant` feature is missing. The default feature is rollout.
+    /// RBAC manifests for the permissions that a rollout is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grant: Option<String>,
 }
@@ -138,16 +139,12 @@ pub(crate) async fn run(
 ) -> CommandResult {
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), ..Invocation::default() };
     let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
+    if let Some(feature) = args.grant {
+        return print_grant(&connection, feature, out).await;
+    }
     let metrics = metrics_group(&connection, &args.prometheus).await;
-    let (report, grant_error) = report(&connection, metrics, args.grant.unwrap_or(RbacFeature::Rollout)).await;
-    if args.grant.is_some() {
-        // Empty output would mean that no permission is missing.
-        if let Some(reason) = grant_error {
-            return Err(CommandError::refused(format!("cannot determine the missing permissions: {reason}"))
-                .hint("run `kubectl kapr check` for details"));
-        }
-        out.write_all(report.grant.as_deref().unwrap_or_default().as_bytes())?;
-    } else if output.output == OutputFormat::Json {
+    let report = report(&connection, metrics).await;
+    if output.output == OutputFormat::Json {
         let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
         writeln!(out, "{}", sanitize_json(&text))?;
     } else if let Some(text) = document(&output.output, || json!(report))? {
@@ -158,25 +155,44 @@ pub(crate) async fn run(
     Ok(exit(report.success))
 }
 
-/// Checks the cluster and this machine. Also returns why the permissions of `grant_for` could not be checked.
-async fn report(connection: &Connection, metrics: Group, grant_for: RbacFeature) -> (Report, Option<String>) {
+/// Prints the RBAC manifests for the permissions that `feature` is missing. The exit code is that of the full report,
+/// in which only the server and permission checks can fail.
+async fn print_grant(connection: &Connection, feature: RbacFeature, out: &mut dyn Write) -> CommandResult {
+    let unknown = |reason: &str| {
+        CommandError::refused(format!("cannot determine the missing permissions: {reason}"))
+            .hint("run `kubectl kapr check` for details")
+    };
     let (server, version) = server_group(connection).await;
-    let mut groups = vec![server];
-    let mut missing = Err("the API server is not reachable".to_owned());
-    if let Some(version) = version {
-        let permissions;
-        (permissions, missing) = permissions_group(connection, supports_policies(version.minor), grant_for).await;
-        groups.extend([permissions, metrics]);
+    let Some(version) = version else { return Err(unknown("the API server is not reachable")) };
+    let reviews = AccessReviews::run(connection, supports_policies(version.minor)).await;
+    let missing = reviews.missing(feature).map_err(|reason| unknown(&reason))?;
+    if let Some(manifests) = grant_manifests(connection, missing).await {
+        out.write_all(manifests.as_bytes())?;
+    } else {
+        let (name, namespace) = (feature_name(feature), sanitize(&connection.namespace));
+        write_stderr(&format!("No permissions are missing for {name} in namespace {namespace}.\n"));
     }
-    groups.push(machine_group(connection));
-    let mut grant = None;
-    if let Ok(missing) = &missing
-        && !missing.is_empty()
-    {
-        let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
-        grant = Some(grant_yaml(missing, &connection.namespace, &user));
+    Ok(exit(Report::new(vec![server, reviews.group(&connection.namespace)], None).success))
+}
+
+/// Checks the cluster and this machine.
+async fn report(connection: &Connection, metrics: Group) -> Report {
+    let (server, version) = server_group(connection).await;
+    let Some(version) = version else { return Report::new(vec![server, machine_group(connection)], None) };
+    let reviews = AccessReviews::run(connection, supports_policies(version.minor)).await;
+    let groups = vec![server, reviews.group(&connection.namespace), metrics, machine_group(connection)];
+    // A failed review is already a warning in the permissions group.
+    let missing = reviews.missing(RbacFeature::Rollout).unwrap_or_default();
+    Report::new(groups, grant_manifests(connection, missing).await)
+}
+
+/// The RBAC manifests that grant the missing permissions to the current user. `None` if none are missing.
+async fn grant_manifests(connection: &Connection, missing: &[Permission]) -> Option<String> {
+    if missing.is_empty() {
+        return None;
     }
-    (Report::new(groups, grant), missing.err())
+    let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
+    Some(grant_yaml(missing, &connection.namespace, &user))
 }
 
 /// Checks the API server. Also returns its version if it is reachable.

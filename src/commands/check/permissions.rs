@@ -3,6 +3,7 @@
 use super::{Check, Group};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::discovery::{namespace_exists, served_versions};
+use crate::cluster::errors::OperationError;
 use crate::cluster::rbac::{Permission, RbacFeature, missing_permissions, permissions_for};
 use crate::core::preflight::error::PreflightError;
 use crate::render::preflight;
@@ -24,42 +25,49 @@ pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
     }
 }
 
-/// Checks the permissions of every feature. Also returns those that `grant_for` is missing, or why they are unknown.
-pub(crate) async fn permissions_group(
-    connection: &Connection,
-    supports_persistence: bool,
-    grant_for: RbacFeature,
-) -> (Group, Result<Vec<Permission>, String>) {
-    let mut features = vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
-    if supports_persistence {
-        features.push(RbacFeature::Persist);
+/// The missing permissions of each feature that the server supports, or why they are unknown.
+pub(super) struct AccessReviews(Vec<(RbacFeature, Result<Vec<Permission>, OperationError>)>);
+
+impl AccessReviews {
+    pub(super) async fn run(connection: &Connection, supports_persistence: bool) -> Self {
+        let mut features =
+            vec![RbacFeature::Rollout, RbacFeature::Adopt, RbacFeature::Evict, RbacFeature::VerifyStartup];
+        if supports_persistence {
+            features.push(RbacFeature::Persist);
+        }
+        let absent = absent_groups(connection).await;
+        let mut reviews = Vec::new();
+        for feature in features {
+            let mut permissions = permissions_for(feature);
+            // Permissions for an API that is not served are irrelevant.
+            permissions.retain(|permission| !absent.contains(&permission.group));
+            let missing = missing_permissions(&connection.read, &connection.namespace, &permissions).await;
+            reviews.push((feature, missing));
+        }
+        Self(reviews)
     }
-    let mut checks = Vec::new();
-    let mut to_grant = Err(format!("this server does not support {}", feature_name(grant_for)));
-    let absent = absent_groups(connection).await;
-    for feature in features {
-        let mut permissions = permissions_for(feature);
-        // Permissions for an API that is not served are irrelevant.
-        permissions.retain(|permission| !absent.contains(&permission.group));
-        match missing_permissions(&connection.read, &connection.namespace, &permissions).await {
-            Ok(denied) => {
-                checks.extend(feature_checks(feature, &denied, &connection.namespace));
-                if feature == grant_for {
-                    to_grant = Ok(denied);
-                }
-            }
-            Err(failure) => {
-                let id = format!("rights-{}", feature_name(feature));
-                let hint = "any missing permission is reported by the first request that needs it";
-                checks.push(Check::warn(id, failure.to_string(), hint));
-                if feature == grant_for {
-                    to_grant = Err(failure.to_string());
-                }
-            }
+
+    /// The missing permissions of one feature, or why they are unknown.
+    pub(super) fn missing(&self, feature: RbacFeature) -> Result<&[Permission], String> {
+        match self.0.iter().find(|(reviewed, _)| *reviewed == feature) {
+            Some((_, Ok(missing))) => Ok(missing),
+            Some((_, Err(error))) => Err(error.to_string()),
+            None => Err(format!("this server does not support {}", feature_name(feature))),
         }
     }
-    // "rights" is the stable name in JSON and in check IDs.
-    (Group { name: "rights", checks }, to_grant)
+
+    /// The permissions section of the report.
+    pub(super) fn group(&self, namespace: &str) -> Group {
+        let checks = self.0.iter().flat_map(|(feature, missing)| match missing {
+            Ok(missing) => feature_checks(*feature, missing, namespace),
+            Err(error) => {
+                let hint = "any missing permission is reported by the first request that needs it";
+                vec![Check::warn(format!("rights-{}", feature_name(*feature)), error.to_string(), hint)]
+            }
+        });
+        // "rights" is the stable name in JSON and in check IDs.
+        Group { name: "rights", checks: checks.collect() }
+    }
 }
 
 /// The optional API groups that this server is known not to serve.
