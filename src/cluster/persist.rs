@@ -264,19 +264,19 @@ async fn get_policy(
     workload: &WorkloadRef,
 ) -> kube::Result<Option<InstalledPolicy>> {
     let name = policy_name(policy_type, workload);
-    let policy =
-        match send_json_opt(client, policy_requests(policy_type, POLICIES).get(&name, &GetParams::default())).await {
-            // Only `--persist-warn` needs permission to read warning policies.
-            Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
-            response => response?,
-        };
+    let read =
+        |resource| send_json_opt(client, policy_requests(policy_type, resource).get(&name, &GetParams::default()));
+    let policy = match read(POLICIES).await {
+        // Only `--persist-warn` needs permission to read warning policies.
+        Err(kube::Error::Api(status)) if policy_type == PolicyType::Warning && status.is_forbidden() => None,
+        response => response?,
+    };
     let Some(policy) = policy else { return Ok(None) };
-    let bound =
-        match send_json_opt(client, policy_requests(policy_type, BINDINGS).get(&name, &GetParams::default())).await {
-            // If the binding cannot be read, assume that the policy is bound.
-            Err(kube::Error::Api(status)) if status.is_forbidden() => true,
-            binding => binding?.is_some(),
-        };
+    let bound = match read(BINDINGS).await {
+        // If the binding cannot be read, assume that the policy is bound.
+        Err(kube::Error::Api(status)) if status.is_forbidden() => true,
+        binding => binding?.is_some(),
+    };
     Ok(InstalledPolicy::of(&policy, bound))
 }
 

@@ -57,11 +57,8 @@ impl KubeCluster {
             Action::CreateTrial { values, deadline } => self.create_trial(&request.workload, values, *deadline).await,
             Action::DeleteReplacement(pod) => self.delete_pod(&request.workload, &pod.name, Some(&pod.uid.0)).await,
             Action::GetTrial | Action::DeleteTrial => {
-                let pod = send_json_opt(
-                    &self.read,
-                    core_requests(&request.workload, "pods").get(&name, &GetParams::default()),
-                )
-                .await?;
+                let get_pod = core_requests(&request.workload, "pods").get(&name, &GetParams::default());
+                let pod = send_json_opt(&self.read, get_pod).await?;
                 // A pod that merely has the same name is never deleted.
                 match pod.filter(|pod| pod["metadata"]["labels"][TRIAL] == *request.workload_uid) {
                     None => Ok(Response::NotFound),
