@@ -1,6 +1,7 @@
 //! Lookup of workloads and containers in YAML documents, in a `List`, and in the `ResourceList` of a KRM function.
 
-use super::tree::{Document, Node, Value};
+use super::edit::reject_alias;
+use super::tree::{Document, Node};
 use crate::core::did_you_mean::nearest;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::source::diagnostic::{InputError, quote};
@@ -124,10 +125,7 @@ pub(crate) fn field<'a>(node: &'a Node, name: &str) -> Result<Option<&'a Node>, 
     if let Some(second) = matching.next() {
         return Err(InputError::at(second.key.place, format!("duplicate field {}", quote(name))));
     }
-    match first.map(|entry| &entry.value) {
-        Some(value) if value.value == Value::Alias => {
-            Err(InputError::at(value.place, "cannot edit a YAML alias; replace it with its values"))
-        }
-        value => Ok(value),
-    }
+    let Some(entry) = first else { return Ok(None) };
+    reject_alias(&entry.value)?;
+    Ok(Some(&entry.value))
 }
