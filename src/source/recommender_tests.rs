@@ -7,22 +7,29 @@ use proptest::prelude::*;
 use rstest::rstest;
 
 use super::*;
+use crate::core::model::workload::WorkloadKind;
 
 thread_local! {
     static NOTICE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Formats the recommendations and notices from loading `text` in `scope`, as a file named `in`.
-fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> String {
+fn sources_in(scope: &SourceScope) -> Sources<'_> {
     let notice = |text: &str| NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
-    let sources =
-        Sources { files: &[], recursive: false, notice, scope, validates_containers, strict: false, named: None };
-    let read = read_text("in", text, &sources).and_then(|contents| select_in_scope(contents, "in", &sources));
+    Sources { files: &[], recursive: false, notice, scope, validates_containers: true, strict: false, named: None }
+}
+
+/// Formats the recommendations and notices from loading `text` as a file named `in`.
+fn show_with(sources: &Sources<'_>, text: &str) -> String {
+    let read = read_text("in", text, sources).and_then(|contents| select_in_scope(contents, "in", sources));
     let read = match read {
         Err(error) => error.to_string(),
         Ok(recommendations) => recommendations.iter().map(|loaded| show_one(loaded) + "\n").collect(),
     };
     read + &NOTICE.take()
+}
+
+fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> String {
+    show_with(&Sources { validates_containers, ..sources_in(scope) }, text)
 }
 
 fn show(text: &str) -> String {
@@ -157,6 +164,43 @@ fn an_explicit_namespace_filters_entries() {
     in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
     in:2 staging/deployment/web app=requests.cpu=20m [limits follow: ]
     ");
+}
+
+/// `deployment/web` is usable in namespace `shop`, and unusable in `staging`.
+#[rstest]
+#[case::krr(&report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "staging", "web", "null")]))]
+#[case::vpa(&format!("{VPA}\n{}", VPA.replace("shop", "staging").replace("63m", "x")))]
+#[case::vpa_of_an_unsupported_kind(&format!("{VPA}\n{}", VPA.replace("shop", "staging").replace("apps/v1", "x/v1")))]
+fn strict_applies_only_to_the_selected_namespace(#[case] text: &str) {
+    let show_strict = |namespace: &str, is_explicit: bool, named: Option<&WorkloadRef>| {
+        show_with(&Sources { strict: true, named, ..sources_in(&scope_of(namespace, is_explicit, "eu")) }, text)
+    };
+    let shown = show_strict("shop", true, None);
+    assert!(shown.starts_with("in:1 shop/deployment/web "), "{shown}");
+    assert!(shown.ends_with("skipped from in: 1 recommendation for other namespaces (staging)\n"), "{shown}");
+
+    let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
+    let shown = show_strict("shop", false, Some(&web));
+    assert!(shown.starts_with("in:1 shop/deployment/web "), "{shown}");
+
+    for shown in [show_strict("staging", true, None), show_strict("shop", false, None)] {
+        assert!(shown.starts_with("in has unusable entries: 1 entry: deployment/web "), "{shown}");
+    }
+}
+
+#[test]
+fn the_error_is_about_the_selected_namespace() {
+    let unusable = entry("eu", "staging", "web", "null");
+    let both = report(&[entry("eu", "shop", "web", "0.8"), unusable.clone()]);
+    assert_snapshot!(show_in(&scope_of("staging", true, "eu"), &both, true), @"in has unusable entries: 1 entry: deployment/web (KRR has no values for a container)");
+    assert_snapshot!(show_in(&scope_of("shop", true, "eu"), &report(&[unusable]), true), @"in has no recommendation for namespace shop, only for staging: omit -n, or use one of those");
+}
+
+#[test]
+fn strict_rejects_an_entry_without_a_namespace() {
+    let text = report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "", "api", "null")]);
+    let shown = show_with(&Sources { strict: true, ..sources_in(&scope_of("shop", true, "eu")) }, &text);
+    assert!(shown.starts_with("in has unusable entries: 1 entry: deployment/api "), "{shown}");
 }
 
 const COLUMNS: &str = "Namespace,Name,Type,Container,CPU Requests Recommended,Memory Limits Recommended";
