@@ -103,7 +103,15 @@ pub struct SourceContents {
 pub struct UnusableEntry {
     /// The workload, such as `deployment/web`.
     pub workload: String,
+    /// Empty if a report omits it.
+    pub namespace: String,
     pub error: InputError,
+}
+
+impl UnusableEntry {
+    fn may_be_in(&self, namespace: &str) -> bool {
+        self.namespace.is_empty() || self.namespace == namespace
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -200,16 +208,29 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
     Ok(contents)
 }
 
-/// Filters by namespace and reports skipped entries. Fails if all recommendations are for other namespaces.
+/// Filters by namespace and reports skipped entries. Fails if all entries are unusable or for other namespaces.
 fn select_in_scope(
     contents: SourceContents,
     name: &str,
     sources: &Sources<'_>,
 ) -> Result<Vec<LoadedRecommendation>, SourceError> {
-    let SourceContents { recommendations, mut unusable } = contents;
+    let SourceContents { mut recommendations, mut unusable } = contents;
     let SourceScope { namespace, is_explicit, .. } = sources.scope;
+    // The namespace and workload of each entry that -n excludes, usable or not.
+    let mut excluded = BTreeSet::new();
+    if *is_explicit {
+        for loaded in recommendations.extract_if(.., |loaded| loaded.recommendation.workload.namespace != *namespace) {
+            let workload = &loaded.recommendation.workload;
+            excluded.insert((workload.namespace.clone(), workload.to_string()));
+        }
+        for entry in unusable.extract_if(.., |entry| !entry.may_be_in(namespace)) {
+            excluded.insert((entry.namespace, entry.workload));
+        }
+    }
     // If a workload is named, ignore problems with the others.
-    unusable.retain(|entry| sources.named.is_none_or(|named| entry.workload == named.to_string()));
+    if let Some(named) = sources.named {
+        unusable.retain(|entry| entry.workload == named.to_string() && entry.may_be_in(&named.namespace));
+    }
     if !unusable.is_empty() {
         let summary = summarize(&unusable);
         if sources.strict || recommendations.is_empty() {
@@ -217,22 +238,20 @@ fn select_in_scope(
         }
         (sources.notice)(&format!("skipped from {name}: {summary}"));
     }
-    let is_in_scope =
-        |loaded: &LoadedRecommendation| !is_explicit || loaded.recommendation.workload.namespace == *namespace;
-    let (in_scope, others) = recommendations.into_iter().partition::<Vec<_>, _>(is_in_scope);
-    let other_namespaces =
-        others.iter().map(|loaded| loaded.recommendation.workload.namespace.as_str()).collect::<BTreeSet<_>>();
-    let other_namespaces = other_namespaces.into_iter().collect::<Vec<_>>().join(", ");
-    if in_scope.is_empty() && !others.is_empty() {
-        let (name, namespace) = (name.to_owned(), namespace.clone());
-        return Err(SourceError::OtherNamespaces { name, namespace, others: other_namespaces });
+    if excluded.is_empty() {
+        return Ok(recommendations);
     }
-    if !others.is_empty() && sources.named.is_none() {
-        let count = others.len();
+    let others = excluded.iter().map(|(namespace, _)| clean(namespace)).collect::<BTreeSet<_>>();
+    let others = others.into_iter().collect::<Vec<_>>().join(", ");
+    if recommendations.is_empty() {
+        return Err(SourceError::OtherNamespaces { name: name.to_owned(), namespace: namespace.clone(), others });
+    }
+    if sources.named.is_none() {
+        let count = excluded.len();
         let noun = if count == 1 { "recommendation" } else { "recommendations" };
-        (sources.notice)(&format!("skipped from {name}: {count} {noun} for other namespaces ({other_namespaces})"));
+        (sources.notice)(&format!("skipped from {name}: {count} {noun} for other namespaces ({others})"));
     }
-    Ok(in_scope)
+    Ok(recommendations)
 }
 
 /// Summarizes skipped entries in one line, grouped by reason.

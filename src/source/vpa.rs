@@ -94,16 +94,17 @@ impl VpaObject {
     ) -> Result<LoadedRecommendation, UnusableEntry> {
         let Target { api_version, kind, name } = self.spec.target_ref;
         let workload_label = format!("{}/{name}", kind.to_lowercase());
-        let unusable = |error| UnusableEntry { workload: workload_label.clone(), error };
+        let namespace = self.metadata.and_then(|metadata| metadata.namespace);
+        let namespaced = namespace.is_some();
+        let namespace = namespace.unwrap_or_else(|| default_namespace.to_owned());
+        let unusable = |error| UnusableEntry { workload: workload_label.clone(), namespace: namespace.clone(), error };
         let invalid = |text: String| unusable(InputError::at_line(origin.line.unwrap_or(1), text));
         let version = api_version.as_deref().unwrap_or(WorkloadKind::API_VERSION);
         let known = WorkloadKind::RECOMMENDED.into_iter().find(|known| known.name() == kind);
         let Some(kind) = known.filter(|kind| version == kind.api_version()) else {
             return Err(invalid(format!("a {} of {} cannot be resized", quote(&kind), quote(version))));
         };
-        let namespace = self.metadata.and_then(|metadata| metadata.namespace);
-        let namespaced = namespace.is_some();
-        let workload = WorkloadRef { kind, namespace: namespace.unwrap_or_else(|| default_namespace.to_owned()), name };
+        let workload = WorkloadRef { kind, namespace: namespace.clone(), name };
         let recommended = self.status.and_then(|status| status.recommendation?.container_recommendations);
         let recommended =
             recommended.ok_or_else(|| invalid(format!("its {KIND} has no recommendation in its status yet")))?;

@@ -52,7 +52,11 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
     let mut seen = BTreeSet::new();
     for scan in scans {
         let (line, label) = (scan.line, format!("{}/{}", scan.kind.to_lowercase(), scan.name));
-        let unusable = |text: String| UnusableEntry { workload: label.clone(), error: InputError::at_line(line, text) };
+        let unusable = |text: String| UnusableEntry {
+            workload: label.clone(),
+            namespace: scan.namespace.clone(),
+            error: InputError::at_line(line, text),
+        };
         let Some(kind) =
             WorkloadKind::RECOMMENDED.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(&scan.kind))
         else {
@@ -73,7 +77,7 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
             );
             return Err(InputError::at_line(line, text));
         }
-        let workload = WorkloadRef { kind, namespace: scan.namespace, name: scan.name };
+        let workload = WorkloadRef { kind, namespace: scan.namespace.clone(), name: scan.name };
         // A duplicate is an error even if this row has no values: the two rows may belong to different workloads.
         if !seen.insert((workload.clone(), scan.container.clone())) {
             let container = quote(&scan.container);
