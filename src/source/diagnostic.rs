@@ -165,6 +165,7 @@ mod tests {
     fn a_line_with_a_secret_is_not_shown() {
         assert_eq!(diagnostic("a: 1\nurl: http://ann:hunter2@h/\n", 2, 1, 3), "web.yaml:2:1: wrong");
         assert_eq!(diagnostic("headers:\n  X-Api-Key: @hunter2\n", 2, 14, 1), "web.yaml:2:14: wrong");
+        assert_eq!(diagnostic("a:\n  headers:\n    b: 1\n\tX-Api-Key: hunter2\n", 4, 1, 1), "web.yaml:4:1: wrong");
         assert_eq!(diagnostic("headers:\n- X-Api-Key: hunter2\n", 2, 1, 1), "web.yaml:2:1: wrong");
         assert_eq!(diagnostic("- name: DB_PASSWORD\n  value: hunter2\n", 2, 1, 1), "web.yaml:2:1: wrong");
         assert_eq!(diagnostic("headers: {Authorization: Basic hunter2}\n", 1, 1, 3), "web.yaml:1:1: wrong");

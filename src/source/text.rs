@@ -324,6 +324,17 @@ mod tests {
         assert_eq!(actual, want);
     }
 
+    #[rstest]
+    #[case::after_a_plain_scalar("a: 1\n\tb: 2\n", (2, 1))]
+    #[case::after_spaces("a:\n  b: 1\n  \tc: 2\n", (3, 3))]
+    #[case::after_blank_lines("a: 1\r\n\r\n\t\r\n\tb: 2\r\n", (4, 1))]
+    #[case::in_a_block_scalar("a: |\n\tb\n", (2, 1))]
+    #[case::in_a_later_document("a: 1\n---\na: 1\n\tb: 2\n", (4, 1))]
+    fn a_tab_in_the_indentation_is_reported_at_the_tab(#[case] text: &str, #[case] want: (usize, usize)) {
+        let error = documents(text).last().unwrap().read_first::<IgnoredAny>().unwrap_err();
+        assert_eq!(error.place.map(|place| (place.line, place.column)), Some(want), "{}", error.text);
+    }
+
     proptest! {
         #[test]
         fn documents_never_exceed_the_text(text in "(\\.|-|---|\\.\\.\\.|\n|\r| |a: 1|\\{|\\}|%|#|ü){0,30}") {

@@ -270,6 +270,12 @@ fn any_entries() -> impl Strategy<Value = String> {
     })
 }
 
+#[test]
+fn a_tab_in_the_indentation_is_reported_at_the_tab() {
+    let shown = injected("kind: Deployment\n\tspec: {}\n", &["app=requests.cpu=250m"]);
+    assert!(shown.starts_with("in:2:1: not valid YAML"), "{shown}");
+}
+
 proptest! {
     #[test]
     fn injection_sets_the_values_and_is_idempotent(text in any_entries(), target in crate::core::testing::any_resources()) {

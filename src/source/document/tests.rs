@@ -380,10 +380,10 @@ fn text_that_is_not_yaml_is_shown_where_it_breaks() {
       |     ^
     ");
     assert_snapshot!(show("a: 1\n\tb: 2\n"), @r"
-    web.yaml:1:4: not valid YAML: while scanning a plain scalar, found a tab
+    web.yaml:2:1: not valid YAML: while scanning a plain scalar, found a tab
       |
-    1 | a: 1
-      |    ^
+    2 |  b: 2
+      | ^
     ");
     assert_snapshot!(show("kind: x\0y\n"), @r"
     web.yaml:1:8: not valid YAML: unexpected character: `\u{0}'
