@@ -130,9 +130,7 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
         let mut builder = Builder::default();
         for event in Parser::new_from_str(document.text) {
             let (event, span) = event.map_err(|error| {
-                let mark = error.marker();
-                let location = document.to_absolute(SourceSpan { line: mark.line(), column: mark.col() + 1, width: 1 });
-                InputError::at(location, format!("not valid YAML: {}", clean(&error.info())))
+                InputError::at(document.syntax_error_span(&error), format!("not valid YAML: {}", clean(&error.info())))
             })?;
             builder.on_event(event, span, &document)?;
         }

@@ -82,7 +82,10 @@ fn may_hold_a_secret(content: &str, line_number: usize) -> bool {
         if line.trim().is_empty() || indent(line) >= child_indent {
             return false;
         }
-        child_indent = indent(line);
+        // The depth of a line that is indented with a tab is unknown, so it rules out no ancestor.
+        if !line.trim_start_matches(' ').starts_with('\t') {
+            child_indent = indent(line);
+        }
         let lowercase = line.to_ascii_lowercase();
         let has_url_credentials = line.contains("://") && line.contains(['@', '?']);
         has_url_credentials || SECRET_KEYS.iter().any(|key| lowercase.contains(key))

@@ -5,8 +5,10 @@ use std::ops::Range;
 
 use serde::de::{DeserializeOwned, DeserializeSeed, IgnoredAny};
 use serde_saphyr::budget::BudgetBreach;
+use serde_saphyr::granit_parser::{ErrorKind, ScanError};
 use serde_saphyr::{
-    Deserializer, Error, Location, Options, from_str_with_options, with_deserializer_from_str_with_options,
+    Deserializer, Error, ExternalMessageSource, Location, Options, from_str_with_options,
+    with_deserializer_from_str_with_options,
 };
 
 use super::diagnostic::{InputError, SourceSpan, clean, quote};
@@ -202,10 +204,36 @@ impl Document<'_> {
         SourceSpan { line: lines_before + place.line, column, ..place }
     }
 
+    /// The position of a syntax error in the whole text.
+    pub(crate) fn syntax_error_span(&self, error: &ScanError) -> SourceSpan {
+        let reported = SourceSpan { line: error.marker().line(), column: error.marker().col() + 1, width: 1 };
+        // For these two errors, the parser reports the start of the scalar that precedes the tab.
+        self.to_absolute(match error.kind() {
+            ErrorKind::TabInPlainScalar => indentation_tab_after(self.text, reported.line).unwrap_or(reported),
+            ErrorKind::TabAtBlockScalarStart => SourceSpan { line: reported.line + 1, column: 1, width: 1 },
+            _ => reported,
+        })
+    }
+
     fn input_error(&self, error: &Error) -> InputError {
+        if let Error::ExternalMessage { source, .. } = error
+            && let ExternalMessageSource::Parser(syntax_error) = &**source
+        {
+            return InputError::at(self.syntax_error_span(syntax_error), error_message(error));
+        }
         let place = error.location().filter(|location| *location != Location::UNKNOWN).map(|at| self.place(at));
         InputError { place, text: error_message(error) }
     }
+}
+
+/// The first tab after line `line_number` that indents content. Blank lines and comments may have tabs.
+fn indentation_tab_after(text: &str, line_number: usize) -> Option<SourceSpan> {
+    text.lines().enumerate().skip(line_number).find_map(|(index, line)| {
+        let content = line.trim_start_matches([' ', '\t']);
+        let tab = line[..line.len() - content.len()].find('\t')?;
+        let has_content = !content.is_empty() && !content.starts_with('#');
+        has_content.then_some(SourceSpan { line: index + 1, column: tab + 1, width: 1 })
+    })
 }
 
 /// File size is already limited, so only nesting depth and alias expansion need a budget.
