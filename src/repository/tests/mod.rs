@@ -4,6 +4,7 @@
 mod helm;
 mod kustomize;
 mod owners;
+mod render_cache;
 mod without_tools;
 
 use std::process::Command;

@@ -1,0 +1,93 @@
+//! The cache key of Helm renders. A failed render is cached and counted too, so these tests need no helm.
+
+use rstest::rstest;
+
+use super::*;
+use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+
+const FILES: [(&str, &str); 8] = [
+    ("chart/Chart.yaml", "name: web\ndependencies: [{name: common, repository: 'file://../common'}]\n"),
+    ("chart/values.yaml", RESOURCES),
+    ("chart/values-prod.yaml", RESOURCES),
+    ("chart/values-dev.yaml", RESOURCES),
+    ("chart/templates/web.yaml", WEB),
+    ("common/Chart.yaml", "name: common\n"),
+    ("common/values.yaml", RESOURCES),
+    ("env/eu.yaml", RESOURCES),
+];
+
+/// The arguments of `Renderer::render`.
+struct RenderInput {
+    helm: HelmBuild,
+    release: Value,
+    edits: Edits,
+}
+
+impl RenderInput {
+    fn edit(&mut self, file: &str) {
+        self.edits.entry(file.to_owned()).or_default().push_str("replicas: 2\n");
+    }
+}
+
+/// Whether a render is repeated after `change`, instead of being served from the cache.
+fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
+    let tree = WorkTree::new(&FILES).without_tools();
+    let files = Files::read(tree.directory.path(), tree.names.clone());
+    let renderer = Renderer::new(tree.tools.clone()).unwrap();
+    let render = |input: &RenderInput| {
+        let snapshot = Snapshot { files: &files, edits: &input.edits };
+        renderer.render(snapshot, &Build::Helm(input.helm.clone()), Some(&input.release));
+    };
+    // Every field is listed, so that a new one is a compile error here and gets a case below.
+    let helm = HelmBuild {
+        chart: ChartSource::Local("chart".to_owned()),
+        release: "web".to_owned(),
+        namespace: "shop".to_owned(),
+        inherits: true,
+        files: vec!["chart/values-prod.yaml".to_owned(), "env/eu.yaml".to_owned()],
+        values: json!({"replicas": 1}),
+        parameters: [("tag".to_owned(), json!("v1"))].into(),
+    };
+    let release = json!({"config": {"replicas": 1}, "chart": {"values": {"replicas": 1}}});
+    let mut input = RenderInput { helm, release, edits: Edits::new() };
+    input.edit("env/eu.yaml");
+    render(&input);
+    assert_eq!(renderer.runs(), 1);
+    change(&mut input);
+    render(&input);
+    renderer.runs() == 2
+}
+
+#[test]
+fn every_field_of_the_build_is_in_the_key() {
+    assert!(renders_again_after(|input| input.helm.chart = ChartSource::Local("common".to_owned())));
+    assert!(renders_again_after(|input| input.helm.release.push('2')));
+    assert!(renders_again_after(|input| input.helm.namespace.push('2')));
+    assert!(renders_again_after(|input| input.helm.inherits = false));
+    assert!(renders_again_after(|input| input.helm.files.reverse()));
+    assert!(renders_again_after(|input| input.helm.files[0] = "chart/values-dev.yaml".to_owned()));
+    assert!(renders_again_after(|input| input.helm.values["replicas"] = json!(2)));
+    assert!(renders_again_after(|input| input.helm.parameters.extend([("tag".to_owned(), json!("v2"))])));
+}
+
+#[test]
+fn the_installed_release_is_in_the_key() {
+    assert!(renders_again_after(|input| input.release["config"]["replicas"] = json!(2)));
+    assert!(renders_again_after(|input| input.release["chart"]["values"]["replicas"] = json!(2)));
+}
+
+#[rstest]
+#[case::default_values("chart/values.yaml")]
+#[case::template("chart/templates/web.yaml")]
+#[case::local_dependency("common/values.yaml")]
+#[case::values_file("chart/values-prod.yaml")]
+#[case::second_edit_of_a_values_file("env/eu.yaml")]
+fn an_edit_of_an_input_file_is_in_the_key(#[case] file: &str) {
+    assert!(renders_again_after(|input| input.edit(file)));
+}
+
+#[test]
+fn a_render_with_the_same_inputs_is_cached() {
+    assert!(!renders_again_after(|_| {}));
+    assert!(!renders_again_after(|input| input.edit("chart/values-dev.yaml")));
+}
