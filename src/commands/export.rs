@@ -62,7 +62,7 @@ pub enum Format {
 /// A recommendation with its header lines and template layout.
 struct ExportItem {
     recommendation: Recommendation,
-    advice: Option<RecommenderOptions>,
+    recommender_options: Option<RecommenderOptions>,
     header_lines: Vec<String>,
     template: Option<TemplateLayout>,
 }
@@ -116,7 +116,12 @@ async fn from_sources(
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);
         let header_lines = vec![format!("{}: revision {revision} from {}", item.recommendation.workload, item.origin)];
-        ExportItem { recommendation: item.recommendation, advice: item.advice, header_lines, template: None }
+        ExportItem {
+            recommendation: item.recommendation,
+            recommender_options: item.recommender_options,
+            header_lines,
+            template: None,
+        }
     });
     Ok(selected.collect())
 }
@@ -135,13 +140,17 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
         "{workload}: revision {revision}, validated in run {number}, started by {} at {started_at}",
         run.by
     )];
-    Ok(ExportItem { recommendation, advice: None, header_lines, template: None })
+    Ok(ExportItem { recommendation, recommender_options: None, header_lines, template: None })
 }
 
 /// Also fits the recommendation of `item` to the manifest.
 fn layout_from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
     let text = super::inject::read_input(file)?;
-    let injection = Injection { recommendation: &item.recommendation, any_namespace, advice: item.advice.as_ref() };
+    let injection = Injection {
+        recommendation: &item.recommendation,
+        any_namespace,
+        recommender_options: item.recommender_options.as_ref(),
+    };
     if let Some(fitted) = fit_to_manifest(&text, &injection).map_err(|error| diagnostic(error, file, &text))? {
         item.recommendation = fitted;
     }

@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
     let injections = recommendations.iter().map(|loaded| Injection {
         recommendation: &loaded.recommendation,
         any_namespace: !loaded.namespaced && !scope.is_explicit,
-        advice: loaded.advice.as_ref(),
+        recommender_options: loaded.recommender_options.as_ref(),
     });
     let injections = injections.collect::<Vec<_>>();
     let (mut out, mut notes) = (String::new(), String::new());
@@ -91,8 +91,8 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         |(name, text): &(&str, String)| inject(text, &injections).map_err(|error| diagnostic(error, name, text));
     let results = texts.iter().map(inject_into).collect::<CommandResult<Vec<_>>>()?;
     // A skipped container is normally a warning. It is an error with --strict, or if nothing was applied and the user
-    // gave explicit values. Only a recommender's output has `advice`.
-    let has_explicit_values = recommendations.iter().any(|loaded| loaded.advice.is_none());
+    // gave explicit values. Only a recommender's output has `recommender_options`.
+    let has_explicit_values = recommendations.iter().any(|loaded| loaded.recommender_options.is_none());
     let fails_on_skip = args.strict || (has_explicit_values && results.iter().all(|result| result.applied == 0));
     for ((name, text), injected) in texts.iter().zip(results) {
         if let Some(first) = injected.skipped.first().filter(|_| fails_on_skip) {
@@ -142,7 +142,7 @@ async fn validated_for(
                 origin: Origin { source, document: None, line: None },
                 namespaced: true,
                 // Treat these as a recommender's output, so that a sidecar missing from the manifest is only a warning.
-                advice: Some(RecommenderOptions::default()),
+                recommender_options: Some(RecommenderOptions::default()),
             });
         }
     }
@@ -198,7 +198,7 @@ fn summary(injected: &Injected, file: &str) -> String {
         let _ = writeln!(text, "{} {}: {}", change.workload, change.container, change.describe());
     }
     for SkippedContainer { workload, container, reason } in &injected.skipped {
-        let line = reason.place.map_or_else(String::new, |place| format!(" (line {} of {file})", place.line));
+        let line = reason.span.map_or_else(String::new, |span| format!(" (line {} of {file})", span.line));
         let _ = writeln!(text, "Warning: {workload} {container} is left out: {}{line}", reason.text);
     }
     text

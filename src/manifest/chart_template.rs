@@ -33,12 +33,12 @@ pub(crate) fn blocks(text: &str) -> Vec<Value> {
 
 /// Like [`path::set`], for a path that starts with the index of a block.
 pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<String, InputError> {
-    let missing = || InputError { place: None, text: format!("{} does not exist", dotted(path)) };
+    let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let [Segment::Document(index), rest @ ..] = path else { return Err(missing()) };
     let range = block_ranges(text).into_iter().nth(*index).ok_or_else(missing)?;
     // Positions in the block do not apply to the file.
     let block = path::set(&text[range.clone()], &[&[Segment::Document(0)], rest].concat(), shape, values)
-        .map_err(|error| InputError { place: None, ..error })?;
+        .map_err(|error| InputError { span: None, ..error })?;
     Ok([&text[..range.start], &block, &text[range.end..]].concat())
 }
 

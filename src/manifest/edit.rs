@@ -100,7 +100,7 @@ impl Writer<'_> {
             Some(entry) if rest.is_empty() => self.edit_resources(entry, changes, json),
             Some(entry) if !entry.value.entries().is_empty() => self.edits_below(&entry.value, rest, changes),
             Some(entry) if entry.value.is_empty() => Ok(vec![self.replace_empty(entry, &nested)]),
-            Some(entry) => Err(InputError::at(entry.value.place, format!("{first} is not a map"))),
+            Some(entry) => Err(InputError::at(entry.value.span, format!("{first} is not a map"))),
             None if map.is_flow_map() => Ok(vec![self.append(map, &flow_entry(first, &nested, json))]),
             None => Ok(vec![self.append(map, &block_below(path, changes, column(map), self.newline()))]),
         }
@@ -112,7 +112,7 @@ impl Writer<'_> {
         reject_alias(&block.value)?;
         if block.value.entries().is_empty() {
             if block.value.text().is_some() || !block.value.items().is_empty() {
-                return Err(InputError::at(block.value.place, format!("{} is not a map", block.name())));
+                return Err(InputError::at(block.value.span, format!("{} is not a map", block.name())));
             }
             return Ok(vec![self.replace_empty(block, &flow_resources(changes, json))]);
         }
@@ -134,7 +134,7 @@ impl Writer<'_> {
     pub(super) fn reject_if_aliased(&self, node: &Node) -> Result<(), InputError> {
         if node.anchor != 0 && self.document.aliased_anchors.contains(&node.anchor) {
             return Err(InputError::at(
-                node.place,
+                node.span,
                 "a YAML alias refers to this node; replace the alias with its values",
             ));
         }
@@ -164,7 +164,7 @@ impl Writer<'_> {
             self.reject_if_aliased(&entry.value)?;
             match &entry.value.value {
                 Value::Scalar { style: Quotes::Block, .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
-                    return Err(InputError::at(entry.value.place, format!("{key} is not a single-line scalar")));
+                    return Err(InputError::at(entry.value.span, format!("{key} is not a single-line scalar")));
                 }
                 Value::Null => edits.push(self.replace_empty(entry, &quote_if_json(&text, json))),
                 Value::Scalar { style, .. } => {
@@ -212,7 +212,7 @@ impl Writer<'_> {
         };
         let preceding = ["image", "name"].iter().find_map(|name| container.get(name).filter(is_single_line));
         let preceding =
-            preceding.ok_or_else(|| InputError::at(container.place, "this container has no single-line name"))?;
+            preceding.ok_or_else(|| InputError::at(container.span, "this container has no single-line name"))?;
         let indent = column(container);
         let text = block_below(&["resources"], changes, indent, self.newline());
         Ok(self.new_line(preceding.bytes.end, indent, &text))
@@ -258,7 +258,7 @@ pub(crate) fn uses_json_style(map: &Node) -> bool {
 /// The indentation of the keys in a block map.
 pub(super) fn column(map: &Node) -> usize {
     // A key with a tag or an anchor starts further right.
-    map.entries().iter().map(|entry| entry.key.place.column - 1).min().unwrap_or(0)
+    map.entries().iter().map(|entry| entry.key.span.column - 1).min().unwrap_or(0)
 }
 
 pub(crate) fn quote_if_json(text: &str, json: bool) -> String {
@@ -319,7 +319,7 @@ fn block_section(section: &str, values: &[(ResourceKey, u64)], indent: usize, ne
 /// An alias has no entries of its own, and replacing it would drop the values that it refers to.
 pub(super) fn reject_alias(node: &Node) -> Result<(), InputError> {
     if node.value == Value::Alias {
-        return Err(InputError::at(node.place, "cannot edit a YAML alias; replace it with its values"));
+        return Err(InputError::at(node.span, "cannot edit a YAML alias; replace it with its values"));
     }
     Ok(())
 }

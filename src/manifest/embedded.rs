@@ -15,7 +15,7 @@ impl EmbeddedYaml {
     /// `None` unless the node is a block scalar.
     pub(crate) fn of(text: &str, node: &Node) -> Option<Self> {
         let Value::Scalar { style: Quotes::Block, .. } = node.value else { return None };
-        let indent = node.place.column - 1;
+        let indent = node.span.column - 1;
         let (mut inner, mut lines, mut at) = (String::new(), Vec::new(), node.bytes.start);
         for line in text.get(node.bytes.clone())?.split_inclusive('\n') {
             // The node starts after the indentation of the first line.

@@ -43,7 +43,7 @@ pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources
     let overlaps =
         |bytes: &Range<usize>| templated.iter().any(|range| range.start < bytes.end && bytes.start < range.end);
     if edits.iter().any(|edit| overlaps(&edit.bytes)) {
-        return Err(InputError { place: None, text: format!("{} is set by a template action", path::dotted(path)) });
+        return Err(InputError { span: None, text: format!("{} is set by a template action", path::dotted(path)) });
     }
     Ok(apply(text, edits))
 }

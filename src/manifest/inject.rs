@@ -20,7 +20,7 @@ pub(crate) struct Injection<'a> {
     /// No namespace was specified, so workloads match by name.
     pub any_namespace: bool,
     /// Set for a recommender's output, of which only the applicable values are written.
-    pub advice: Option<&'a RecommenderOptions>,
+    pub recommender_options: Option<&'a RecommenderOptions>,
 }
 
 /// The result of an injection.
@@ -118,7 +118,7 @@ fn inject_workload(
     let applicable = applicable_values(&present, injection);
     // Only a recommender's output can lose containers here.
     for missing in injection.recommendation.containers().keys().filter(|name| !applicable.contains_key(*name)) {
-        let reason = InputError::at(workload.node.place, "the manifest has no such container");
+        let reason = InputError::at(workload.node.span, "the manifest has no such container");
         injected.skipped.push(skipped_container(missing, reason));
     }
     let mut all_edits = Vec::new();
@@ -166,11 +166,11 @@ fn inject_container(
 /// The recommended values that apply to these containers.
 fn applicable_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -> ContainerResources {
     let target = injection.recommendation.containers();
-    let Some(advice) = injection.advice else { return target.clone() };
+    let Some(options) = injection.recommender_options else { return target.clone() };
     // An unreadable container is reported later, when it is edited.
     let current =
         |container: &ContainerNode<'_>| (container.name.to_owned(), edit::read(container.node).unwrap_or_default());
-    advice.adapt(target, &present.iter().map(current).collect())
+    options.adapt(target, &present.iter().map(current).collect())
 }
 
 /// A recommender's output restricted to what applies to the manifest; `None` if the workload is not in the text.
@@ -179,14 +179,14 @@ pub(crate) fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<O
     let documents = parse(text)?;
     let Some(node) = find_workload(&documents, workload, injection.any_namespace) else { return Ok(None) };
     let adapted = Recommendation::new(workload.clone(), applicable_values(&containers(&node)?, injection));
-    adapted.map(Some).map_err(|error| InputError::at(node.node.place, error.to_string()))
+    adapted.map(Some).map_err(|error| InputError::at(node.node.span, error.to_string()))
 }
 
 /// The container's current resources. Fails if `values` would put a request above its limit.
 pub(super) fn checked_resources(container: &ContainerNode<'_>, values: &Resources) -> Result<Resources, InputError> {
     let before = edit::read(container.node)?;
     match above_limit(container.name, &before, values) {
-        Some(text) => Err(InputError::at(container.node.place, text)),
+        Some(text) => Err(InputError::at(container.node.span, text)),
         None => Ok(before),
     }
 }
@@ -209,7 +209,7 @@ fn ambiguous_namespace(workload: &WorkloadNode<'_>, first: &Injection<'_>, other
         workload.kind,
         quote(workload.name)
     );
-    InputError::at(workload.node.place, text)
+    InputError::at(workload.node.span, text)
 }
 
 #[cfg(test)]

@@ -121,7 +121,7 @@ pub(crate) fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
                 writer.new_line(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &block_item)
             }
             ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{flow_item}]")),
-            ([], _) => return Err(InputError::at(entry.value.place, "expected a list of patches")),
+            ([], _) => return Err(InputError::at(entry.value.span, "expected a list of patches")),
         },
     };
     Ok(apply(text, vec![edit]))

@@ -73,7 +73,7 @@ pub(crate) fn json_documents(text: &str) -> Vec<Json> {
 
 /// The edits that write `values` at `path`, which starts with a document. Missing maps are created.
 pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, InputError> {
-    let missing = || InputError { place: None, text: format!("{} does not exist", dotted(path)) };
+    let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
     let parsed = parse(text)?;
     // `parse` omits empty documents, so match by byte offset instead of by index.
@@ -121,9 +121,9 @@ fn embedded_edits(
     values: &Resources,
 ) -> Result<Vec<Edit>, InputError> {
     let inner = EmbeddedYaml::of(text, node)
-        .ok_or_else(|| InputError::at(node.place, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
+        .ok_or_else(|| InputError::at(node.span, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
     // Positions in the embedded text do not apply to the file.
-    let edits = edits(&inner.text, path, shape, values).map_err(|error| InputError::at(node.place, error.text))?;
+    let edits = edits(&inner.text, path, shape, values).map_err(|error| InputError::at(node.span, error.text))?;
     Ok(edits.iter().map(|edit| inner.to_outer(edit)).collect())
 }
 
@@ -168,7 +168,7 @@ fn insert_first_entry(
 fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, InputError> {
     writer.reject_if_aliased(map)?;
     let Some((first, rest)) = keys.split_first().filter(|_| !map.entries().is_empty()) else {
-        return Err(InputError::at(map.place, "expected a map"));
+        return Err(InputError::at(map.span, "expected a map"));
     };
     let (json, unquoted) = (uses_json_style(map), value.trim_matches('"'));
     let leaf = if json { quote_if_json(unquoted, true) } else { value.to_owned() };
@@ -187,7 +187,7 @@ fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> R
         Value::Scalar { style: Quotes::Single, .. } => format!("'{unquoted}'"),
         Value::Scalar { style: Quotes::Double, .. } => quote_if_json(unquoted, true),
         Value::Scalar { style: Quotes::None, .. } => flow,
-        _ => return Err(InputError::at(entry.value.place, format!("{} is not a single-line scalar", quote(first)))),
+        _ => return Err(InputError::at(entry.value.span, format!("{} is not a single-line scalar", quote(first)))),
     };
     Ok(Edit { bytes: entry.value.bytes.clone(), text })
 }

@@ -23,7 +23,7 @@ pub(crate) struct Document {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Node {
-    pub place: SourceSpan,
+    pub span: SourceSpan,
     /// Exact for scalars and flow collections. For a block collection, only the start is exact.
     pub bytes: Range<usize>,
     /// Zero if the node has no anchor.
@@ -160,7 +160,7 @@ impl Builder {
         let (start, end) = (span.start, span.end);
         let width = if start.line() == end.line() { end.col().saturating_sub(start.col()).max(1) } else { 1 };
         let location = document.to_absolute(SourceSpan { line: start.line(), column: start.col() + 1, width });
-        let node = |anchor, value| Node { place: location, bytes: bytes.clone(), anchor, value };
+        let node = |anchor, value| Node { span: location, bytes: bytes.clone(), anchor, value };
         match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let plain = style == ScalarStyle::Plain && tag.is_none();
@@ -194,7 +194,7 @@ impl Builder {
 
     fn begin(&mut self, node: Node) -> Result<(), InputError> {
         if self.open.len() >= MAX_DEPTH {
-            return Err(InputError::at(node.place, format!("nested more than {MAX_DEPTH} levels deep")));
+            return Err(InputError::at(node.span, format!("nested more than {MAX_DEPTH} levels deep")));
         }
         self.open.push(OpenCollection { node, key: None });
         Ok(())

@@ -80,7 +80,7 @@ pub(crate) fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<Containe
     let mut node = workload.node;
     for (name, path) in [("spec", "spec"), ("template", "spec.template"), ("spec", "spec.template.spec")] {
         let child = field(node, name)?;
-        node = child.ok_or_else(|| InputError::at(node.place, format!("{} has no {path}", quote(workload.name))))?;
+        node = child.ok_or_else(|| InputError::at(node.span, format!("{} has no {path}", quote(workload.name))))?;
     }
     let mut containers = Vec::new();
     for list in ["containers", "initContainers"] {
@@ -108,22 +108,19 @@ pub(crate) fn container_named<'a, 'b>(
             None => format!("it has {}", names.iter().map(|name| quote(name)).collect::<Vec<_>>().join(", ")),
         };
         let text = format!("{} {} has no container {}; {hint}", workload.kind, quote(workload.name), quote(name));
-        InputError::at(workload.node.place, text)
+        InputError::at(workload.node.span, text)
     })
 }
 
 /// Strict field lookup: fails on merge keys, duplicate keys and aliases.
 pub(crate) fn field<'a>(node: &'a Node, name: &str) -> Result<Option<&'a Node>, InputError> {
     if let Some(merge) = node.entries().iter().find(|entry| entry.name() == "<<") {
-        return Err(InputError::at(
-            merge.key.place,
-            "cannot edit through a merge key (<<); replace it with its fields",
-        ));
+        return Err(InputError::at(merge.key.span, "cannot edit through a merge key (<<); replace it with its fields"));
     }
     let mut matching = node.entries().iter().filter(|entry| entry.name() == name);
     let first = matching.next();
     if let Some(second) = matching.next() {
-        return Err(InputError::at(second.key.place, format!("duplicate field {}", quote(name))));
+        return Err(InputError::at(second.key.span, format!("duplicate field {}", quote(name))));
     }
     let Some(entry) = first else { return Ok(None) };
     reject_alias(&entry.value)?;

@@ -16,13 +16,13 @@ pub struct SourceSpan {
 /// A parse error that is not yet associated with a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InputError {
-    pub place: Option<SourceSpan>,
+    pub span: Option<SourceSpan>,
     pub text: String,
 }
 
 impl InputError {
-    pub fn at(place: SourceSpan, text: impl Into<String>) -> Self {
-        Self { place: Some(place), text: text.into() }
+    pub fn at(span: SourceSpan, text: impl Into<String>) -> Self {
+        Self { span: Some(span), text: text.into() }
     }
 
     /// An error at the start of a line.
@@ -32,8 +32,8 @@ impl InputError {
 
     /// Attaches the file's name and a snippet of its `content`.
     pub(crate) fn in_source(self, source: &str, content: &str) -> Diagnostic {
-        let snippet = self.place.and_then(|place| snippet(content, place));
-        Diagnostic { name: clean(source), place: self.place, text: self.text, snippet }
+        let snippet = self.span.and_then(|span| snippet(content, span));
+        Diagnostic { name: clean(source), span: self.span, text: self.text, snippet }
     }
 }
 
@@ -41,7 +41,7 @@ impl InputError {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct Diagnostic {
     name: String,
-    place: Option<SourceSpan>,
+    span: Option<SourceSpan>,
     text: String,
     snippet: Option<String>,
 }
@@ -56,8 +56,8 @@ impl Diagnostic {
 impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
-        if let Some(place) = self.place {
-            write!(f, ":{}:{}", place.line, place.column)?;
+        if let Some(span) = self.span {
+            write!(f, ":{}:{}", span.line, span.column)?;
         }
         write!(f, ": {}", self.text)?;
         self.snippet.as_ref().map_or(Ok(()), |snippet| write!(f, "\n{snippet}"))
@@ -93,19 +93,19 @@ fn may_hold_a_secret(content: &str, line_number: usize) -> bool {
 }
 
 /// The underlined source line, truncated around the span. `None` if it may contain a secret.
-fn snippet(content: &str, place: SourceSpan) -> Option<String> {
-    let line = content.lines().nth(place.line.checked_sub(1)?)?;
-    if may_hold_a_secret(content, place.line) {
+fn snippet(content: &str, span: SourceSpan) -> Option<String> {
+    let line = content.lines().nth(span.line.checked_sub(1)?)?;
+    if may_hold_a_secret(content, span.line) {
         return None;
     }
-    let column = place.column.checked_sub(1)?;
+    let column = span.column.checked_sub(1)?;
     let first = column.saturating_sub(SNIPPET_WIDTH / 2);
     let shown = line.chars().skip(first).take(SNIPPET_WIDTH).map(|c| if is_unprintable(c) { ' ' } else { c });
     let shown = shown.collect::<String>();
-    let number = place.line.to_string();
+    let number = span.line.to_string();
     let gutter = " ".repeat(number.len());
     let remaining = SNIPPET_WIDTH - (column - first);
-    let mark = format!("{}{}", " ".repeat(column - first), "^".repeat(place.width.clamp(1, remaining)));
+    let mark = format!("{}{}", " ".repeat(column - first), "^".repeat(span.width.clamp(1, remaining)));
     Some(format!("{gutter} |\n{number} | {}\n{gutter} | {mark}", shown.trim_end()))
 }
 

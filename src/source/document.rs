@@ -123,12 +123,12 @@ pub(crate) fn read_function_config(
         let Some(document) = documents(content).into_iter().next() else { return Ok(None) };
         let list = document.read_first::<ResourceList<ObjectHeader>>()?;
         let Some(header) = list.function_config else { return Ok(None) };
-        let place = document.place(header.referenced);
+        let span = document.span(header.referenced);
         let Kind::Recommendation = identify_kind(&document, &header, "functionConfig")? else {
-            return Err(InputError::at(place, "functionConfig must be a single Recommendation"));
+            return Err(InputError::at(span, "functionConfig must be a single Recommendation"));
         };
         let Some(file) = document.read::<ResourceList<RecommendationFile>>()?.function_config else { return Ok(None) };
-        let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
+        let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(span.line) };
         file.value.into_recommendation(&document, default_namespace, origin).map(Some)
     };
     read().map_err(|error: InputError| error.in_source(source, content))
@@ -143,8 +143,8 @@ fn read_document(
     let label = format!("document {}", document.number);
     let Some(header) = document.read_first::<Option<Spanned<ObjectHeader>>>()? else { return Ok(()) };
     let objects = match identify_kind(document, &header, &label)? {
-        Kind::Recommendation => vec![(document.place(header.referenced), Object::Recommendation(document.read()?))],
-        Kind::Vpa => vec![(document.place(header.referenced), Object::Vpa(document.read()?))],
+        Kind::Recommendation => vec![(document.span(header.referenced), Object::Recommendation(document.read()?))],
+        Kind::Vpa => vec![(document.span(header.referenced), Object::Vpa(document.read()?))],
         Kind::List => {
             let items = header.value.items.as_deref().unwrap_or_default();
             let mut kinds = Vec::with_capacity(items.len());
@@ -152,16 +152,16 @@ fn read_document(
                 let label = format!("item {} of {label}", index + 1);
                 let kind = identify_kind(document, item, &label)?;
                 if kind == Kind::List {
-                    return Err(InputError::at(document.place(item.referenced), format!("{label} is a nested List")));
+                    return Err(InputError::at(document.span(item.referenced), format!("{label} is a nested List")));
                 }
                 kinds.push(kind);
             }
-            let places = items.iter().map(|item| document.place(item.referenced));
-            places.zip(document.read_with(ListSeed(&kinds))?).collect()
+            let spans = items.iter().map(|item| document.span(item.referenced));
+            spans.zip(document.read_with(ListSeed(&kinds))?).collect()
         }
     };
-    for (place, object) in objects {
-        let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(place.line) };
+    for (span, object) in objects {
+        let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(span.line) };
         match object {
             Object::Recommendation(file) => {
                 contents.recommendations.push(file.into_recommendation(document, namespace, origin)?);
@@ -179,10 +179,10 @@ fn read_document(
 fn identify_kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label: &str) -> Result<Kind, InputError> {
     let expected = format!("expected kind {KIND} of {API_VERSION}");
     let missing =
-        |field| InputError::at(document.place(header.referenced), format!("{label} has no {field}; {expected}"));
+        |field| InputError::at(document.span(header.referenced), format!("{label} has no {field}; {expected}"));
     let kind = header.value.kind.as_ref().ok_or_else(|| missing("kind"))?;
     let version = header.value.api_version.as_ref().ok_or_else(|| missing("apiVersion"))?;
-    let (at_kind, at_version) = (document.place(kind.referenced), document.place(version.referenced));
+    let (at_kind, at_version) = (document.span(kind.referenced), document.span(version.referenced));
     match (version.value.as_str(), kind.value.as_str()) {
         (API_VERSION, KIND) => Ok(Kind::Recommendation),
         ("v1", "List") => Ok(Kind::List),
@@ -256,30 +256,34 @@ impl RecommendationFile {
         let namespace = self.metadata.unwrap_or_default().namespace;
         let namespace_name = namespace.as_ref().map_or(default_namespace, |namespace| &namespace.value).to_owned();
         let reference = WorkloadRef { kind, namespace: namespace_name, name: workload.name.value };
-        let at_containers = document.place(containers.referenced);
+        let at_containers = document.span(containers.referenced);
         let (containers, name_spans) = resources(document, containers.value.unwrap_or_default(), at_containers)?;
         if let Some(policy) = &policy
             && let Some(text) = policy.value.validation_error()
         {
-            return Err(InputError::at(document.place(policy.referenced), format!("spec.policy: {text}")));
+            return Err(InputError::at(document.span(policy.referenced), format!("spec.policy: {text}")));
         }
         let policy = policy.map(|policy| policy.value).unwrap_or_default();
         // Maps a validation error to its position.
-        let place = |error: &RecommendationError| match error {
+        let span = |error: &RecommendationError| match error {
             RecommendationError::NoContainers(_) | RecommendationError::TooManyContainers { .. } => Some(at_containers),
-            RecommendationError::BadName { what: "workload name", .. } => {
-                Some(document.place(workload.name.referenced))
-            }
+            RecommendationError::BadName { what: "workload name", .. } => Some(document.span(workload.name.referenced)),
             RecommendationError::BadName { what: "namespace", .. } => {
-                namespace.as_ref().map(|namespace| document.place(namespace.referenced))
+                namespace.as_ref().map(|namespace| document.span(namespace.referenced))
             }
             RecommendationError::NoValues { container: name }
             | RecommendationError::RequestAboveLimit { container: name, .. }
             | RecommendationError::BadName { name, .. } => name_spans.get(name).copied().or(Some(at_containers)),
         };
         let recommendation = Recommendation::new(reference, containers)
-            .map_err(|error| InputError { place: place(&error), text: error.to_string() })?;
-        Ok(LoadedRecommendation { recommendation, policy, origin, namespaced: namespace.is_some(), advice: None })
+            .map_err(|error| InputError { span: span(&error), text: error.to_string() })?;
+        Ok(LoadedRecommendation {
+            recommendation,
+            policy,
+            origin,
+            namespaced: namespace.is_some(),
+            recommender_options: None,
+        })
     }
 }
 
@@ -293,7 +297,7 @@ impl Workload {
         let expected = known.unwrap_or(WorkloadKind::Deployment).api_version();
         if let Some(version) = self.api_version.as_ref().filter(|version| version.value != expected) {
             let text = format!("spec.workload.apiVersion is {}; expected {expected}", quote(&version.value));
-            return Err(InputError::at(document.place(version.referenced), text));
+            return Err(InputError::at(document.span(version.referenced), text));
         }
         known.ok_or_else(|| {
             let hint = match nearest(given, names.iter().copied()) {
@@ -301,7 +305,7 @@ impl Workload {
                 Some(closest) => format!("did you mean \"{closest}\"?"),
             };
             let text = format!("spec.workload.kind {} cannot be resized; {hint}", quote(given));
-            InputError::at(document.place(self.kind.referenced), text)
+            InputError::at(document.span(self.kind.referenced), text)
         })
     }
 }
@@ -310,13 +314,13 @@ impl Workload {
 fn resources(
     document: &Document<'_>,
     entries: Vec<Container>,
-    place: SourceSpan,
+    span: SourceSpan,
 ) -> Result<(ContainerResources, BTreeMap<String, SourceSpan>), InputError> {
     if entries.len() > MAX_CONTAINERS {
         let text = format!("spec.containers names {} containers: at most {MAX_CONTAINERS} are allowed", entries.len());
-        return Err(InputError::at(place, text));
+        return Err(InputError::at(span, text));
     }
-    let (mut containers, mut places) = (ContainerResources::new(), BTreeMap::new());
+    let (mut containers, mut spans) = (ContainerResources::new(), BTreeMap::new());
     for Container { name, requests, limits } in entries {
         let (requests, limits) = (requests.unwrap_or_default(), limits.unwrap_or_default());
         let given = [
@@ -328,17 +332,17 @@ fn resources(
         let mut values = Resources::default();
         for (key, given) in given.into_iter().filter_map(|(key, given)| Some((key, given?))) {
             let value = quantity::parse(key, &given.value);
-            let error = |why| InputError::at(document.place(given.referenced), format!("{key}: {why}"));
+            let error = |why| InputError::at(document.span(given.referenced), format!("{key}: {why}"));
             values.set(key, Some(value.map_err(error)?));
         }
-        let place = document.place(name.referenced);
-        if let Some(first) = places.insert(name.value.clone(), place) {
+        let span = document.span(name.referenced);
+        if let Some(first) = spans.insert(name.value.clone(), span) {
             let text = format!("container {} is duplicated, first on line {}", quote(&name.value), first.line);
-            return Err(InputError::at(place, text));
+            return Err(InputError::at(span, text));
         }
         containers.insert(name.value, values);
     }
-    Ok((containers, places))
+    Ok((containers, spans))
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ pub struct LoadedRecommendation {
     /// Whether the source specifies the namespace.
     pub namespaced: bool,
     /// Set for a recommender's output, which must be fitted to the workload's template.
-    pub advice: Option<RecommenderOptions>,
+    pub recommender_options: Option<RecommenderOptions>,
 }
 
 /// The location of a recommendation.
@@ -191,7 +191,13 @@ pub async fn load(
 pub(crate) fn from_set(texts: &[String], workload: WorkloadRef) -> Result<LoadedRecommendation, SourceError> {
     let recommendation = Recommendation::new(workload, set::parse_all(texts)?).map_err(SourceError::Invalid)?;
     let origin = Origin { source: "--set".to_owned(), document: None, line: None };
-    Ok(LoadedRecommendation { recommendation, policy: PolicyPatch::default(), origin, namespaced: false, advice: None })
+    Ok(LoadedRecommendation {
+        recommendation,
+        policy: PolicyPatch::default(),
+        origin,
+        namespaced: false,
+        recommender_options: None,
+    })
 }
 
 fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceContents, SourceError> {

@@ -38,8 +38,10 @@ fn show(text: &str) -> String {
 
 fn show_one(loaded: &LoadedRecommendation) -> String {
     let recommendation = &loaded.recommendation;
-    let proportional =
-        loaded.advice.as_ref().map(|advice| advice.proportional_limits.iter().cloned().collect::<Vec<_>>().join(","));
+    let proportional = loaded
+        .recommender_options
+        .as_ref()
+        .map(|options| options.proportional_limits.iter().cloned().collect::<Vec<_>>().join(","));
     let containers =
         recommendation.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
     let (origin, namespace, workload) = (&loaded.origin, &recommendation.workload.namespace, &recommendation.workload);

@@ -191,17 +191,17 @@ impl Document<'_> {
     }
 
     /// Converts a parser location to a position in the whole text.
-    pub(crate) fn place(&self, location: Location) -> SourceSpan {
+    pub(crate) fn span(&self, location: Location) -> SourceSpan {
         let number = |number: u64| usize::try_from(number).unwrap_or(1).max(1);
         let (line, column) = (number(location.line()), number(location.column()));
         self.to_absolute(SourceSpan { line, column, width: number(location.span().len()) })
     }
 
     /// Converts a position in the document to one in the whole text.
-    pub(crate) fn to_absolute(self, place: SourceSpan) -> SourceSpan {
+    pub(crate) fn to_absolute(self, span: SourceSpan) -> SourceSpan {
         let (lines_before, columns_before) = self.before;
-        let column = if place.line == 1 { columns_before + place.column } else { place.column };
-        SourceSpan { line: lines_before + place.line, column, ..place }
+        let column = if span.line == 1 { columns_before + span.column } else { span.column };
+        SourceSpan { line: lines_before + span.line, column, ..span }
     }
 
     /// The position of a syntax error in the whole text.
@@ -221,8 +221,8 @@ impl Document<'_> {
         {
             return InputError::at(self.syntax_error_span(syntax_error), error_message(error));
         }
-        let place = error.location().filter(|location| *location != Location::UNKNOWN).map(|at| self.place(at));
-        InputError { place, text: error_message(error) }
+        let span = error.location().filter(|location| *location != Location::UNKNOWN).map(|at| self.span(at));
+        InputError { span, text: error_message(error) }
     }
 }
 
@@ -360,7 +360,7 @@ mod tests {
     #[case::in_a_later_document("a: 1\n---\na: 1\n\tb: 2\n", (4, 1))]
     fn a_tab_in_the_indentation_is_reported_at_the_tab(#[case] text: &str, #[case] want: (usize, usize)) {
         let error = documents(text).last().unwrap().read_first::<IgnoredAny>().unwrap_err();
-        assert_eq!(error.place.map(|place| (place.line, place.column)), Some(want), "{}", error.text);
+        assert_eq!(error.span.map(|span| (span.line, span.column)), Some(want), "{}", error.text);
     }
 
     proptest! {

@@ -123,8 +123,14 @@ impl VpaObject {
             containers.insert(name, target.requests(document).map_err(unusable)?);
         }
         let recommendation = Recommendation::new(workload, containers).map_err(|error| invalid(error.to_string()))?;
-        let advice = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });
-        Ok(LoadedRecommendation { recommendation, policy: PolicyPatch::default(), origin, namespaced, advice })
+        let recommender_options = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });
+        Ok(LoadedRecommendation {
+            recommendation,
+            policy: PolicyPatch::default(),
+            origin,
+            namespaced,
+            recommender_options,
+        })
     }
 }
 
@@ -136,7 +142,7 @@ impl Amounts {
         {
             let Some(given) = given else { continue };
             let value = quantity::parse(key, &given.value);
-            let error = |why| InputError::at(document.place(given.referenced), format!("target.{name}: {why}"));
+            let error = |why| InputError::at(document.span(given.referenced), format!("target.{name}: {why}"));
             requests.set(key, Some(value.map_err(error)?));
         }
         Ok(requests)

@@ -102,7 +102,7 @@ impl SourceArgs {
         let notify = self.notifier();
         let has_several = named.is_none() && recommendations.len() > 1;
         for mut loaded in recommendations {
-            let is_skippable = loaded.advice.is_some() && has_several && !self.strict;
+            let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
             match fit(&mut loaded, session, notify).await {
                 Ok(()) => fitted.push(loaded),
                 Err(error) if is_skippable && error.exit == Exit::Refused => {
@@ -258,7 +258,7 @@ async fn from_cluster(
 
 /// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
 pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
-    let Some(advice) = loaded.advice.take() else { return Ok(()) };
+    let Some(options) = loaded.recommender_options.take() else { return Ok(()) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
     let (origin, reference) = (&loaded.origin, &workload.reference);
     let recommended = loaded.recommendation.containers();
@@ -279,11 +279,11 @@ pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, no
         ));
     }
     let mut recommended = recommended.clone();
-    if advice.caps_to_limit_range {
+    if options.caps_to_limit_range {
         // If the range is unreadable, the server dry run reports violations instead.
         let range = session.cluster.limit_ranges(&reference.namespace).await.unwrap_or_default().container;
         current = range.with_defaults(&current);
-        let (fitted, changed) = range.cap(&recommended, &current, &advice.proportional_limits);
+        let (fitted, changed) = range.cap(&recommended, &current, &options.proportional_limits);
         if !changed.is_empty() {
             let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
             let namespace = &reference.namespace;
@@ -293,7 +293,7 @@ pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, no
         }
         recommended = fitted;
     }
-    let mut recommended = advice.adapt(&recommended, &current);
+    let mut recommended = options.adapt(&recommended, &current);
     skip_hpa_requests(session, origin, reference, &mut recommended, notify).await?;
     loaded.recommendation = Recommendation::new(workload.reference.clone(), recommended)
         .map_err(|error| CommandError::refused(format!("{}: {error}", loaded.origin)))?;

@@ -16,7 +16,7 @@ fn recommendation(values: &[&str]) -> Recommendation {
 /// The resulting text, or the error.
 fn injected(text: &str, values: &[&str]) -> String {
     let recommendation = recommendation(values);
-    let injections = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
+    let injections = [Injection { recommendation: &recommendation, any_namespace: true, recommender_options: None }];
     match inject(text, &injections) {
         Ok(Injected { skipped, applied: 0, .. }) if !skipped.is_empty() => {
             skipped[0].reason.clone().in_source("in", text).to_string()
@@ -154,16 +154,21 @@ fn sidecars_and_lists() {
       |   ^
     "#);
     let other_namespace = recommendation(&["proxy=requests.cpu=1"]);
-    let injected =
-        inject(text, &[Injection { recommendation: &other_namespace, any_namespace: false, advice: None }]).unwrap();
+    let injected = inject(
+        text,
+        &[Injection { recommendation: &other_namespace, any_namespace: false, recommender_options: None }],
+    )
+    .unwrap();
     assert_eq!((injected.text.as_str(), injected.found), (text, vec![false]));
 }
 
 #[test]
-fn advice_is_fitted_to_the_manifest() {
+fn recommender_output_is_fitted_to_the_manifest() {
     let recommendation = recommendation(&["app=requests.cpu=250m", "gone=requests.cpu=1"]);
-    let advice = RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
-    let injection = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let options =
+        RecommenderOptions { proportional_limits: ["app".to_owned()].into(), ..RecommenderOptions::default() };
+    let injection =
+        Injection { recommendation: &recommendation, any_namespace: true, recommender_options: Some(&options) };
     let text = deployment("resources: {requests: {cpu: 100m}, limits: {cpu: 200m}}");
     let once = inject(&text, &[injection]).unwrap().text;
     assert_eq!(once, deployment("resources: {requests: {cpu: 250m}, limits: {cpu: 500m}}"));
@@ -216,8 +221,9 @@ fn a_skipped_container_does_not_block_the_others() {
     let text = deployment("image: x\n").replace("- name: app\n", "- &log {name: log, image: b}\n      - <<: *log\n        name: second\n      - {name: full, resources: {limits: {cpu: 300m}}}\n      - name: app\n");
     let recommendation =
         recommendation(&["app=requests.cpu=250m", "full=requests.cpu=1", "second=limits.cpu=1", "gone=limits.cpu=1"]);
-    let advice = RecommenderOptions::default();
-    let injection = Injection { recommendation: &recommendation, any_namespace: true, advice: Some(&advice) };
+    let options = RecommenderOptions::default();
+    let injection =
+        Injection { recommendation: &recommendation, any_namespace: true, recommender_options: Some(&options) };
     let injected = inject(&text, &[injection]).unwrap();
     assert_eq!(injected.text, text + "        resources:\n          requests:\n            cpu: 250m\n");
     let reasons = injected.skipped.iter().map(|skipped| format!("{}: {}\n", skipped.container, skipped.reason.text));
@@ -282,7 +288,7 @@ proptest! {
         prop_assume!(!target.is_empty() && target.request_above_limit().is_none());
         let web = recommendation(&["app=requests.cpu=1"]).workload;
         let recommendation = Recommendation::new(web, [("app".to_owned(), target)].into()).unwrap();
-        let injections = [Injection { recommendation: &recommendation, any_namespace: true, advice: None }];
+        let injections = [Injection { recommendation: &recommendation, any_namespace: true, recommender_options: None }];
         // A request above the manifest's limit is refused; another test covers that.
         let Some(once) = inject(&text, &injections).ok().filter(|once| once.applied > 0) else { return Ok(()) };
         let documents = parse(&once.text).unwrap();
@@ -300,7 +306,7 @@ proptest! {
     #[test]
     fn arbitrary_text_never_panics(text in "(apiVersion: apps/v1\nkind: Deployment\nmetadata: |name: web|spec: |containers: |[a-c:\\[\\]{},&*!|>'\"?#%@<~ \t\n0-9.-]){0,60}") {
         let recommendation = recommendation(&["app=requests.cpu=1"]);
-        if let Ok(injected) = inject(&text, &[Injection { recommendation: &recommendation, any_namespace: true, advice: None }]) {
+        if let Ok(injected) = inject(&text, &[Injection { recommendation: &recommendation, any_namespace: true, recommender_options: None }]) {
             prop_assert!(!injected.changes.is_empty() || injected.text == text);
         }
     }

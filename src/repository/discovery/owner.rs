@@ -183,7 +183,7 @@ impl SourceResolver {
             match (data, reference["targetPath"].as_str()) {
                 (Some(value), Some(path)) => json::set(&mut helm.values, &segments(path), value.clone()),
                 (Some(text), None) => merge_maps(&mut helm.values, &json_documents(string(text))),
-                (None, _) => helm.inherits = true,
+                (None, _) => helm.uses_release_values = true,
             }
         }
         merge_maps(&mut helm.values, std::slice::from_ref(&spec["values"]));
@@ -249,7 +249,7 @@ fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
     Build::Helm(HelmBuild {
         release: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
         namespace: owner["spec"]["destination"]["namespace"].as_str().unwrap_or("default").to_owned(),
-        inherits: false,
+        uses_release_values: false,
         files: items(&helm["valueFiles"]).iter().filter_map(file).collect(),
         values,
         parameters: items(&helm["parameters"]).iter().map(parameter).collect(),

@@ -286,7 +286,7 @@ impl<'a> Lookup<'a> {
             chart: chart.map_or(ChartSource::Unknown, |chart| ChartSource::Local(chart.to_owned())),
             release: self.release_name().to_owned(),
             namespace: self.workload.namespace.clone(),
-            inherits: true,
+            uses_release_values: true,
             files: if is_default { Vec::new() } else { vec![file.to_owned()] },
             ..HelmBuild::default()
         })

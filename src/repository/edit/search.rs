@@ -339,7 +339,7 @@ impl Search<'_> {
         let (Some(installed), Build::Helm(helm)) = (lookup.installed_values(), &selected.resolved.leaf) else {
             return Ok(None);
         };
-        if !helm.inherits || !selected.resolved.parents.is_empty() || helm.files.is_empty() {
+        if !helm.uses_release_values || !selected.resolved.parents.is_empty() || helm.files.is_empty() {
             return Ok(None);
         }
         let (own, file) = (user_values(lookup.snapshot, helm), &location.file);

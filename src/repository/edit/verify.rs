@@ -242,7 +242,7 @@ impl Verifier<'_> {
             Build::Helm(HelmBuild { chart, release, namespace, files, ..HelmBuild::default() })
         };
         let mut builds = candidates.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
-        if self.selected.pipeline.hops.is_empty() && helm.inherits && helm.files == [file] {
+        if self.selected.pipeline.hops.is_empty() && helm.uses_release_values && helm.files == [file] {
             builds.extend(catalog.values_on_top_of(file).into_iter().map(|values| build(&[file, values])));
         }
         builds

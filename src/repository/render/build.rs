@@ -42,7 +42,7 @@ pub struct HelmBuild {
     pub release: String,
     pub namespace: String,
     /// Some values come from outside the repository. The values of the installed release stand in for them.
-    pub inherits: bool,
+    pub uses_release_values: bool,
     /// Values files, lowest precedence first. They need not exist.
     pub files: Vec<String>,
     /// Inline values, which override the files.

@@ -38,15 +38,15 @@ pub(crate) fn effective_values(snapshot: Snapshot<'_>, helm: &HelmBuild, release
         (_, Some(stored)) if stored.is_object() => stored.clone(),
         _ => json!({}),
     };
-    if let Some(config) = inherited(helm, release) {
+    if let Some(config) = release_values(helm, release) {
         merge(&mut values, config);
     }
     merge(&mut values, &user_values(snapshot, helm));
     values
 }
 
-fn inherited<'a>(helm: &HelmBuild, release: Option<&'a Value>) -> Option<&'a Value> {
-    release.map(|release| &release["config"]).filter(|config| helm.inherits && config.is_object())
+fn release_values<'a>(helm: &HelmBuild, release: Option<&'a Value>) -> Option<&'a Value> {
+    release.map(|release| &release["config"]).filter(|config| helm.uses_release_values && config.is_object())
 }
 
 fn defaults(snapshot: Snapshot<'_>, chart: &str, depth: usize) -> Value {
@@ -85,7 +85,7 @@ impl Renderer {
         let templates = files.clone().filter(|file| is_template(file));
         incomplete_reasons.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
         let texts = files.map(|file| snapshot.yaml(file).into_owned()).chain([helm.inline_values().to_string()]);
-        for (index, text) in inherited(helm, release).map(Value::to_string).into_iter().chain(texts).enumerate() {
+        for (index, text) in release_values(helm, release).map(Value::to_string).into_iter().chain(texts).enumerate() {
             write(&directory.path().join(format!("values-{index}.yaml")), text.as_bytes())?;
             args.push(format!("--values=values-{index}.yaml"));
         }

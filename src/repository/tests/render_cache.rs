@@ -43,7 +43,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
         chart: ChartSource::Local("chart".to_owned()),
         release: "web".to_owned(),
         namespace: "shop".to_owned(),
-        inherits: true,
+        uses_release_values: true,
         files: vec!["chart/values-prod.yaml".to_owned(), "env/eu.yaml".to_owned()],
         values: json!({"replicas": 1}),
         parameters: [("tag".to_owned(), json!("v1"))].into(),
@@ -63,7 +63,7 @@ fn every_field_of_the_build_is_in_the_key() {
     assert!(renders_again_after(|input| input.helm.chart = ChartSource::Local("common".to_owned())));
     assert!(renders_again_after(|input| input.helm.release.push('2')));
     assert!(renders_again_after(|input| input.helm.namespace.push('2')));
-    assert!(renders_again_after(|input| input.helm.inherits = false));
+    assert!(renders_again_after(|input| input.helm.uses_release_values = false));
     assert!(renders_again_after(|input| input.helm.files.reverse()));
     assert!(renders_again_after(|input| input.helm.files[0] = "chart/values-dev.yaml".to_owned()));
     assert!(renders_again_after(|input| input.helm.values["replicas"] = json!(2)));

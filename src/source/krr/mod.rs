@@ -96,11 +96,19 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
     for (workload, (line, containers)) in workloads {
         let recommendation =
             Recommendation::new(workload, containers).map_err(|error| InputError::at_line(line, error.to_string()))?;
-        let origin = Origin { source: source.to_owned(), document: None, line: Some(line) };
-        let (policy, advice) = (PolicyPatch::default(), Some(RecommenderOptions::default()));
-        result.recommendations.push(LoadedRecommendation { recommendation, policy, origin, namespaced: true, advice });
+        result.recommendations.push(loaded_from(source, line, recommendation));
     }
     Ok(result)
+}
+
+fn loaded_from(source: &str, line: usize, recommendation: Recommendation) -> LoadedRecommendation {
+    LoadedRecommendation {
+        recommendation,
+        policy: PolicyPatch::default(),
+        origin: Origin { source: source.to_owned(), document: None, line: Some(line) },
+        namespaced: true,
+        recommender_options: Some(RecommenderOptions::default()),
+    }
 }
 
 /// Keeps only the current context's entries. KRR names clusters by kubeconfig context.
@@ -129,7 +137,7 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
     let text = format!(
         "this report covers several clusters ({names}): choose one with --context (or, for a rollout, several with --contexts {contexts}), or report on one with krr simple -c {first}"
     );
-    Err(InputError { place: None, text })
+    Err(InputError { span: None, text })
 }
 
 /// A container's values, or the reason why they are unusable.

@@ -77,7 +77,7 @@ pub(crate) fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
     // Fall back to the YAML parser, which accepts the NaN that Python writes in JSON.
     let document = document_from(content, start);
     let report = document.read::<Report<Spanned<Entry>>>()?;
-    let scan = |entry: Spanned<Entry>| entry.value.into_scan(document.place(entry.referenced).line);
+    let scan = |entry: Spanned<Entry>| entry.value.into_scan(document.span(entry.referenced).line);
     Ok(Some(report.scans.into_iter().map(scan).collect()))
 }
 
