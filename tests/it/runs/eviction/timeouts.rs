@@ -106,3 +106,31 @@ async fn a_briefly_forbidden_initial_list_is_retried() {
     let ((result, _), ()) = tokio::join!(evict(&harness, Mode::Api), allow);
     assert_eq!(result.outcome, Outcome::Evicted, "{result:?}");
 }
+
+#[rstest]
+#[case::pods("", "pods", Mode::Api)]
+#[case::requests("lifecycle.k8s.io", "evictionrequests", Mode::Drive)]
+#[case::evictions("lifecycle.k8s.io", "evictions", Mode::Drive)]
+#[tokio::test(start_paused = true)]
+async fn a_forbidden_watch_fails_before_the_timeout(#[case] group: &str, #[case] resource: &str, #[case] mode: Mode) {
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(30));
+    harness.sandbox.deny(vec![DenyRule::new("watch", group, resource, "")]);
+    let (result, _) = evict(&harness, mode).await;
+    let Some(EvictStopReason::Refused { message }) = &result.stopped else { panic!("not refused: {result:?}") };
+    assert!(message.contains(&format!("cannot watch resource \"{resource}\"")), "{message}");
+    assert_eq!((result.outcome, result.exit_code), (Outcome::PartlyEvicted, 8));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_briefly_forbidden_watch_is_retried() {
+    let harness = RunHarness::with_eleven_pods().await;
+    harness.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(10));
+    harness.sandbox.deny(vec![DenyRule::new("watch", "*", "*", "")]);
+    let allow = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        harness.sandbox.deny(Vec::new());
+    };
+    let ((result, _), ()) = tokio::join!(evict(&harness, Mode::Drive), allow);
+    assert_eq!((result.outcome, result.stopped), (Outcome::Evicted, None));
+}
