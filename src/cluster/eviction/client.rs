@@ -175,11 +175,6 @@ impl Lifecycle for KubeLifecycle {
         list(&api, ListParams::default().limit(500), "evictionrequests", convert::request_view).await
     }
 
-    async fn evictions(&self, namespace: &str) -> Result<Vec<EvictionView>, ClusterError> {
-        let api = Api::<Eviction>::namespaced(self.read.clone(), namespace);
-        list(&api, ListParams::default().limit(500), "evictions", convert::eviction_view).await
-    }
-
     async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
         let workload = workloads::read(&self.read, workload).await?;
         Ok(workload.map(|workload| usize::try_from(workload.replicas).unwrap_or(usize::MAX)))

@@ -43,9 +43,6 @@ pub trait Lifecycle {
     /// Lists the namespace's `EvictionRequest`s.
     fn requests(&self, namespace: &str) -> impl Future<Output = Result<Vec<RequestView>, ClusterError>> + Send;
 
-    /// Lists the namespace's `Eviction`s.
-    fn evictions(&self, namespace: &str) -> impl Future<Output = Result<Vec<EvictionView>, ClusterError>> + Send;
-
     /// A workload's desired replicas; `None` if it does not exist.
     fn desired_replicas(
         &self,

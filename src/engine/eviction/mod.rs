@@ -26,6 +26,9 @@ pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
 /// How long the controllers may leave work pending before they are assumed absent.
 pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long 403 responses must persist before the command stops. A freshly started API server rejects every request.
+const FORBIDDEN_GRACE: Duration = Duration::from_secs(5);
+
 /// Runs evictions in one namespace.
 pub struct EvictionRunner<'a, L> {
     pub lifecycle: &'a L,

@@ -154,10 +154,6 @@ impl Lifecycle for CrashingLifecycle {
         self.inner.requests(namespace).await
     }
 
-    async fn evictions(&self, namespace: &str) -> Result<Vec<EvictionView>, ClusterError> {
-        self.inner.evictions(namespace).await
-    }
-
     async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
         self.inner.desired_replicas(workload).await
     }

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use self::polling::{ApiResponse, ReplicaPoll};
 use super::pod_slot::PodSlot;
 use super::watches::Watches;
-use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec};
+use super::{CONTROLLER_TIMEOUT, EvictionEventSink, EvictionRunner, EvictionSpec, FORBIDDEN_GRACE};
 use crate::cluster::WatchEvent;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
@@ -33,9 +33,6 @@ use crate::core::rollout::types::event::Level;
 use crate::core::time::{after, elapsed};
 use crate::engine::until;
 
-/// How long 403 responses must persist before the command stops. A freshly started API server rejects every request.
-const FORBIDDEN_GRACE: Duration = Duration::from_secs(5);
-
 /// Overall timeout for a withdrawal.
 const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -50,8 +47,6 @@ struct EvictionLoop<'a, L> {
     /// When to refresh PDBs next.
     budgets_due: Option<Timestamp>,
     replica_poll: ReplicaPoll,
-    /// When a watch was first forbidden. A future time postpones the next permission check.
-    forbidden_since: Option<Timestamp>,
     is_disconnected: bool,
     /// Why and when the command began to stop early.
     stopped: Option<(EvictStopReason, Timestamp)>,
@@ -84,7 +79,6 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
             in_flight: FuturesUnordered::new(),
             budgets_due: None,
             replica_poll: ReplicaPoll::default(),
-            forbidden_since: None,
             is_disconnected: false,
             stopped: None,
         };
@@ -99,7 +93,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         loop {
             let now = self.runner.clock.now();
             let synced = watches.has_synced();
-            self.check_read_permission(now);
             if synced {
                 self.reconcile(now);
             }
@@ -112,17 +105,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 Some(stop) = self.spec.stops.recv(), if self.stopped.is_none() => self.stop(stop),
                 () = until(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
                 Some(response) = self.in_flight.next() => self.on_response(response),
-                Some(change) = watches.pods.next() => {
-                    watches.pods_synced |= matches!(change, WatchEvent::Listed(_));
-                    self.on_pod_event(change);
-                }
+                Some(change) = watches.pods.next() => self.on_pod_event(change),
                 Some(change) = watches.requests.next() => {
-                    watches.requests_synced |= matches!(change, WatchEvent::Listed(_));
                     let (list, update) = (EvictionCache::replace_requests, EvictionCache::update_request);
                     self.on_object_event(change, list, update, |request| &request.target.uid);
                 }
                 Some(change) = watches.evictions.next() => {
-                    watches.evictions_synced |= matches!(change, WatchEvent::Listed(_));
                     let (list, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
                     self.on_object_event(change, list, update, |eviction| &eviction.target.uid);
                 }
@@ -153,14 +141,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let withdrawal_deadline = self.stopped.as_ref().map(|(_, since)| after(*since, WITHDRAWAL_TIMEOUT));
         // After a stop, only the withdrawal's timers matter.
         let is_running = self.stopped.is_none();
-        let permission_check = self.forbidden_since.filter(|_| is_running).map(|since| after(since, FORBIDDEN_GRACE));
         let stalled_since = self.pods.values().filter(|_| is_running).filter_map(|slot| slot.stalled_since);
         let stall_deadlines = stalled_since.map(|since| after(since, CONTROLLER_TIMEOUT));
         let next = stall_deadlines
             .chain(pod_requeues)
             .chain(self.budgets_due)
             .chain(self.replica_poll.requeue_at())
-            .chain(permission_check)
             .chain(withdrawal_deadline)
             .min()?;
         // Anything due now was just reconciled, so do not spin.
@@ -366,8 +352,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 }
             }
             WatchEvent::Connected => self.on_reconnected(),
-            WatchEvent::Disconnected(reason) => self.on_disconnected(&reason, false),
-            WatchEvent::Forbidden(reason) => self.on_disconnected(&reason, true),
+            WatchEvent::Disconnected(reason) => self.on_disconnected(&reason),
+            WatchEvent::Forbidden(reason) => self.on_forbidden(&reason),
         }
     }
 
@@ -404,19 +390,22 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 pod.and_then(|pod| self.pods.get_mut(&pod)).into_iter().for_each(|slot| slot.dirty = true);
             }
             WatchEvent::Connected => self.on_reconnected(),
-            WatchEvent::Disconnected(reason) => self.on_disconnected(&reason, false),
-            WatchEvent::Forbidden(reason) => self.on_disconnected(&reason, true),
+            WatchEvent::Disconnected(reason) => self.on_disconnected(&reason),
+            WatchEvent::Forbidden(reason) => self.on_forbidden(&reason),
         }
     }
 
     fn on_reconnected(&mut self) {
-        (self.is_disconnected, self.forbidden_since) = (false, None);
+        self.is_disconnected = false;
     }
 
-    fn on_disconnected(&mut self, reason: &str, is_forbidden: bool) {
-        if is_forbidden {
-            self.forbidden_since.get_or_insert(self.runner.clock.now());
+    fn on_forbidden(&mut self, reason: &str) {
+        if self.stopped.is_none() {
+            self.stop(EvictStopReason::Refused { message: format!("watch failed: {reason}") });
         }
+    }
+
+    fn on_disconnected(&mut self, reason: &str) {
         if !std::mem::replace(&mut self.is_disconnected, true) {
             self.notice(Level::Warning, format!("watch failed: {reason}"));
         }

@@ -1,24 +1,21 @@
-//! Polled state of an eviction: the PDBs that block a pod, the workloads' desired replicas, and read permission.
+//! Polled state of an eviction: the PDBs that block a pod, and the workloads' desired replicas.
 
 use std::time::Duration;
 
-use futures::{FutureExt as _, StreamExt as _};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::{EvictionLoop, FORBIDDEN_GRACE};
+use super::EvictionLoop;
 use crate::cluster::ClusterError;
-use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
+use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::event::PodState;
-use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::ControllerRef;
-use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::types::event::Level;
-use crate::core::time::{after, elapsed};
+use crate::core::time::after;
 use crate::engine::eviction::pod_slot::PodSlot;
 use crate::engine::eviction::watches::Watches;
 
@@ -42,7 +39,6 @@ pub(super) enum ApiResponse {
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
     /// Each workload's desired replicas; `None` if unknown.
     DesiredReplicas(Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>),
-    ReadPermission(Result<(), ClusterError>),
 }
 
 /// The poll of the workloads' desired replicas, and the notice about a shortage of ready pods.
@@ -77,32 +73,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 }
             }
             ApiResponse::DesiredReplicas(result) => self.on_desired_replicas(now, result),
-            ApiResponse::ReadPermission(Ok(())) => self.on_reconnected(),
-            ApiResponse::ReadPermission(Err(error @ ClusterError::Forbidden { .. })) if self.stopped.is_none() => {
-                self.stop(EvictStopReason::Refused { message: error.to_string() });
-            }
-            ApiResponse::ReadPermission(Err(_)) => self.forbidden_since = Some(now),
         }
-    }
-
-    /// Checks read permission once a watch has been forbidden for [`FORBIDDEN_GRACE`]. It uses lists, because a watch
-    /// that recovers from a 403 emits no event.
-    pub(super) fn check_read_permission(&mut self, now: Timestamp) {
-        if self.stopped.is_some() || self.forbidden_since.is_none_or(|since| elapsed(since, now) < FORBIDDEN_GRACE) {
-            return;
-        }
-        self.forbidden_since = Some(after(now, IN_FLIGHT_POSTPONEMENT));
-        let (runner, uses_lifecycle_api) = (self.runner, self.spec.mode != Mode::Api);
-        let name = self.spec.targets.first().map(|target| target.name.to_string());
-        let read = async move {
-            runner.lifecycle.targets(&runner.namespace, &TargetPodFilter { labels: String::new(), name }).await?;
-            if uses_lifecycle_api {
-                runner.lifecycle.requests(&runner.namespace).await?;
-                runner.lifecycle.evictions(&runner.namespace).await?;
-            }
-            Ok(())
-        };
-        self.in_flight.push(Box::pin(read.map(ApiResponse::ReadPermission)));
     }
 
     /// Refreshes the PDBs of blocked pods, one pod at a time.
