@@ -75,3 +75,43 @@ pub(crate) fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Op
         _ => pod.ready.then_some(BudgetBlock::MultipleBudgets(budgets)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::eviction::tests::harness;
+
+    fn budget(healthy: i64, needed: i64) -> BudgetView {
+        BudgetView { healthy, needed, allowed: (healthy - needed).max(0), expected: 3, ..BudgetView::default() }
+    }
+
+    fn unready_pod() -> TargetPod {
+        TargetPod { ready: false, ..harness::pod(&[]) }
+    }
+
+    #[test]
+    fn multiple_budgets_block_an_unready_pod() {
+        let lenient = BudgetView { always_allows_unhealthy: true, ..budget(2, 1) };
+        let budgets = [lenient.clone(), lenient];
+        assert_eq!(budget_block(&unready_pod(), &budgets), Some(BudgetBlock::MultipleBudgets(&budgets)));
+    }
+
+    #[rstest]
+    #[case::too_few_healthy(1, 2, true)]
+    #[case::enough_healthy(2, 2, false)]
+    #[case::none_needed_and_none_healthy(0, 0, true)]
+    #[case::none_needed_and_one_healthy(1, 0, false)]
+    fn one_budget_may_block_an_unready_pod(#[case] healthy: i64, #[case] needed: i64, #[case] blocks: bool) {
+        let budgets = [budget(healthy, needed)];
+        assert_eq!(budget_block(&unready_pod(), &budgets), blocks.then_some(BudgetBlock::UnhealthyPod(&budgets[0])));
+    }
+
+    #[rstest]
+    #[case::terminating(TargetPod { deleting_at: Some(Timestamp::UNIX_EPOCH), ..harness::pod(&[]) })]
+    fn budgets_do_not_apply(#[case] pod: TargetPod, #[values(1, 2)] count: usize) {
+        assert_eq!(budget_block(&pod, &vec![budget(1, 2); count]), None);
+    }
+}
