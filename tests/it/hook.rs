@@ -29,6 +29,7 @@ fn hook_input() -> HookInput {
             unschedulable: None,
             labels: [("app", "web"), ("tier", "db")].map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
             ready: true,
+            is_pending: false,
             terminated: None,
             deleting_at: None,
             has_finalizers: false,

@@ -54,6 +54,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         unschedulable: unschedulable.map(|condition| condition.message.clone().unwrap_or_default()),
         labels: meta.labels.clone().unwrap_or_default(),
         ready: conditions.iter().any(|condition| &*condition.kind == "Ready" && &*condition.status == "True"),
+        is_pending: phase == Some("Pending"),
         terminated: terminal_phase.map(|phase| PodTermination { phase, at: last_termination_time(pod) }),
         deleting_at: meta.deletion_timestamp.as_ref().map(|time| time.0),
         has_finalizers: meta.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty()),

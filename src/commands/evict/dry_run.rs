@@ -160,6 +160,7 @@ mod tests {
             unschedulable: None,
             labels: BTreeMap::new(),
             ready: true,
+            is_pending: false,
             terminated: None,
             deleting_at: None,
             has_finalizers: false,

@@ -36,9 +36,11 @@ impl BudgetView {
         self.sync_error.ends_with("does not implement the scale subresource")
     }
 
-    /// Whether it currently blocks the eviction of running pods that are not ready.
+    /// Whether it currently blocks the eviction of running pods that are not ready. The API server exempts them from
+    /// a budget that is met, unless `desiredHealthy` is zero.
     pub(crate) const fn blocks_unhealthy(&self) -> bool {
-        !self.always_allows_unhealthy && self.healthy < self.needed
+        let is_exempt = self.always_allows_unhealthy || (self.needed > 0 && self.healthy >= self.needed);
+        !is_exempt && self.allowed <= 0
     }
 
     /// Whether it allows no disruption even with all pods ready.
@@ -62,17 +64,17 @@ pub enum BudgetBlock<'a> {
 
 /// Checks a pod against the budgets that select it. Budgets do not apply to pending, finished or terminating pods.
 pub(crate) fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Option<BudgetBlock<'a>> {
-    let may_be_running = pod.node.is_some() && pod.is_active();
+    if pod.is_pending || !pod.is_active() {
+        return None;
+    }
     match budgets {
         [] => None,
-        [budget] if !pod.ready => {
-            (may_be_running && budget.blocks_unhealthy()).then_some(BudgetBlock::UnhealthyPod(budget))
-        }
+        [budget] if !pod.ready => budget.blocks_unhealthy().then_some(BudgetBlock::UnhealthyPod(budget)),
         [budget] if budget.allowed > 0 => None,
         [budget] if !budget.sync_error.is_empty() => Some(BudgetBlock::SyncFailed(budget)),
         [budget] if budget.always_blocks() => Some(BudgetBlock::NeverAllows(budget)),
         [budget] => Some(BudgetBlock::Exhausted(budget)),
-        _ => pod.ready.then_some(BudgetBlock::MultipleBudgets(budgets)),
+        _ => Some(BudgetBlock::MultipleBudgets(budgets)),
     }
 }
 
@@ -110,6 +112,7 @@ mod tests {
     }
 
     #[rstest]
+    #[case::pending(TargetPod { is_pending: true, ..unready_pod() })]
     #[case::terminating(TargetPod { deleting_at: Some(Timestamp::UNIX_EPOCH), ..harness::pod(&[]) })]
     fn budgets_do_not_apply(#[case] pod: TargetPod, #[values(1, 2)] count: usize) {
         assert_eq!(budget_block(&pod, &vec![budget(1, 2); count]), None);

@@ -20,6 +20,7 @@ pub struct Target {
 
 /// The pod fields that eviction needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of the pod")]
 pub struct TargetPod {
     pub target: Target,
     /// The resourceVersion.
@@ -37,6 +38,8 @@ pub struct TargetPod {
     pub unschedulable: Option<Box<str>>,
     pub labels: BTreeMap<String, String>,
     pub ready: bool,
+    /// Whether the phase is `Pending`.
+    pub is_pending: bool,
     /// Set once the phase is `Succeeded` or `Failed`.
     pub terminated: Option<PodTermination>,
     /// `metadata.deletionTimestamp`: the end of the grace period.

@@ -48,6 +48,7 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
         unschedulable: None,
         labels: [("app".to_owned(), "web".to_owned())].into(),
         ready: true,
+        is_pending: false,
         terminated: None,
         deleting_at: None,
         has_finalizers: false,
