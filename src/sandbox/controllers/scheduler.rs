@@ -89,3 +89,23 @@ fn mark_unschedulable(state: &mut SandboxState, key: &Key, pod: &Value) {
         pod["status"]["conditions"] = json!([entry]);
     });
 }
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::equal(json!({"key": "gpu", "value": "a", "effect": "NoSchedule"}), true)]
+    #[case::any_value(json!({"key": "gpu", "operator": "Exists"}), true)]
+    #[case::any_key(json!({"key": "", "operator": "Exists"}), true)]
+    #[case::other_key(json!({"key": "spot", "operator": "Exists"}), false)]
+    #[case::other_value(json!({"key": "gpu", "value": "b"}), false)]
+    #[case::other_effect(json!({"operator": "Exists", "effect": "NoExecute"}), false)]
+    fn a_toleration_must_match_the_taint(#[case] toleration: Value, #[case] expected: bool) {
+        let taints = json!([{"key": "gpu", "value": "a", "effect": "NoSchedule"}]);
+        let node = KubeletNode { ready: true, taints, ..KubeletNode::default() };
+        assert_eq!(is_eligible(&node, &json!({"spec": {"tolerations": [toleration]}})), expected);
+    }
+}

@@ -2,17 +2,22 @@
 
 use serde_json::{Value, json};
 
-use super::cluster::{ApiErrorResponse, Cluster, burstable};
+use super::cluster::{ApiErrorResponse, Cluster, burstable, pod};
 use super::objects::wait_for;
 
-/// Creates a PDB and waits until it allows `allowed` disruptions.
-async fn create_budget(cluster: &Cluster, min_available: usize, allowed: u64) {
-    let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "p"},
-        "spec": {"minAvailable": min_available, "selector": {"matchLabels": {"app": "contract"}}}});
+/// Creates a PDB and waits until its status satisfies the predicate.
+async fn create_budget_with(cluster: &Cluster, name: &str, spec: &Value, predicate: impl Fn(&Value) -> bool) {
+    let budget =
+        json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": name}, "spec": spec});
     cluster.create(budget).await.expect("a budget");
-    let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/p", cluster.namespace);
-    let is_ready = |p: &Value| p["status"]["observedGeneration"] == 1 && p["status"]["disruptionsAllowed"] == allowed;
-    wait_for(cluster, &path, is_ready).await;
+    let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/{name}", cluster.namespace);
+    wait_for(cluster, &path, |p| p["status"]["observedGeneration"] == 1 && predicate(&p["status"])).await;
+}
+
+/// Creates PDB `p` for the test's pods and waits until it allows `allowed` disruptions.
+async fn create_budget(cluster: &Cluster, min_available: usize, allowed: u64) {
+    let spec = json!({"minAvailable": min_available, "selector": {"matchLabels": {"app": "contract"}}});
+    create_budget_with(cluster, "p", &spec, |status| status["disruptionsAllowed"] == allowed).await;
 }
 
 async fn evict(cluster: &Cluster, name: &str, options: Value) -> Result<Value, ApiErrorResponse> {
@@ -39,6 +44,36 @@ pub async fn budget_counts_down(cluster: &Cluster) {
     evict(cluster, "a", json!({})).await.expect("the budget allows one eviction");
     let refusal = evict(cluster, "b", json!({})).await.expect_err("the budget is exhausted");
     assert_eq!((refusal.code, refusal.cause()), (429, "DisruptionBudget"));
+}
+
+/// A null selector selects no pods, and an empty one selects all pods of the namespace.
+pub async fn budget_selectors(cluster: &Cluster) {
+    cluster.pod("a", burstable()).await;
+    let selects_none = |status: &Value| status["expectedPods"].as_u64().unwrap_or(0) == 0;
+    create_budget_with(cluster, "absent", &json!({"minAvailable": 1}), selects_none).await;
+    create_budget_with(cluster, "null", &json!({"minAvailable": 1, "selector": null}), selects_none).await;
+    evict(cluster, "a", json!({"dryRun": ["All"]})).await.expect("no budget selects the pod");
+    let spec = json!({"minAvailable": 1, "selector": {}});
+    create_budget_with(cluster, "empty", &spec, |status| status["currentHealthy"] == 1).await;
+    let refusal = evict(cluster, "a", json!({})).await.expect_err("the budget selects the pod");
+    assert_eq!((refusal.code, refusal.cause()), (429, "DisruptionBudget"));
+}
+
+/// A PDB that needs and has no healthy pods blocks an unready pod. So do multiple PDBs, whatever their policy.
+pub async fn budgets_block_an_unready_pod(cluster: &Cluster) {
+    let mut unready = pod("a", burstable());
+    unready["metadata"]["annotations"] = json!({"sandbox.kapr.dev/never-ready": "true"});
+    unready["spec"]["readinessGates"] = json!([{"conditionType": "example.com/never"}]);
+    cluster.create(unready).await.expect("a pod");
+    cluster.wait("a", |p| p["status"]["phase"] == "Running").await;
+    create_budget(cluster, 0, 0).await;
+    let refusal = evict(cluster, "a", json!({})).await.expect_err("the budget allows none");
+    assert_eq!((refusal.code, refusal.cause()), (429, "DisruptionBudget"));
+    let spec = json!({"minAvailable": 0, "selector": {}, "unhealthyPodEvictionPolicy": "AlwaysAllow"});
+    create_budget_with(cluster, "lenient", &spec, |_| true).await;
+    let refusal = evict(cluster, "a", json!({})).await.expect_err("two budgets select the pod");
+    let expected = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+    assert_eq!((refusal.code, refusal.message()), (500, expected));
 }
 
 pub async fn uid_precondition(cluster: &Cluster) {
