@@ -16,19 +16,25 @@ use crate::sandbox::state::SandboxState;
 
 /// The PDBs that select a pod.
 pub(crate) fn budgets_of(state: &SandboxState, pod: &Value) -> Vec<Arc<Value>> {
-    let selects_pod = |selector: &Value| LabelSelector::of_object(selector).matches(pod);
-    let budgets = state.list(&BUDGETS, namespace_of(pod));
-    budgets.filter(|budget| budget["spec"].get("selector").is_some_and(selects_pod)).cloned().collect()
+    let selects_pod = |budget: &Value| selector_of(budget).is_some_and(|selector| selector.matches(pod));
+    state.list(&BUDGETS, namespace_of(pod)).filter(|budget| selects_pod(budget)).cloned().collect()
+}
+
+/// A PDB's selector; `None` if it is null, which selects no pods. An empty selector selects all pods.
+fn selector_of(budget: &Value) -> Option<LabelSelector> {
+    let selector = &budget["spec"]["selector"];
+    selector.is_object().then(|| LabelSelector::of_object(selector))
 }
 
 /// Reconciles a PDB's status.
 pub(crate) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(budget) = state.get(&BUDGETS, key).filter(|b| !is_deleting(b)) else { return };
-    let selector = LabelSelector::of_object(&budget["spec"]["selector"]);
+    let selector = selector_of(&budget);
+    let is_selected = |pod: &Value| selector.as_ref().is_some_and(|selector| selector.matches(pod));
     let (mut selected, mut healthy) = (0usize, 0usize);
     let mut unscalable_kind = None;
     let mut replicas_by_owner: BTreeMap<String, usize> = BTreeMap::new();
-    for pod in state.list(&PODS, &key.namespace).filter(|pod| selector.matches(pod) && !is_terminated(pod)) {
+    for pod in state.list(&PODS, &key.namespace).filter(|pod| is_selected(pod) && !is_terminated(pod)) {
         selected += 1;
         healthy += usize::from(is_healthy(pod));
         if let Some(owner) = controller_of(pod) {

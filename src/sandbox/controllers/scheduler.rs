@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::sandbox::apiserver::registry::PODS;
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::kubelet::{self, KubeletNode};
-use crate::sandbox::object::{entries_of, is_deleting, items_of, transition_time};
+use crate::sandbox::object::{entries_of, is_deleting, items_of, str_of, transition_time};
 use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
@@ -45,9 +45,16 @@ pub(crate) fn is_eligible(node: &KubeletNode, pod: &Value) -> bool {
     let tolerations = || items_of(&pod["spec"]["tolerations"]).iter();
     let tainted = items_of(&node.taints).iter().any(|taint| {
         let blocks_scheduling = matches!(taint["effect"].as_str(), Some("NoSchedule" | "NoExecute"));
-        blocks_scheduling && !tolerations().any(|t| t["key"].is_null() || t["key"] == taint["key"])
+        blocks_scheduling && !tolerations().any(|toleration| tolerates(toleration, taint))
     });
     node.ready && !node.unschedulable && selected && !tainted
+}
+
+/// Whether a toleration matches a taint. An empty key or effect matches any.
+fn tolerates(toleration: &Value, taint: &Value) -> bool {
+    let is_equal = |field: &str| str_of(&toleration[field]) == str_of(&taint[field]);
+    let matches = |field: &str| str_of(&toleration[field]).is_empty() || is_equal(field);
+    matches("key") && matches("effect") && (toleration["operator"] == "Exists" || is_equal("value"))
 }
 
 /// Binds a pod to a node.

@@ -50,7 +50,8 @@ fn consume_disruption(state: &mut SandboxState, pod: &Value, dry_run: bool) -> R
     let status = &budget["status"];
     let number = |field: &str| status[field].as_i64().unwrap_or(0);
     let policy = budget["spec"]["unhealthyPodEvictionPolicy"].as_str();
-    let may_evict_unhealthy = policy == Some("AlwaysAllow") || number("currentHealthy") >= number("desiredHealthy");
+    let is_met = number("desiredHealthy") > 0 && number("currentHealthy") >= number("desiredHealthy");
+    let may_evict_unhealthy = policy == Some("AlwaysAllow") || is_met;
     if !is_ready(pod) && may_evict_unhealthy {
         return Ok(());
     }
