@@ -1,10 +1,11 @@
 //! A fixture that evicts a pod in drive mode, records the Eviction states and acts as responders and other requesters.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use futures::StreamExt as _;
 use k8s_openapi::api::lifecycle::v1alpha1::Eviction;
 use k8s_openapi::jiff::Timestamp;
+use kapr::clock::Clock;
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::Connection;
 use kapr::core::eviction::mode::Mode;
@@ -26,6 +27,8 @@ pub const SECOND: &str = "second.example.com/x";
 pub struct DriveFixture<'a> {
     pub cluster: &'a Cluster,
     pub target: Target,
+    /// The clock of the drivers.
+    pub clock: Arc<DriverClock>,
     /// Every state of every Eviction of the namespace, in order.
     states: watch::Receiver<Vec<Value>>,
 }
@@ -35,6 +38,34 @@ pub struct Driver {
     stop: mpsc::UnboundedSender<EvictStopReason>,
     task: JoinHandle<EvictResult>,
     lifecycle: Arc<CrashingLifecycle>,
+}
+
+/// The cluster's clock, which a test can slow down so that a five-second timeout of the driver outlasts [`TIMEOUT`]. It
+/// never stops, because the driver's retries depend on it.
+pub struct DriverClock {
+    cluster: Arc<dyn Clock>,
+    slowed_at: Mutex<Option<jiff::Timestamp>>,
+}
+
+impl DriverClock {
+    const SLOWDOWN: i32 = 30;
+
+    pub fn slow_down(&self) {
+        *self.slowed_at.lock().expect("a lock") = Some(self.cluster.now());
+    }
+
+    /// Returns to the cluster's time and speed.
+    pub fn catch_up(&self) {
+        *self.slowed_at.lock().expect("a lock") = None;
+    }
+}
+
+impl Clock for DriverClock {
+    fn now(&self) -> jiff::Timestamp {
+        let now = self.cluster.now();
+        let slowed_at = *self.slowed_at.lock().expect("a lock");
+        slowed_at.map_or(now, |start| start + now.duration_since(start) / Self::SLOWDOWN)
+    }
 }
 
 /// A pod named `web` with these responders.
@@ -60,7 +91,8 @@ impl<'a> DriveFixture<'a> {
             send.send_modify(|states| states.push(eviction));
             futures::future::ready(())
         }));
-        Self { cluster, target, states }
+        let clock = Arc::new(DriverClock { cluster: Arc::clone(&cluster.clock), slowed_at: Mutex::default() });
+        Self { cluster, target, clock, states }
     }
 
     /// Starts evicting the pod in drive mode.
@@ -68,7 +100,7 @@ impl<'a> DriveFixture<'a> {
         let connection = Connection::from_client(self.cluster.client.clone(), &self.cluster.namespace);
         let lifecycle = Arc::new(CrashingLifecycle::without_crash(KubeLifecycle::new(&connection, "kubectl-kapr")));
         let (stop, stops) = mpsc::unbounded_channel();
-        let (clock, namespace) = (Arc::clone(&self.cluster.clock), self.cluster.namespace.clone());
+        let (clock, namespace) = (Arc::clone(&self.clock), self.cluster.namespace.clone());
         let (targets, task_lifecycle) = ([self.target.clone()], Arc::clone(&lifecycle));
         let task = tokio::spawn(async move {
             run_evictions_until_stopped(

@@ -88,6 +88,9 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
         fixture.request(name, SECOND, "Eviction").await;
         let driver = fixture.drive();
         fixture.shape(&format!("pod-1-{name} AII")).await;
+        // The five seconds start when the pod terminates. On a busy cluster they could pass before the kubelet reports
+        // that, or before the responder's report arrives.
+        fixture.clock.slow_down();
         let path = cluster.pod_path(name);
         cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
         let is_waiting = |state: &Value| {
@@ -99,6 +102,8 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
         fixture.until("the wait for the final responder update", is_waiting).await;
         if reports_completion {
             fixture.complete(A).await;
+        } else {
+            fixture.clock.catch_up();
         }
         assert_eq!(driver.end().await.outcome, Outcome::Evicted);
         let first = if reports_completion { 'D' } else { 'X' };
