@@ -85,8 +85,10 @@ impl<'a> DriveFixture<'a> {
             uid: PodUid::new(&text(&pod["metadata"]["uid"])),
         };
         let (send, states) = watch::channel(Vec::new());
-        let watched = watcher(cluster.api::<Eviction>(), watcher::Config::default()).applied_objects();
-        tokio::spawn(watched.for_each(move |eviction| {
+        let mut events = watcher(cluster.api::<Eviction>(), watcher::Config::default()).boxed();
+        // Wait for the initial list: a later one would skip the states that precede it.
+        while !matches!(events.next().await.expect("an endless stream").expect("a list"), watcher::Event::InitDone) {}
+        tokio::spawn(events.applied_objects().for_each(move |eviction| {
             let eviction = serde_json::to_value(eviction.expect("a watch event")).expect("JSON");
             send.send_modify(|states| states.push(eviction));
             futures::future::ready(())

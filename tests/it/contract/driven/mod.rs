@@ -114,7 +114,8 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
 pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
     let mut pod = with_responders(TWO_RESPONDERS);
     pod["spec"]["restartPolicy"] = "Never".into();
-    pod["spec"]["containers"][0]["command"] = json!(["sleep", "5"]);
+    // Long enough for a busy cluster to report the pod as ready, and for the first responder to be activated.
+    pod["spec"]["containers"][0]["command"] = json!(["sleep", "30"]);
     let fixture = DriveFixture::begin(cluster, pod).await;
     fixture.request("second", SECOND, "Eviction").await;
     let driver = fixture.drive();
