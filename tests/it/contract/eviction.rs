@@ -62,7 +62,6 @@ pub async fn budget_selectors(cluster: &Cluster) {
 /// A PDB that needs and has no healthy pods blocks an unready pod. So do multiple PDBs, whatever their policy.
 pub async fn budgets_block_an_unready_pod(cluster: &Cluster) {
     let mut unready = pod("a", burstable());
-    unready["metadata"]["annotations"] = json!({"sandbox.kapr.dev/never-ready": "true"});
     unready["spec"]["readinessGates"] = json!([{"conditionType": "example.com/never"}]);
     cluster.create(unready).await.expect("a pod");
     cluster.wait("a", |p| p["status"]["phase"] == "Running").await;
