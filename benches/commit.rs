@@ -23,8 +23,9 @@ fn deployment(name: &str, resources: &str) -> String {
     )
 }
 
-/// Even services are kustomizations and odd ones are charts, each with a test and a production Application.
-fn service(index: usize) -> Vec<(String, String)> {
+/// The path and content of each file of a service. Even services are kustomizations and odd ones are charts, each with
+/// a test and a production Argo CD Application.
+fn service_files(index: usize) -> Vec<(String, String)> {
     let (name, resources) = (format!("service-{index}"), "{requests: {cpu: 100m}}");
     let is_chart = index % 2 == 1;
     let mut files = if is_chart {
@@ -64,12 +65,13 @@ fn cpu_time() -> anyhow::Result<Duration> {
     Ok(TICK * fields.map(str::parse::<u32>).sum::<Result<u32, _>>()?)
 }
 
-fn measure(root: &Path, names: &BTreeSet<String>, workloads: usize) -> anyhow::Result<()> {
+fn measure(root: &Path, paths: &BTreeSet<String>, workload_count: usize) -> anyhow::Result<()> {
     let (started, cpu_before) = (Instant::now(), cpu_time()?);
-    let mut repository = Repository::new(Files::read(root, names.clone()), Renderer::new(Tools::default())?, &[]);
+    let remotes = &[];
+    let mut repository = Repository::new(Files::read(root, paths.clone()), Renderer::new(Tools::default())?, remotes);
     let index_cpu = cpu_time()?.saturating_sub(cpu_before);
     let desired = kapr::source::set::parse_all(&["app=requests.cpu=250m".to_owned()])?;
-    for name in (0..workloads).map(|index| format!("service-{index}")) {
+    for name in (0..workload_count).map(|index| format!("service-{index}")) {
         let annotations = json!({"argocd.argoproj.io/tracking-id": format!("{name}-prod:apps/Deployment:shop/{name}")});
         let live = LiveSource { workload: json!({"metadata": {"annotations": annotations}}), ..LiveSource::default() };
         let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name };
@@ -82,22 +84,22 @@ fn measure(root: &Path, names: &BTreeSet<String>, workloads: usize) -> anyhow::R
         anyhow::ensure!(placement.files.keys().any(|file| file.contains("prod")), "{workload} was not edited");
         repository.apply(placement.files);
     }
-    let (files, renders, total) = (names.len(), repository.renders(), started.elapsed());
+    let (files, renders, total) = (paths.len(), repository.renders(), started.elapsed());
     let cpu = cpu_time()?.saturating_sub(cpu_before);
     writeln!(
         std::io::stdout(),
-        "{workloads} workloads, {files} files: {renders} renders, {cpu:.1?} CPU (index {index_cpu:.1?}), {total:.1?} elapsed"
+        "{workload_count} workloads, {files} files: {renders} renders, {cpu:.1?} CPU (index {index_cpu:.1?}), {total:.1?} elapsed"
     )?;
     Ok(())
 }
 
 fn main() -> anyhow::Result<()> {
-    let (root, mut names) = (tempfile::tempdir()?, BTreeSet::new());
-    for (file, text) in (0..SERVICES).flat_map(service) {
+    let (root, mut paths) = (tempfile::tempdir()?, BTreeSet::new());
+    for (file, text) in (0..SERVICES).flat_map(service_files) {
         let path = root.path().join(&file);
         path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
         std::fs::write(path, text)?;
-        names.insert(file);
+        paths.insert(file);
     }
-    [10, 100].into_iter().try_for_each(|workloads| measure(root.path(), &names, workloads))
+    [10, 100].into_iter().try_for_each(|workload_count| measure(root.path(), &paths, workload_count))
 }

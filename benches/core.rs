@@ -34,6 +34,10 @@ fn resources(text: &str) -> ContainerResources {
     set::parse_all(&[text.to_owned()]).expect("a valid block")
 }
 
+fn initial_resources() -> ContainerResources {
+    resources("app=requests.cpu=100m,requests.memory=64Mi,limits.memory=256Mi")
+}
+
 fn target() -> ContainerResources {
     resources("app=requests.cpu=250m,requests.memory=128Mi,limits.memory=256Mi")
 }
@@ -55,7 +59,7 @@ fn container(desired: Resources) -> ContainerView {
 }
 
 fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
-    let before = resources("app=requests.cpu=100m,requests.memory=64Mi,limits.memory=256Mi");
+    let initial = initial_resources();
     let pod = |n: usize| {
         let uid = PodUid::new(&format!("{n:08x}-1c5e-4b7a-9f0d-0123456789ab"));
         let view = PodView {
@@ -78,7 +82,7 @@ fn pods(count: usize) -> BTreeMap<PodUid, PodView> {
             resize_pending: None,
             resize_in_progress: None,
             resized_by: None,
-            containers: [("app".into(), container(before["app"]))].into_iter().collect(),
+            containers: [("app".into(), container(initial["app"]))].into_iter().collect(),
         };
         (uid, view)
     };
@@ -91,7 +95,7 @@ fn workload() -> WorkloadView {
         uid: "5f6b1f0e-8a8e-4a53-8f9e-3c1f6a3a1a11".into(),
         terminating: false,
         replicas: 1,
-        template: resources("app=requests.cpu=100m,requests.memory=64Mi,limits.memory=256Mi"),
+        template: initial_resources(),
         revision_annotation: None,
         pod_level: Resources::default(),
         template_hash: None,
@@ -106,12 +110,12 @@ fn workload() -> WorkloadView {
     }
 }
 
-fn policy(count: usize) -> Policy {
+fn policy(pod_count: usize) -> Policy {
     Policy {
         steps: "100%".parse().expect("a valid step"),
         pause: Duration::from_hours(1).into(),
         min_ready: Duration::ZERO,
-        max_in_flight: count,
+        max_in_flight: pod_count,
         ..Policy::default()
     }
 }
@@ -152,7 +156,7 @@ impl ClusterState {
         self.incremental_observation(None, responses)
     }
 
-    /// An observation in which only these pods changed since the last reconcile.
+    /// `changed` has the pods that changed since the last reconcile; `None` reconciles all pods.
     fn incremental_observation<'a>(
         &'a self,
         changed: Option<&'a BTreeSet<PodUid>>,
@@ -162,14 +166,14 @@ impl ClusterState {
     }
 
     /// Updates the pod's spec, as if the API server had accepted its patch.
-    fn accept(&mut self, uid: &PodUid) {
+    fn accept_patch(&mut self, uid: &PodUid) {
         let pod = self.pods.get_mut(uid).expect("a pod");
         pod.generation = 2;
         pod.containers.get_mut("app").expect("the container").desired = target()["app"];
     }
 
     /// Sets the target in every pod's spec and status, as if the kubelet had applied it.
-    fn apply(&mut self) {
+    fn finish_resizes(&mut self) {
         for pod in self.pods.values_mut() {
             (pod.generation, pod.observed_generation) = (2, Some(2));
             let app = pod.containers.get_mut("app").expect("the container");
@@ -205,7 +209,7 @@ fn bench_reconcile(criterion: &mut Criterion) {
         let in_flight = reconcile(started_rollout(count), &cluster.observation(Vec::new())).rollout;
         // One patch response while the whole workload is in flight.
         let (no_changes, first) = (BTreeSet::new(), cluster.pods.keys().next().cloned().expect("a pod"));
-        cluster.accept(&first);
+        cluster.accept_patch(&first);
         group.bench_function(BenchmarkId::new("answer", count), |bencher| {
             bencher.iter_batched(
                 || (in_flight.clone(), vec![(first.clone(), ResizePatchResult::Accepted)]),
@@ -215,7 +219,7 @@ fn bench_reconcile(criterion: &mut Criterion) {
                 BatchSize::PerIteration,
             );
         });
-        cluster.apply();
+        cluster.finish_resizes();
         let responses = cluster.pods.keys().map(|uid| (uid.clone(), ResizePatchResult::Accepted)).collect();
         let pausing = reconcile(in_flight, &cluster.observation(responses)).rollout;
         group.bench_function(BenchmarkId::new("quiet", count), |bencher| {

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::environment::Environment;
 
-/// A start time for reading the audit log. A time is used because the API server rotates the file every 100 MB.
+/// A position in the audit log. It is a time, not an offset, because the API server rotates the file every 100 MB.
 pub struct AuditCursor {
     folder: PathBuf,
     at: Timestamp,
@@ -53,8 +53,8 @@ impl AuditCursor {
         Ok(Self { folder, at: Timestamp::now() })
     }
 
-    /// The requests completed since the mark.
-    pub fn since(&self) -> Result<Vec<AuditEvent>> {
+    /// The completed requests that the server received since the cursor was created.
+    pub fn read_events(&self) -> Result<Vec<AuditEvent>> {
         let mut events = Vec::new();
         for entry in std::fs::read_dir(&self.folder)? {
             let entry = entry?;

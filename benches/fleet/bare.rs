@@ -1,4 +1,4 @@
-//! The baseline ("bare") client, which sends the same patches as kapr and does nothing else.
+//! The "bare" API client. It sets up the benchmarks, and is their baseline: it sends kapr's patches and nothing else.
 
 use std::process::Command;
 
@@ -95,6 +95,7 @@ impl Bare {
 
     /// Patches every pod as kapr would, without a concurrency limit.
     pub async fn wave(&self, namespace: &str, pods: &[Pod], cpu: &str) -> Result<()> {
+        // Opens the connection before the first patch.
         self.get("/version").await?;
         stream::iter(pods).map(Ok).try_for_each_concurrent(None, |pod| self.resize(namespace, pod, cpu)).await
     }

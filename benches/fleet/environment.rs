@@ -1,4 +1,4 @@
-//! The benchmark environment: the binary, the cluster, and workloads of any size.
+//! The benchmark environment (the binary, the cluster, and workloads of any size), and timing and statistics helpers.
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -23,14 +23,13 @@ pub struct Environment {
 }
 
 /// Equally sized Deployments in their own namespace, reused by later benchmarks of the same size.
-#[expect(clippy::struct_field_names, reason = "the number of workloads, next to their pods")]
 pub struct Workloads<'a> {
     pub env: &'a Environment,
     pub namespace: String,
-    pub workloads: usize,
+    pub deployment_count: usize,
     pub pods: Vec<Pod>,
     /// The highest CPU request of any pod.
-    millicores: Cell<u32>,
+    max_millicores: Cell<u32>,
 }
 
 /// The pod fields that a patch needs.
@@ -63,22 +62,23 @@ impl Environment {
             self.bare.apply(&format!("{path}/{name}"), &deployment(&name, pods, heavy)).await?;
         }
         let pods = self.wait_settled(&namespace, workloads * replicas).await?;
-        let millicores = Cell::new(pods.iter().map(|pod| pod.millicores).max().unwrap_or_default());
-        Ok(Workloads { env: self, namespace, workloads, pods, millicores })
+        let max_millicores = Cell::new(pods.iter().map(|pod| pod.millicores).max().unwrap_or_default());
+        Ok(Workloads { env: self, namespace, deployment_count: workloads, pods, max_millicores })
     }
 
     /// Waits until there are `count` pods with no resize in flight, and returns them.
     async fn wait_settled(&self, namespace: &str, count: usize) -> Result<Vec<Pod>> {
-        let (path, started, mut version) =
-            (format!("/api/v1/namespaces/{namespace}/pods"), Instant::now(), Value::Null);
+        let path = format!("/api/v1/namespaces/{namespace}/pods");
+        let (started, mut previous_version) = (Instant::now(), Value::Null);
         loop {
             // A full list would slow the nodes down, so first wait for the resource version to stop changing.
-            let latest = self.bare.get(&format!("{path}?limit=1")).await?["metadata"]["resourceVersion"].take();
-            if std::mem::replace(&mut version, latest) == version
+            let version = self.bare.get(&format!("{path}?limit=1")).await?["metadata"]["resourceVersion"].take();
+            if version == previous_version
                 && let Some(pods) = self.list_settled_pods(&path).await?.filter(|pods| pods.len() == count)
             {
                 return Ok(pods);
             }
+            previous_version = version;
             ensure!(started.elapsed() < SETTLE_TIMEOUT, "the pods of {namespace} do not settle");
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
@@ -101,22 +101,22 @@ impl Environment {
 impl Workloads<'_> {
     /// A CPU request higher than any pod has, so that each patch changes something and needs node capacity.
     pub fn more_cpu(&self) -> String {
-        self.millicores.update(|highest| highest + 1);
-        format!("{}m", self.millicores.get())
+        self.max_millicores.update(|highest| highest + 1);
+        format!("{}m", self.max_millicores.get())
     }
 
     /// A kapr command for the single workload, or for all of them.
     pub fn kapr(&self, verb: &str) -> Command {
         let mut command = Command::new(&self.env.program);
-        command.args([verb, "-n", &self.namespace]).args((self.workloads == 1).then_some("deploy/web-0"));
+        command.args([verb, "-n", &self.namespace]).args((self.deployment_count == 1).then_some("deploy/web-0"));
         command.stdin(Stdio::null());
         command
     }
 
     /// A `plan` or `rollout` command that sets this CPU request. A rollout has one step and no pause.
-    pub fn change(&self, verb: &str, cpu: &str) -> Result<Command> {
+    pub fn set_cpu(&self, verb: &str, cpu: &str) -> Result<Command> {
         let mut command = self.kapr(verb);
-        if self.workloads == 1 {
+        if self.deployment_count == 1 {
             command.args(["--set", &format!("app=requests.cpu={cpu}")]);
         } else {
             let recommendation = |index: usize| {
@@ -127,7 +127,7 @@ impl Workloads<'_> {
                 json!({"apiVersion": "kapr.dev/v1alpha1", "kind": "Recommendation", "spec": spec}).to_string()
             };
             let file = self.env.cluster.join("kapr-bench.yaml");
-            std::fs::write(&file, (0..self.workloads).map(recommendation).collect::<Vec<_>>().join("\n---\n"))?;
+            std::fs::write(&file, (0..self.deployment_count).map(recommendation).collect::<Vec<_>>().join("\n---\n"))?;
             command.arg("-f").arg(file).args(["--parallel", "auto"]);
         }
         if verb == "rollout" {
@@ -158,7 +158,8 @@ fn deployment(name: &str, pods: usize, heavy: bool) -> Value {
         }
         container
     };
-    let containers = ["app", "proxy"][..=usize::from(heavy)].iter().map(container).collect::<Value>();
+    let container_names: &[&str] = if heavy { &["app", "proxy"] } else { &["app"] };
+    let containers = container_names.iter().map(container).collect::<Value>();
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
         "spec": {

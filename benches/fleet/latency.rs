@@ -20,8 +20,8 @@ type TimesByPod = Arc<Mutex<BTreeMap<String, Instant>>>;
 pub async fn measure(fleet: &Workloads<'_>) -> Result<()> {
     let (Workloads { env, namespace, .. }, count, cpu) = (fleet, fleet.pods.len(), fleet.more_cpu());
     let (first_watch, second_watch, reported) = (TimesByPod::default(), TimesByPod::default(), TimesByPod::default());
-    let version = env.bare.get(&format!("/api/v1/namespaces/{namespace}/pods?limit=1")).await?;
-    let version = version["metadata"]["resourceVersion"].as_str().context("a version")?.to_owned();
+    let list = env.bare.get(&format!("/api/v1/namespaces/{namespace}/pods?limit=1")).await?;
+    let version = list["metadata"]["resourceVersion"].as_str().context("a version")?.to_owned();
     let path = format!("/api/v1/namespaces/{namespace}/pods?watch=true&resourceVersion={version}");
     let mut watch_tasks = Vec::new();
     for times in [&first_watch, &second_watch] {
@@ -29,7 +29,7 @@ pub async fn measure(fleet: &Workloads<'_>) -> Result<()> {
         watch_tasks.push(tokio::spawn(record_applied_times(watch.into_body(), cpu.clone(), Arc::clone(times))));
     }
     let mut child = fleet
-        .change("rollout", &cpu)?
+        .set_cpu("rollout", &cpu)?
         .args(["--min-ready", "1s", "-o", "json"])
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -60,7 +60,7 @@ pub async fn measure(fleet: &Workloads<'_>) -> Result<()> {
     ))
 }
 
-/// Percentiles of the delay from `first` to `second`.
+/// Percentiles of the delay from `first` to `second`. Fails unless both saw at least 90 % of the `count` pods.
 fn delay_percentiles(first: &TimesByPod, second: &TimesByPod, count: usize) -> Result<String> {
     let (first, second) = (first.lock().ok().context("unpoisoned")?, second.lock().ok().context("unpoisoned")?);
     let mut delays = second
@@ -85,10 +85,9 @@ async fn record_applied_times(mut body: hyper::body::Incoming, cpu: String, time
             let Ok(event) = serde_json::from_slice::<Value>(&line) else { continue };
             let pod = &event["object"];
             let actual = pod.pointer("/status/containerStatuses/0/resources/requests/cpu");
-            let current = pod.pointer("/status/observedGeneration") == pod.pointer("/metadata/generation");
-            if let (true, Some(name), Ok(mut times)) =
-                (current && actual == Some(&Value::from(&*cpu)), pod["metadata"]["name"].as_str(), times.lock())
-            {
+            let is_observed = pod.pointer("/status/observedGeneration") == pod.pointer("/metadata/generation");
+            let is_applied = is_observed && actual == Some(&Value::from(&*cpu));
+            if let (true, Some(name), Ok(mut times)) = (is_applied, pod["metadata"]["name"].as_str(), times.lock()) {
                 times.entry(name.to_owned()).or_insert(now);
             }
         }

@@ -29,15 +29,16 @@ pub fn print_line(line: &str) -> Result<()> {
 async fn measure(env: &Environment, arg: &str, rounds: usize) -> Result<()> {
     let (benchmark, size) = arg.split_once(':').unwrap_or((arg, "1000"));
     let (workloads, replicas) = size.split_once('x').unwrap_or(("1", size));
+    // Not awaited yet, because `start` needs no workloads.
     let fleet = env.create_workloads(workloads.parse()?, replicas.parse()?, benchmark == "heavy");
     match benchmark {
         "start" => startup::measure(env),
         "wave" => wave::measure(&fleet.await?, rounds).await,
         "latency" => latency::measure(&fleet.await?).await,
         "memory" | "heavy" => memory::measure(&fleet.await?).await,
-        "view" => memory::view(&fleet.await?).await,
-        "pause" => requests::pause(&fleet.await?).await,
-        "limited" => requests::limited(&fleet.await?).await,
+        "view" => memory::measure_live_view(&fleet.await?).await,
+        "pause" => requests::measure_pause(&fleet.await?).await,
+        "limited" => requests::measure_throttled(&fleet.await?).await,
         _ => anyhow::bail!("unknown part"),
     }
 }

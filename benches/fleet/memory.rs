@@ -16,48 +16,48 @@ const ROUNDS: usize = 5;
 
 /// The resource usage of a process.
 pub struct ProcessUsage {
-    /// Peak resident memory in MB.
-    pub peak: f64,
+    /// Peak resident memory.
+    pub peak_mb: f64,
     pub wall: Duration,
-    pub processor: Duration,
+    pub cpu: Duration,
 }
 
 pub async fn measure(fleet: &Workloads<'_>) -> Result<()> {
-    let (cpu, mut gets, mut plans) = (fleet.more_cpu(), Vec::new(), Vec::new());
+    let (cpu_request, mut gets, mut plans) = (fleet.more_cpu(), Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         gets.push(run(Command::new("kubectl").args(["get", "pods", "-n", &fleet.namespace]))?);
-        plans.push(measure_process(&mut fleet.change("plan", &cpu)?)?);
+        plans.push(measure_process(&mut fleet.set_cpu("plan", &cpu_request)?)?);
     }
     let (get, plan) = (median(gets), median(plans.iter().map(|plan| plan.wall)));
-    let peak = plans.iter().map(|plan| plan.peak).fold(0.0, f64::max);
+    let peak_mb = plans.iter().map(|plan| plan.peak_mb).fold(0.0, f64::max);
     print_line(&format!(
         "{} pods in {} workloads (targets at 10,000 pods: 60 MB, plan 0.25)",
         fleet.pods.len(),
-        fleet.workloads
+        fleet.deployment_count
     ))?;
     print_line(&format!(
-        "  plan {plan:.2?}, {peak:.0} MB; kubectl get pods {get:.2?}: {:.2}",
+        "  plan {plan:.2?}, {peak_mb:.0} MB; kubectl get pods {get:.2?}: {:.2}",
         plan.div_duration_f64(get)
     ))?;
-    let mark = AuditCursor::now(fleet.env)?;
-    let rollout = measure_process(&mut fleet.change("rollout", &cpu)?)?;
+    let cursor = AuditCursor::now(fleet.env)?;
+    let rollout = measure_process(&mut fleet.set_cpu("rollout", &cpu_request)?)?;
     fleet.settle().await?;
-    let events = mark.since()?;
-    for (name, ProcessUsage { peak, wall, processor }) in
+    let events = cursor.read_events()?;
+    for (name, ProcessUsage { peak_mb, wall, cpu }) in
         [("rollout", rollout), ("status", measure_process(&mut fleet.kapr("status"))?)]
     {
-        print_line(&format!("  {name} {wall:.2?}, {peak:.0} MB, {processor:.1?} of processor time"))?;
+        print_line(&format!("  {name} {wall:.2?}, {peak_mb:.0} MB, {cpu:.1?} of processor time"))?;
     }
-    for output_flag in ["-o=wide", "-o=json", "-o=yaml"].into_iter().filter(|_| fleet.workloads == 1) {
-        let plan = measure_process(fleet.change("plan", &fleet.more_cpu())?.arg(output_flag))?.peak;
+    for output_flag in ["-o=wide", "-o=json", "-o=yaml"].into_iter().filter(|_| fleet.deployment_count == 1) {
+        let plan_mb = measure_process(fleet.set_cpu("plan", &fleet.more_cpu())?.arg(output_flag))?.peak_mb;
         print_line(&format!(
-            "  {output_flag}: plan {plan:.0} MB, status {:.0} MB",
-            measure_process(fleet.kapr("status").arg(output_flag))?.peak
+            "  {output_flag}: plan {plan_mb:.0} MB, status {:.0} MB",
+            measure_process(fleet.kapr("status").arg(output_flag))?.peak_mb
         ))?;
     }
-    if fleet.workloads == 1 {
-        let ProcessUsage { peak, wall, .. } = measure_process(fleet.kapr("rollback").arg("--yes"))?;
-        print_line(&format!("  rollback {wall:.2?}, {peak:.0} MB"))?;
+    if fleet.deployment_count == 1 {
+        let ProcessUsage { peak_mb, wall, .. } = measure_process(fleet.kapr("rollback").arg("--yes"))?;
+        print_line(&format!("  rollback {wall:.2?}, {peak_mb:.0} MB"))?;
     }
     requests::print_counts(fleet, &events)
 }
@@ -67,12 +67,12 @@ pub fn measure_process(command: &mut Command) -> Result<ProcessUsage> {
     let started = Instant::now();
     let mut stderr = tempfile::tempfile()?;
     let mut child = command.stdout(Stdio::null()).stderr(stderr.try_clone()?).spawn()?;
-    let mut peak = 0.0;
-    let (status, processor) = loop {
-        let processor = cpu_time(&child)?;
-        peak = peak_memory_mb(&child).unwrap_or(peak);
+    let mut peak_mb = 0.0;
+    let (status, cpu) = loop {
+        let cpu = cpu_time(&child)?;
+        peak_mb = peak_memory_mb(&child).unwrap_or(peak_mb);
         if let Some(status) = child.try_wait()? {
-            break (status, processor);
+            break (status, cpu);
         }
         std::thread::sleep(Duration::from_millis(10));
     };
@@ -83,7 +83,7 @@ pub fn measure_process(command: &mut Command) -> Result<ProcessUsage> {
         stderr.read_to_string(&mut output)?;
         bail!("{command:?}: {output}");
     }
-    Ok(ProcessUsage { peak, wall, processor })
+    Ok(ProcessUsage { peak_mb, wall, cpu })
 }
 
 fn peak_memory_mb(child: &Child) -> Option<f64> {
@@ -93,10 +93,10 @@ fn peak_memory_mb(child: &Child) -> Option<f64> {
 }
 
 /// Measures the live view during a pause with every pod at target.
-pub async fn view(fleet: &Workloads<'_>) -> Result<()> {
+pub async fn measure_live_view(fleet: &Workloads<'_>) -> Result<()> {
     const IDLE_WINDOW: Duration = Duration::from_secs(30);
     let pod_count = fleet.pods.len();
-    let mut rollout = fleet.change("rollout", &fleet.more_cpu())?;
+    let mut rollout = fleet.set_cpu("rollout", &fleet.more_cpu())?;
     // The last of a repeated flag wins.
     rollout.args(["--pause", "1h", "--progress", "tty"]).stdout(Stdio::null()).stderr(Stdio::null());
     let mut child = rollout.spawn()?;
@@ -114,9 +114,9 @@ pub async fn view(fleet: &Workloads<'_>) -> Result<()> {
     let before = cpu_time(&child)?;
     tokio::time::sleep(IDLE_WINDOW).await;
     let cpu_percent = cpu_time(&child)?.saturating_sub(before).div_duration_f64(IDLE_WINDOW) * 100.0;
-    let peak = peak_memory_mb(&child).unwrap_or_default();
+    let peak_mb = peak_memory_mb(&child).unwrap_or_default();
     print_line(&format!(
-        "live view of {pod_count} pods in a pause: {cpu_percent:.2} % of a core (target < 2), peak {peak:.1} MB"
+        "live view of {pod_count} pods in a pause: {cpu_percent:.2} % of a core (target < 2), peak {peak_mb:.1} MB"
     ))?;
     run(Command::new("kill").args(["-INT", &child.id().to_string()]))?;
     child.wait()?;
@@ -128,6 +128,6 @@ fn cpu_time(child: &Child) -> Result<Duration> {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id()))?;
     let fields = stat.rsplit_once(')').context("a stat line")?.1.split_whitespace().collect::<Vec<_>>();
     let field = |index: usize| fields.get(index).and_then(|text| text.parse::<u64>().ok()).context("a number");
-    // In ticks of 10 ms.
+    // utime and stime, in ticks of 10 ms.
     Ok(Duration::from_millis(10 * (field(11)? + field(12)?)))
 }

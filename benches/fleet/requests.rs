@@ -14,12 +14,13 @@ use crate::print_line;
 pub fn print_counts(fleet: &Workloads<'_>, events: &[AuditEvent]) -> Result<()> {
     let (patches, others): (Vec<_>, Vec<_>) =
         events.iter().filter(|event| event.is_from_kapr()).partition(|event| event.is_resize());
+    // A request for one workload names it in the object or in a selector, where `=` is encoded as `%3D`.
     let (per_workload, shared): (Vec<_>, Vec<_>) =
         others.into_iter().partition(|event| event.object_ref.name.contains("web-") || event.uri.contains("%3Dweb-"));
     print_line(&format!("  patches for each pod: {:.3}", ratio(patches.len(), fleet.pods.len())?))?;
     print_line(&format!(
         "  for each workload: {:.1} ({})",
-        ratio(per_workload.len(), fleet.workloads)?,
+        ratio(per_workload.len(), fleet.deployment_count)?,
         counts_by_request(&per_workload)
     ))?;
     print_line(&format!("  for all together: {} ({})", shared.len(), counts_by_request(&shared)))
@@ -35,21 +36,21 @@ fn counts_by_request(events: &[&AuditEvent]) -> String {
 }
 
 /// Counts the requests of a rollout of all workloads at once, with a one-minute pause.
-pub async fn pause(fleet: &Workloads<'_>) -> Result<()> {
-    let mark = AuditCursor::now(fleet.env)?;
-    run(fleet.change("rollout", &fleet.more_cpu())?.args([
+pub async fn measure_pause(fleet: &Workloads<'_>) -> Result<()> {
+    let cursor = AuditCursor::now(fleet.env)?;
+    run(fleet.set_cpu("rollout", &fleet.more_cpu())?.args([
         "--pause",
         "1m",
         "--parallel",
-        &fleet.workloads.to_string(),
+        &fleet.deployment_count.to_string(),
     ]))?;
     fleet.settle().await?;
-    print_line(&format!("{} workloads that pause for a minute", fleet.workloads))?;
-    print_counts(fleet, &mark.since()?)
+    print_line(&format!("{} workloads that pause for a minute", fleet.deployment_count))?;
+    print_counts(fleet, &cursor.read_events()?)
 }
 
 /// Runs as a user whom API Priority and Fairness limits to a few concurrent requests and no queue.
-pub async fn limited(fleet: &Workloads<'_>) -> Result<()> {
+pub async fn measure_throttled(fleet: &Workloads<'_>) -> Result<()> {
     const NAME: &str = "kapr-bench";
     const FLOW_CONTROL_API: &str = "flowcontrol.apiserver.k8s.io/v1";
     let level = json!({"spec": {"type": "Limited", "limited": {
@@ -73,11 +74,11 @@ pub async fn limited(fleet: &Workloads<'_>) -> Result<()> {
         fleet.env.bare.apply(&format!("/apis/{version}/{}s/{NAME}", kind.to_lowercase()), &object).await?;
     }
     run(Command::new("kubectl").args(["wait", "flowschema", NAME, "--for=condition=Dangling=False"]))?;
-    let mark = AuditCursor::now(fleet.env)?;
-    let took = run(fleet.change("rollout", &fleet.more_cpu())?.args(["--as", NAME]))?;
+    let cursor = AuditCursor::now(fleet.env)?;
+    let took = run(fleet.set_cpu("rollout", &fleet.more_cpu())?.args(["--as", NAME]))?;
     fleet.settle().await?;
     let throttled =
-        mark.since()?.iter().filter(|event| event.is_from_kapr() && event.response_status.code == 429).count();
+        cursor.read_events()?.iter().filter(|event| event.is_from_kapr() && event.response_status.code == 429).count();
     ensure!(throttled > 0, "the server throttled no request");
     print_line(&format!(
         "{} pods under priority and fairness: {took:.1?}, {throttled} requests answered with 429",

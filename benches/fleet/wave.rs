@@ -26,9 +26,9 @@ struct Wave {
 }
 
 impl Wave {
-    async fn since(mark: &AuditCursor, fleet: &Workloads<'_>) -> Result<Self> {
+    async fn since(cursor: &AuditCursor, fleet: &Workloads<'_>) -> Result<Self> {
         fleet.settle().await?;
-        let mut events = mark.since()?;
+        let mut events = cursor.read_events()?;
         let patches = events.iter().filter(|event| event.is_resize());
         ensure!(patches.clone().count() == fleet.pods.len(), "expected one patch per pod in the audit log");
         let (patched, applied) =
@@ -42,38 +42,38 @@ impl Wave {
 /// some rounds and a median would hide that.
 pub async fn measure(fleet: &Workloads<'_>, rounds: usize) -> Result<()> {
     let (env, count) = (fleet.env, fleet.pods.len());
-    let kubectl_times = time_kubectl_loops(fleet).await?;
+    let (sequential, parallel) = time_kubectl_loops(fleet).await?;
     fleet.settle().await?;
     print_line(&format!("wave of {count} pods"))?;
     let (mut bare_waves, mut kapr_waves, mut wall_times) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let mark = AuditCursor::now(env)?;
+        let cursor = AuditCursor::now(env)?;
         env.bare.wave(&fleet.namespace, &fleet.pods, &fleet.more_cpu()).await?;
-        let bare = Wave::since(&mark, fleet).await?;
-        let mark = AuditCursor::now(env)?;
-        let usage = measure_process(&mut fleet.change("rollout", &fleet.more_cpu())?)?;
-        let wave = Wave::since(&mark, fleet).await?;
+        let bare = Wave::since(&cursor, fleet).await?;
+        let cursor = AuditCursor::now(env)?;
+        let usage = measure_process(&mut fleet.set_cpu("rollout", &fleet.more_cpu())?)?;
+        let kapr = Wave::since(&cursor, fleet).await?;
         print_line(&format!(
             "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {:.0} MB, {:.1?} of processor time",
-            wave.patched, bare.patched, wave.applied, bare.applied, usage.peak, usage.processor
+            kapr.patched, bare.patched, kapr.applied, bare.applied, usage.peak_mb, usage.cpu
         ))?;
         bare_waves.push(bare);
-        kapr_waves.push(wave);
+        kapr_waves.push(kapr);
         wall_times.push(usage.wall);
     }
     let compare = |name: &str, metric: fn(&Wave) -> Duration| {
         let mean =
             |all: &[Wave]| u32::try_from(rounds.max(1)).map(|rounds| all.iter().map(metric).sum::<Duration>() / rounds);
-        let (wave, bare) = (mean(&kapr_waves)?, mean(&bare_waves)?);
+        let (kapr, bare) = (mean(&kapr_waves)?, mean(&bare_waves)?);
         print_line(&format!(
-            "  {name} in {wave:.2?}, by the bare client in {bare:.2?}: {:.2} (target <= 1.15)",
-            wave.div_duration_f64(bare)
+            "  {name} in {kapr:.2?}, by the bare client in {bare:.2?}: {:.2} (target <= 1.15)",
+            kapr.div_duration_f64(bare)
         ))
     };
     compare("patched", |wave| wave.patched)?;
     compare("applied", |wave| wave.applied)?;
     let wall = median(wall_times);
-    for (name, time, target) in [("kubectl loop", kubectl_times.0, "<= 0.10"), ("xargs -P 8", kubectl_times.1, "< 1")] {
+    for (name, time, target) in [("kubectl loop", sequential, "<= 0.10"), ("xargs -P 8", parallel, "< 1")] {
         let ratio = wall.div_duration_f64(time);
         print_line(&format!("  whole command ({wall:.1?}) against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
     }
@@ -87,14 +87,14 @@ async fn time_kubectl_loops(fleet: &Workloads<'_>) -> Result<(Duration, Duration
     let pods = &fleet.pods;
     let total = u32::try_from(pods.len())?;
     let scale = |took: Duration, sample_size: usize| Ok::<_, anyhow::Error>(took * total / u32::try_from(sample_size)?);
-    let kubectl = |pod: &str, body: String| {
+    let patch_args = |pod: &str, body: String| {
         let args = ["patch", "pod", pod, "-n", &fleet.namespace, "--subresource", "resize", "-p"];
         args.map(str::to_owned).into_iter().chain([body])
     };
     let (sequential_pods, cpu) = (&pods[..SEQUENTIAL_SAMPLE.min(pods.len())], fleet.more_cpu());
     let started = Instant::now();
     for pod in sequential_pods {
-        run(Command::new("kubectl").args(kubectl(&pod.name, patch(&pod.uid, &cpu).to_string())))?;
+        run(Command::new("kubectl").args(patch_args(&pod.name, patch(&pod.uid, &cpu).to_string())))?;
     }
     let sequential = scale(started.elapsed(), sequential_pods.len())?;
     fleet.settle().await?;
@@ -107,7 +107,7 @@ async fn time_kubectl_loops(fleet: &Workloads<'_>) -> Result<(Duration, Duration
     let started = Instant::now();
     let mut xargs = Command::new("xargs")
         .args(["-P", "8", "-I", "{}", "kubectl"])
-        .args(kubectl("{}", body.to_string()))
+        .args(patch_args("{}", body.to_string()))
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .spawn()?;

@@ -36,6 +36,7 @@ pub(super) fn is_fully_promoted(snapshot: &WorkloadSnapshot) -> bool {
         && snapshot.active_replica_sets().count() <= 1
 }
 
+/// The ReplicaSet whose hash is in this field of the Rollout's status.
 pub(super) fn replica_set_in_status<'a>(snapshot: &'a WorkloadSnapshot, field: &str) -> Option<&'a ReplicaSet> {
     let hash = snapshot.workload["status"].get(field).filter(|hash| hash.is_string())?;
     snapshot.replica_sets.iter().find(|set| set.meta("labels")[HASH] == *hash)
@@ -63,16 +64,17 @@ pub(super) fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String
 /// Why the controller would not recognize the stable ReplicaSet by its template, worded to follow the workload's name.
 pub(super) fn template_mismatch(snapshot: &WorkloadSnapshot, adoption: &Adoption) -> Option<String> {
     let stable = replica_set_in_status(snapshot, "stableRS")?;
-    let mut live = without_resources(&stable.0["spec"]["template"], &adoption.desired);
+    let mut stable_template = without_resources(&stable.0["spec"]["template"], &adoption.desired);
     let ephemeral = stable.meta("annotations")[EPHEMERAL_METADATA].as_str();
     let ephemeral = ephemeral.and_then(|text| serde_json::from_str::<Value>(text).ok()).unwrap_or_default();
-    for kind in ["labels", "annotations"] {
-        if let Some(entries) = live.get_mut("metadata").and_then(|meta| meta.get_mut(kind)?.as_object_mut()) {
-            entries.retain(|key, _| key != HASH && ephemeral[kind].get(key).is_none());
+    for field in ["labels", "annotations"] {
+        let metadata = stable_template.get_mut("metadata");
+        if let Some(entries) = metadata.and_then(|metadata| metadata.get_mut(field)?.as_object_mut()) {
+            entries.retain(|key, _| key != HASH && ephemeral[field].get(key).is_none());
         }
     }
-    let desired = without_resources(&snapshot.workload["spec"]["template"], &adoption.desired);
-    let path = difference(&canonical(live), &canonical(desired))?;
+    let rollout_template = without_resources(&snapshot.workload["spec"]["template"], &adoption.desired);
+    let path = difference(&canonical(stable_template), &canonical(rollout_template))?;
     Some(format!(
         "differs from its ReplicaSet {} in .spec.template{path}, so Argo Rollouts would replace the pods",
         stable.name()
@@ -103,9 +105,9 @@ fn edit_stable_replica_set(
     template: &TemplateResources,
 ) -> Option<AdoptionWrite> {
     let count = collision_count(snapshot);
-    // Undoing an unfinished edit makes the label correct again.
-    let is_restored = adoption.is_undo && min_collision_count(stable).is_some_and(|needed| needed > count);
-    let min_count = if is_restored { count } else { count + 1 };
+    // Undoing an edit whose hash is not retired yet makes the label correct again.
+    let keeps_hash = adoption.is_undo && min_collision_count(stable).is_some_and(|needed| needed > count);
+    let min_count = if keeps_hash { count } else { count + 1 };
     let mut annotations = stable.meta("annotations").clone();
     annotations[MIN_COLLISION_COUNT] = min_count.to_string().into();
     let annotate = json!({"op": "add", "path": "/metadata/annotations", "value": annotations});
@@ -119,8 +121,8 @@ pub(super) fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template:
     }
     let Some(stable) = replica_set_in_status(snapshot, "stableRS") else { return finish(adoption, snapshot) };
     let has_values = stable.has_resources_of(template, &adoption.desired);
-    let is_current = has_values && is_fully_promoted(snapshot);
-    if !snapshot.is_held() && !is_current {
+    let is_settled = has_values && is_fully_promoted(snapshot);
+    if !snapshot.is_held() && !is_settled {
         return release_for_rollout(adoption, snapshot, RELEASED_EARLY.to_owned());
     }
     if snapshot.active_replica_sets().any(|set| set.name() != stable.name()) {

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 use crate::core::model::quantity::Millicores;
 
 /// Maps with user-defined keys, in which an empty value is significant.
-const MAPS: [&str; 6] = ["labels", "annotations", "nodeSelector", "matchLabels", "volumeAttributes", "options"];
+const USER_MAPS: [&str; 6] = ["labels", "annotations", "nodeSelector", "matchLabels", "volumeAttributes", "options"];
 const QUANTITY_MAPS: [&str; 3] = ["requests", "limits", "overhead"];
 const QUANTITIES: [&str; 2] = ["sizeLimit", "divisor"];
 
@@ -27,7 +27,7 @@ fn map_quantities(value: &mut Value, convert: &impl Fn(&mut Value) -> Value) {
                     amounts.values_mut().for_each(|amount| *amount = convert(amount));
                 } else if QUANTITIES.contains(&key.as_str()) {
                     *field = convert(field);
-                } else if !MAPS.contains(&key.as_str()) {
+                } else if !USER_MAPS.contains(&key.as_str()) {
                     map_quantities(field, convert);
                 }
             }
@@ -47,38 +47,39 @@ pub(super) fn canonical(mut template: Value) -> Value {
     template
 }
 
-/// Removes every field that has its default or zero value. `name` is the field that holds `value`.
-fn prune(name: &str, value: &mut Value) {
+/// Removes every field that has its default or zero value. `parent` is the field that holds `value`; empty at the root.
+fn prune(parent: &str, value: &mut Value) {
     match value {
-        Value::Object(_) if MAPS.contains(&name) => {}
+        Value::Object(_) if USER_MAPS.contains(&parent) => {}
         Value::Object(fields) => {
             fields.iter_mut().for_each(|(key, field)| prune(key, field));
             let pull_policy = default_pull_policy(fields);
             fields.retain(|key, field| match key.as_str() {
                 "imagePullPolicy" | "pullPolicy" => field != pull_policy && field != "",
-                // A deprecated alias, which the controller ignores.
+                // A deprecated alias of `serviceAccountName`, which the controller ignores.
                 "serviceAccount" => false,
-                _ => !is_zero(key, field) && !is_default(name, key, field),
+                _ => !is_omitted_zero(key, field) && !is_default(parent, key, field),
             });
         }
-        Value::Array(items) => items.iter_mut().for_each(|item| prune(name, item)),
+        Value::Array(items) => items.iter_mut().for_each(|item| prune(parent, item)),
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 
-/// Whether Go omits the field. Pointer fields keep their zero value, such as `runAsUser: 0` or `securityContext: {}`.
-fn is_zero(key: &str, value: &Value) -> bool {
-    const FLAGS: [&str; 7] = ["readOnly", "hostNetwork", "hostPID", "hostIPC", "stdin", "stdinOnce", "tty"];
-    const COUNTS: [&str; 6] =
+/// Whether the field has a zero value that Go omits. Pointer fields keep theirs, such as `runAsUser: 0`,
+/// `securityContext: {}` or an empty `storageClassName`.
+fn is_omitted_zero(key: &str, value: &Value) -> bool {
+    const NON_POINTER_BOOLS: [&str; 7] = ["readOnly", "hostNetwork", "hostPID", "hostIPC", "stdin", "stdinOnce", "tty"];
+    const NON_POINTER_INTS: [&str; 6] =
         ["hostPort", "initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"];
     match value {
         Value::Null => true,
-        Value::Bool(flag) => !flag && FLAGS.contains(&key),
-        Value::Number(_) => value == 0 && COUNTS.contains(&key),
+        Value::Bool(flag) => !flag && NON_POINTER_BOOLS.contains(&key),
+        Value::Number(_) => value == 0 && NON_POINTER_INTS.contains(&key),
         Value::String(text) => text.is_empty() && key != "storageClassName",
         Value::Array(items) => items.is_empty(),
         Value::Object(fields) => {
-            fields.is_empty() && [&MAPS[..], &QUANTITY_MAPS, &["metadata", "resources"]].concat().contains(&key)
+            fields.is_empty() && [&USER_MAPS[..], &QUANTITY_MAPS, &["metadata", "resources"]].concat().contains(&key)
         }
     }
 }

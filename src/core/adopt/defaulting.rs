@@ -1,4 +1,4 @@
-//! Requests that a template has to set explicitly.
+//! Resource requests that a pod template has to set explicitly, because the API server's default would be wrong.
 //!
 //! The API server defaults a missing request to the limit, before any `LimitRange` applies. A resize leaves a pod's
 //! request as it was, so a template that gets only the new limit would give new pods a request that no run has
@@ -7,7 +7,7 @@
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 
-/// Adds the running pods' requests to `values` wherever a missing request would default to a higher limit. If the pods
+/// Adds the running pods' request to `values` wherever it is missing and would default to a limit above it. If the pods
 /// differ, the highest request is used.
 pub(crate) fn with_live_requests<'a>(
     mut values: ContainerResources,
@@ -36,7 +36,7 @@ mod tests {
     #[rstest]
     #[case::limit_range("", "requests.cpu=100m,limits.cpu=2", "requests.cpu=100m,limits.cpu=2")]
     #[case::defaulted_from_the_old_limit("limits.cpu=1", "requests.cpu=1,limits.cpu=2", "requests.cpu=1,limits.cpu=2")]
-    #[case::default_is_right("", "requests.cpu=2,limits.cpu=2", "limits.cpu=2")]
+    #[case::request_equals_the_limit("", "requests.cpu=2,limits.cpu=2", "limits.cpu=2")]
     #[case::already_explicit("requests.cpu=100m", "requests.cpu=100m,limits.cpu=2", "limits.cpu=2")]
     fn a_lone_limit_does_not_raise_the_request(#[case] template: &str, #[case] live: &str, #[case] want: &str) {
         let app = |values| containers(&[("app", values)]);

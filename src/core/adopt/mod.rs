@@ -66,13 +66,13 @@ pub struct Adoption {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum AdoptionState {
-    /// Nothing has been written yet. `until` is the deadline for a manifest that another tool applies.
+    /// Nothing has been written yet. `until` is the deadline for another tool to apply the manifest.
     #[serde(rename = "wanted")]
     Requested {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         until: Option<Timestamp>,
     },
-    /// The workload may be held.
+    /// The plan is recorded, and the workload may already be held.
     #[serde(rename = "begun")]
     InProgress(Adoption),
     /// The run has ended and the workload is released.
@@ -91,13 +91,13 @@ impl AdoptionState {
 }
 
 impl Adoption {
-    /// The adoption that undoes this one from any point. A template that another tool applied is left as it is.
+    /// The adoption that undoes this one, however far it got. A template that another tool applied is left as it is.
     #[must_use]
     pub(crate) fn reversed(self) -> Self {
         Self { desired: self.previous, previous: self.desired, is_undo: true, ..self }
     }
 
-    /// Whether the template has the values.
+    /// Whether the template has the `desired` resources.
     pub fn is_in_template(&self, snapshot: &WorkloadSnapshot) -> bool {
         snapshot.template().is_some_and(|template| template.has_equivalent_blocks(&self.desired))
     }
@@ -127,9 +127,9 @@ impl Adoption {
                 (writes_values && !has_values) || !self.is_otherwise_unchanged(snapshot.kind, response)
             }
             AdoptionWrite::ReplicaSet { name, .. } => {
-                let rest = |set: &Value| snapshot::without_resources(&set["spec"]["template"], &self.desired);
-                !has_values
-                    || snapshot.replica_sets.iter().any(|set| set.name() == name && rest(&set.0) != rest(response))
+                let other_fields = |set: &Value| snapshot::without_resources(&set["spec"]["template"], &self.desired);
+                let mut patched = snapshot.replica_sets.iter().filter(|set| set.name() == name);
+                !has_values || patched.any(|set| other_fields(&set.0) != other_fields(response))
             }
             AdoptionWrite::Status(_) | AdoptionWrite::DeleteReplicaSet { .. } | AdoptionWrite::Pod { .. } => false,
         }

@@ -22,7 +22,7 @@ pub(crate) enum AdoptionPlan {
 pub(crate) fn plan_adoption(
     snapshot: &WorkloadSnapshot,
     values: &ContainerResources,
-    until: Option<Timestamp>,
+    manifest_deadline: Option<Timestamp>,
 ) -> AdoptionPlan {
     let Some(template) = snapshot.template() else {
         return AdoptionPlan::Refused("has a template that cannot be read".into());
@@ -33,14 +33,14 @@ pub(crate) fn plan_adoption(
         );
     }
     let (mut desired, mut previous) = (ResourceBlocks::new(), ResourceBlocks::new());
-    for (name, values) in values {
+    for (name, container_values) in values {
         let Some(block) = template.get(name) else {
             return AdoptionPlan::Refused(format!("has no container {name} in its template"));
         };
         previous.insert(name.clone(), block.clone());
-        desired.insert(name.clone(), block.with(values));
+        desired.insert(name.clone(), block.with(container_values));
     }
-    plan_change(snapshot, desired, previous, until)
+    plan_change(snapshot, desired, previous, manifest_deadline)
 }
 
 /// Plans to undo a finished adoption. `None` if the template no longer has its values.
@@ -119,14 +119,15 @@ fn stalled_partition(snapshot: &WorkloadSnapshot) -> Option<String> {
     })
 }
 
-/// Refuses a rollout in progress: pods of an older template would count as up to date.
-fn rollout_in_progress(snapshot: &WorkloadSnapshot, changed: &ResourceBlocks) -> Option<String> {
+/// Refuses a rollout in progress, because pods of an older template would count as up to date. Also refuses the kinds
+/// that never roll out a template change.
+fn rollout_in_progress(snapshot: &WorkloadSnapshot, adopted: &ResourceBlocks) -> Option<String> {
     match snapshot.kind {
         WorkloadKind::Deployment => {
-            let (template, digest) = (snapshot.template()?, snapshot.template_digest(changed));
+            let (template, digest) = (snapshot.template()?, snapshot.template_digest(adopted));
             let has_one_replica_set = snapshot.active_replica_sets().count() <= 1;
             let is_current =
-                snapshot.current_replica_set().is_none_or(|set| set.has_template(&template, &digest, changed));
+                snapshot.current_replica_set().is_none_or(|set| set.has_template(&template, &digest, adopted));
             let reason = "has a rollout in progress: wait for it with `kubectl rollout status`";
             (!has_one_replica_set || !is_current).then(|| reason.to_owned())
         }

@@ -1,4 +1,4 @@
-//! Preflight rules of an adoption: which values may be adopted, and when it is refused.
+//! Preflight rules of an adoption: which values may be adopted, when it is refused, and what to warn about.
 
 use jiff::Timestamp;
 
@@ -21,6 +21,7 @@ use crate::core::status::outcome_name;
 /// The values that all pods of a workload had when its last run ended.
 #[derive(Clone, PartialEq, Debug)]
 pub struct AdoptableValues {
+    /// The values that the run set, or that its rollback restored.
     pub target: ContainerResources,
     /// `target`, plus the values that earlier runs left on the same containers.
     pub values: ContainerResources,
@@ -50,18 +51,18 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
     }
     let restored = matches!(outcome, RunOutcome::RolledBack { .. }).then(|| restored_values(run, record)).flatten();
     if let Some(values) = &restored
-        && let Some(aborted) = record.unvalidated_run(values)
+        && let Some(unvalidated_run) = record.unvalidated_run(values)
     {
         let (workload, values) = (workload.clone(), values.clone());
-        return refuse(AdoptionError::RestoredValuesNotValidated { workload, run: aborted, values });
+        return refuse(AdoptionError::RestoredValuesNotValidated { workload, run: unvalidated_run, values });
     }
-    let restored = restored.and_then(|target| Recommendation::new(workload.clone(), target).ok());
-    let Some(restored) = restored else {
+    let recommendation = restored.and_then(|target| Recommendation::new(workload.clone(), target).ok());
+    let Some(recommendation) = recommendation else {
         let outcome = outcome_name(outcome);
         return refuse(AdoptionError::RunNotValidated { workload: workload.clone(), run: number, outcome });
     };
-    let (target, revision) = (restored.containers().clone(), Revision::of(&restored));
-    let start = RunStarted {
+    let (target, revision) = (recommendation.containers().clone(), Revision::of(&recommendation));
+    let new_run = RunStarted {
         run: record.next_run_number(),
         revision: revision.clone(),
         target: target.clone(),
@@ -74,16 +75,17 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         has_pod_level_resources: false,
         ..started.clone()
     };
-    Ok(AdoptableValues { values: target.clone(), target, revision, new_run: Some(Box::new(start)), ..adoptable })
+    Ok(AdoptableValues { values: target.clone(), target, revision, new_run: Some(Box::new(new_run)), ..adoptable })
 }
 
 /// The values that a rollback restored, for the keys that this run or earlier ones changed. `None` if the pods differ.
 fn restored_values(run: &Run, record: &Record) -> Option<ContainerResources> {
     let baselines = run.distinct_baselines();
-    let before = restrict_to_keys(baselines.first()?, &run.started.target);
-    let is_uniform = baselines.iter().all(|baseline| restrict_to_keys(baseline, &run.started.target) == before);
-    (is_uniform && before.keys().eq(run.started.target.keys()))
-        .then(|| with_earlier_values(&before, &baselines, &record.values_left_on_pods()))
+    let restored = restrict_to_keys(baselines.first()?, &run.started.target);
+    let is_uniform = baselines.iter().all(|baseline| restrict_to_keys(baseline, &run.started.target) == restored);
+    let has_all_containers = restored.keys().eq(run.started.target.keys());
+    (is_uniform && has_all_containers)
+        .then(|| with_earlier_values(&restored, &baselines, &record.values_left_on_pods()))
 }
 
 /// Whether the pod was created after the last run started, and was not part of it.
@@ -102,7 +104,7 @@ pub(crate) fn check_pods(
     is_new: impl Fn(&PodUid) -> bool,
 ) -> Result<usize, PreflightError> {
     let outdated = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.is_pending);
-    // Only the run's own values can be applied as part of it, not those of earlier runs.
+    // The reopened run sets only `target`, so it cannot give a new pod the values of earlier runs.
     let is_resizable = |(pod, eligible): &(&PodPlan, &Eligible)| {
         is_new(&pod.uid) && !eligible.is_pending && adoptable.values == adoptable.target
     };
@@ -122,17 +124,17 @@ pub(crate) fn check_pods(
 /// Warnings for a hold that waits for another tool: requests that the manifest must also set, and suspended
 /// autoscaling.
 pub(crate) fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods: &[PodView]) -> Vec<String> {
-    let explicit = with_live_requests(values.clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
-    let requests = (explicit != *values).then(|| {
+    let required = with_live_requests(values.clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
+    let requests_warning = (required != *values).then(|| {
         format!(
             "a missing request defaults to the limit, so the pods are kept only if the manifest sets {}",
-            format_values(&explicit)
+            format_values(&required)
         )
     });
-    let scaling = (workload.reference.kind == WorkloadKind::Rollout).then(|| {
+    let scaling_warning = (workload.reference.kind == WorkloadKind::Rollout).then(|| {
         "Argo Rollouts does not scale a paused Rollout, so autoscaling stops until the manifest is applied".to_owned()
     });
-    requests.into_iter().chain(scaling).collect()
+    requests_warning.into_iter().chain(scaling_warning).collect()
 }
 
 /// Why the workload cannot be adopted. `until` is set if another tool applies the manifest.
@@ -162,7 +164,7 @@ pub(crate) fn check_workload(
     Some(PreflightError::Adoption(error))
 }
 
-/// Warnings about tools that may release the workload early, where that cannot be checked.
+/// Warnings that Flux or Helm may end the hold early, which preflight cannot check. `manager` is kapr's field manager.
 pub(crate) fn early_release_warnings(workload: &WorkloadView, manager: &str) -> Vec<String> {
     let reference = &workload.reference;
     let flux = (workload.managed_by == Some(ManagedBy::Flux) && manager.starts_with("kubectl")).then(|| {

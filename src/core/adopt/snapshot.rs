@@ -1,4 +1,6 @@
-//! The observed state of a workload during an adoption: its template, update strategy, ReplicaSets and pods.
+//! The observed state of a workload during an adoption, and the digests by which its templates are compared.
+//!
+//! A parameter named `adopted` selects the containers whose resources are adopted; only its keys are read.
 
 use std::collections::BTreeMap;
 
@@ -109,14 +111,14 @@ impl WorkloadSnapshot {
 
     /// The current strategy without the hold. Other changes made to it in the meantime are kept.
     pub(super) fn strategy_without_hold(&self, adoption: &Adoption) -> Value {
-        let (mut strategy, before) = (self.strategy().clone(), &adoption.strategy);
+        let (mut strategy, original) = (self.strategy().clone(), &adoption.strategy);
         if self.kind == WorkloadKind::DaemonSet {
-            strategy["type"] = before["type"].clone();
+            strategy["type"] = original["type"].clone();
             if strategy["rollingUpdate"].is_null() {
-                strategy["rollingUpdate"] = before["rollingUpdate"].clone();
+                strategy["rollingUpdate"] = original["rollingUpdate"].clone();
             }
         } else {
-            strategy["rollingUpdate"]["partition"] = before["rollingUpdate"]["partition"].clone();
+            strategy["rollingUpdate"]["partition"] = original["rollingUpdate"]["partition"].clone();
         }
         without_empty_fields(strategy)
     }
@@ -126,20 +128,22 @@ impl WorkloadSnapshot {
     pub(crate) fn hold_field_in_manifest(&self) -> Option<&'static str> {
         let field = self.kind.hold_field()?;
         let meta = &self.workload["metadata"];
-        let applied = meta["annotations"][LAST_APPLIED].as_str();
-        let applied = applied.and_then(|text| serde_json::from_str::<Value>(text).ok());
-        let is_applied = applied.is_some_and(|manifest| has_field(&manifest, field, ""));
-        let owners = meta["managedFields"].as_array().into_iter().flatten();
-        let mut owners = owners.filter(|owner| owner["operation"] == "Apply");
-        (is_applied || owners.any(|owner| has_field(&owner["fieldsV1"], field, "f:"))).then_some(field)
+        let last_applied = meta["annotations"][LAST_APPLIED].as_str();
+        let last_applied = last_applied.and_then(|text| serde_json::from_str::<Value>(text).ok());
+        let is_set_client_side = last_applied.is_some_and(|manifest| has_field(&manifest, field, ""));
+        let managers = meta["managedFields"].as_array().into_iter().flatten();
+        let mut appliers = managers.filter(|manager| manager["operation"] == "Apply");
+        let is_set_server_side = appliers.any(|manager| has_field(&manager["fieldsV1"], field, "f:"));
+        (is_set_client_side || is_set_server_side).then_some(field)
     }
 
+    /// The resources in the pod template; `None` if it cannot be read.
     pub fn template(&self) -> Option<TemplateResources> {
         TemplateResources::of(&self.workload)
     }
 
-    pub(super) fn template_digest(&self, changed: &ResourceBlocks) -> String {
-        template_digest(&self.workload["spec"]["template"], changed)
+    pub(super) fn template_digest(&self, adopted: &ResourceBlocks) -> String {
+        template_digest(&self.workload["spec"]["template"], adopted)
     }
 
     /// ReplicaSets with desired or existing pods.
@@ -181,39 +185,39 @@ impl ReplicaSet {
         &self,
         template: &TemplateResources,
         expected_digest: &str,
-        changed: &ResourceBlocks,
+        adopted: &ResourceBlocks,
     ) -> bool {
-        self.differs_only_in_resources(expected_digest, changed) && self.has_resources_of(template, changed)
+        self.differs_only_in_resources(expected_digest, adopted) && self.has_resources_of(template, adopted)
     }
 
-    pub(super) fn differs_only_in_resources(&self, expected_digest: &str, changed: &ResourceBlocks) -> bool {
-        template_digest(&self.0["spec"]["template"], changed) == expected_digest
+    pub(super) fn differs_only_in_resources(&self, expected_digest: &str, adopted: &ResourceBlocks) -> bool {
+        template_digest(&self.0["spec"]["template"], adopted) == expected_digest
     }
 
-    pub(super) fn has_resources_of(&self, template: &TemplateResources, changed: &ResourceBlocks) -> bool {
+    pub(super) fn has_resources_of(&self, template: &TemplateResources, adopted: &ResourceBlocks) -> bool {
         let current = TemplateResources::of(&self.0);
-        changed.keys().all(|name| {
+        adopted.keys().all(|name| {
             let blocks = current.as_ref().and_then(|current| current.get(name)).zip(template.get(name));
             blocks.is_some_and(|(current, block)| current.is_same(block))
         })
     }
 }
 
-/// Whether `object` has the dotted path `field`, with `prefix` before each key.
+/// Whether `object` has the dotted path `field`, with `prefix` before each key (`f:` in `managedFields`).
 fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
     let value = field.split('.').try_fold(object, |object, key| object.get(format!("{prefix}{key}")));
     value.is_some_and(|value| !value.is_null())
 }
 
 /// A template without the resources of these containers, and without the label that the Deployment controller adds.
-pub(super) fn without_resources(template: &Value, changed: &ResourceBlocks) -> Value {
+pub(super) fn without_resources(template: &Value, adopted: &ResourceBlocks) -> Value {
     let mut rest = template.clone();
     if let Some(labels) = rest.pointer_mut("/metadata/labels").and_then(Value::as_object_mut) {
         labels.remove(POD_TEMPLATE_HASH);
     }
     for list in ["/spec/containers", "/spec/initContainers"] {
         for container in rest.pointer_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            if container["name"].as_str().is_some_and(|name| changed.contains_key(name)) {
+            if container["name"].as_str().is_some_and(|name| adopted.contains_key(name)) {
                 container["resources"] = json!({});
             }
         }
@@ -222,13 +226,13 @@ pub(super) fn without_resources(template: &Value, changed: &ResourceBlocks) -> V
 }
 
 /// A digest of [`without_resources`] that ignores empty fields.
-pub(super) fn template_digest(template: &Value, changed: &ResourceBlocks) -> String {
-    digest(without_empty_fields(without_resources(template, changed)))
+pub(super) fn template_digest(template: &Value, adopted: &ResourceBlocks) -> String {
+    digest(without_empty_fields(without_resources(template, adopted)))
 }
 
 /// A digest of [`without_resources`] that changes whenever the workload's controller would see a change.
-pub(super) fn exact_template_digest(kind: WorkloadKind, template: &Value, changed: &ResourceBlocks) -> String {
-    let mut rest = without_resources(template, changed);
+pub(super) fn exact_template_digest(kind: WorkloadKind, template: &Value, adopted: &ResourceBlocks) -> String {
+    let mut rest = without_resources(template, adopted);
     // Some API server versions write `creationTimestamp: null`.
     if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("creationTimestamp");

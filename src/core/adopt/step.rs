@@ -37,9 +37,9 @@ pub(crate) enum AdoptionStep {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AdoptionWait {
-    /// The workload's controller.
+    /// Waiting for the workload's controller to catch up.
     Controller,
-    /// The manifest that another tool applies.
+    /// Waiting for another tool to apply the manifest.
     Manifest,
 }
 
@@ -57,6 +57,7 @@ pub enum AdoptionWrite {
     DeleteReplicaSet {
         name: String,
         uid: String,
+        /// The `resourceVersion` precondition.
         version: String,
     },
     Pod {
@@ -82,6 +83,7 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
         // An undo leaves the template as it is, because the tool that applied it would apply it again.
         (Some(_), _) if adoption.is_undo => settle(adoption, snapshot, &template),
         (Some(_), true) => AdoptionStep::Wait(AdoptionWait::Manifest),
+        // A hold would overwrite a strategy that changed after the adoption was planned.
         (Some(_), false) if *snapshot.strategy() != adoption.strategy => {
             AdoptionStep::NormalRollout("its update strategy was changed".to_owned())
         }
@@ -109,10 +111,11 @@ pub(crate) fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -
 }
 
 /// The next write that releases the workload with its current template; `None` once it is released.
-fn release(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+fn next_release_write(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
     argo::retire_hash(snapshot).or_else(|| end_hold(adoption, snapshot))
 }
 
+/// The patch that unpauses the workload or restores its update strategy; `None` if this adoption does not hold it.
 pub(crate) fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
     snapshot.is_held_for(adoption).then(|| {
         let operation = if snapshot.kind.has_replica_sets() {
@@ -124,14 +127,16 @@ pub(crate) fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Opti
     })
 }
 
+/// Gives up on keeping the pods: releases the workload, then reports a normal rollout.
 pub(super) fn release_for_rollout(adoption: &Adoption, snapshot: &WorkloadSnapshot, reason: String) -> AdoptionStep {
-    release(adoption, snapshot).map_or(AdoptionStep::NormalRollout(reason), |write| AdoptionStep::Write(vec![write]))
+    let write = next_release_write(adoption, snapshot);
+    write.map_or(AdoptionStep::NormalRollout(reason), |write| AdoptionStep::Write(vec![write]))
 }
 
 pub(super) fn finish(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
-    match release(adoption, snapshot) {
+    match next_release_write(adoption, snapshot) {
         Some(write) => AdoptionStep::Write(vec![write]),
-        // `kubectl rollout status` would still wait.
+        // Not done until the controller has observed the release, as in `kubectl rollout status`.
         None if !snapshot.is_observed() => AdoptionStep::Wait(AdoptionWait::Controller),
         None => AdoptionStep::Done,
     }
@@ -150,16 +155,16 @@ fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateR
 
 /// The Deployment controller finds its ReplicaSet by comparing templates.
 fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, template: &TemplateResources) -> AdoptionStep {
-    let changed = &adoption.desired;
+    let adopted = &adoption.desired;
     let digest = &adoption.template_digest;
     let Some(current) = snapshot.current_replica_set() else { return finish(adoption, snapshot) };
     if snapshot.active_replica_sets().count() > 1 && !snapshot.is_held() {
         return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
     }
-    if snapshot.active_replica_sets().count() > 1 || !current.differs_only_in_resources(digest, changed) {
+    if snapshot.active_replica_sets().count() > 1 || !current.differs_only_in_resources(digest, adopted) {
         return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());
     }
-    let has_template = current.has_template(template, digest, changed);
+    let has_template = current.has_template(template, digest, adopted);
     if !snapshot.is_held() {
         return if has_template {
             finish(adoption, snapshot)
@@ -167,10 +172,10 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
             AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned())
         };
     }
-    let is_duplicate = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, digest, changed);
+    let is_duplicate = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, digest, adopted);
     let mut writes = snapshot.replica_sets.iter().filter(is_duplicate).map(delete_replica_set).collect::<Vec<_>>();
     if !has_template {
-        let Some(write) = copy_resources(current, template, changed, None) else { return finish(adoption, snapshot) };
+        let Some(write) = copy_resources(current, template, adopted, None) else { return finish(adoption, snapshot) };
         writes.push(write);
     }
     if !writes.is_empty() {
@@ -183,10 +188,10 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
 pub(super) fn copy_resources(
     set: &ReplicaSet,
     template: &TemplateResources,
-    changed: &ResourceBlocks,
+    adopted: &ResourceBlocks,
     extra_operation: Option<Value>,
 ) -> Option<AdoptionWrite> {
-    let resources = changed.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
+    let resources = adopted.keys().filter_map(|name| Some((name.clone(), template.get(name)?.clone()))).collect();
     patch_replica_set(set, &resources, extra_operation)
 }
 
@@ -208,21 +213,21 @@ pub(super) fn delete_replica_set(set: &ReplicaSet) -> AdoptionWrite {
 
 /// The StatefulSet and DaemonSet controllers decide from a pod's revision label whether it is up to date.
 fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
-    let Some(newest) = snapshot.update_revision.as_ref().filter(|_| snapshot.is_observed()) else {
+    let Some(revision) = snapshot.update_revision.as_ref().filter(|_| snapshot.is_observed()) else {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     };
     if snapshot.outdated_pods().next().is_some() {
         if !snapshot.is_held() {
             return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
         }
-        return AdoptionStep::Write(snapshot.outdated_pods().map(|pod| relabel(pod, newest)).collect());
+        return AdoptionStep::Write(snapshot.outdated_pods().map(|pod| relabel(pod, revision)).collect());
     }
     // Until `currentRevision` advances, a recreated pod gets the old revision and is replaced later.
     let status = &snapshot.workload["status"];
     let uses_current_revision = snapshot.kind == WorkloadKind::StatefulSet && snapshot.strategy()["type"] != "OnDelete";
-    let is_behind =
+    let awaits_current_revision =
         uses_current_revision && status["currentRevision"] != status["updateRevision"] && snapshot.has_all_pods_ready();
-    if snapshot.is_held() && (is_behind || !snapshot.are_pods_updated()) {
+    if snapshot.is_held() && (awaits_current_revision || !snapshot.are_pods_updated()) {
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
     finish(adoption, snapshot)

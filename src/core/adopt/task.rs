@@ -10,6 +10,7 @@ use crate::core::model::workload::WorkloadRef;
 #[derive(Clone, PartialEq, Debug)]
 pub struct AdoptionRequest {
     pub workload: WorkloadRef,
+    /// The workload's UID.
     pub uid: String,
     pub task: AdoptionTask,
     /// The validated values.
@@ -18,7 +19,7 @@ pub struct AdoptionRequest {
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionTask {
-    /// Plan the adoption. `until` is the deadline for a manifest that another tool applies.
+    /// Plan the adoption. `until` is the deadline for another tool to apply the manifest.
     Plan { until: Option<Timestamp> },
     /// Plan to undo a finished adoption.
     PlanUndo(Adoption),
@@ -44,6 +45,6 @@ pub enum AdoptionOutcome {
     Refused(String),
     /// Cannot continue; the workload may still be held.
     Stuck(String),
-    /// The manifest was not applied before the deadline or a cancellation.
+    /// The deadline passed, or the adoption was canceled, before the manifest was applied.
     ManifestNotApplied,
 }

@@ -25,9 +25,9 @@ pub(crate) fn make(_policy: &AnalysisPolicy, _spec: &EvaluatorSpec) -> Vec<Box<d
 pub(crate) struct Candidate {
     pub spec: EvaluatorSpec,
     /// What it checks, for messages.
-    pub checks: &'static str,
+    pub subject: &'static str,
     /// The lowered value whose effect it measures.
-    pub covers: Option<ResourceKey>,
+    pub lowered_key: Option<ResourceKey>,
 }
 
 /// What preflight found for a candidate.
@@ -52,23 +52,23 @@ pub(crate) struct Selection {
 
 /// The candidates for a run that lowers these values, except evaluators that the policy names itself.
 pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey>) -> Vec<Candidate> {
-    let candidate = |name: &str, threshold, checks, covers| Candidate {
+    let candidate = |name: &str, threshold, subject, lowered_key| Candidate {
         spec: EvaluatorSpec { name: name.to_owned(), threshold },
-        checks,
-        covers,
+        subject,
+        lowered_key,
     };
     let if_lowered =
-        |key, name, threshold, checks| lowered.contains(&key).then(|| candidate(name, threshold, checks, Some(key)));
+        |key, name, threshold, subject| lowered.contains(&key).then(|| candidate(name, threshold, subject, Some(key)));
     let has_control = policy.control == ControlMode::Auto;
     let throttling_threshold =
         (has_control && policy.threshold == AnalysisPolicy::default().threshold).then_some(THROTTLING_THRESHOLD);
-    // If the run does not lower the memory limit, it does not cause high usage. Only OOM kills can then fail the run.
+    // A run that does not lower the memory limit does not cause high usage. With a threshold of 1, only OOM kills fail.
     let kills_only = candidate(memory_headroom::NAME, Some(Decimal::ONE), "OOM-killed child processes", None);
     let candidates = [
         if_lowered(ResourceKey::LimitsCpu, cpu_throttling::NAME, throttling_threshold, "CPU throttling"),
         if_lowered(ResourceKey::RequestsCpu, cpu_pressure::NAME, None, "CPU contention"),
         if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, None, "memory headroom").or(Some(kills_only)),
-        // Latency has no meaningful default threshold.
+        // Latency needs a control group, because it has no meaningful default threshold.
         has_control.then(|| candidate(requests::LATENCY, None, "latency", None)),
         Some(candidate(requests::ERRORS, None, "errors", None)),
     ];
@@ -79,21 +79,22 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
 pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Result<Selection, String> {
     let mut evaluators = policy.evaluators.iter().filter(|spec| spec.name != NAME).cloned().collect::<Vec<_>>();
     let mut names = evaluators.iter().map(ToString::to_string).collect::<Vec<_>>();
+    // `unchecked` has pairs of subjects and the reason that they share.
     let (mut unchecked, mut has_unchecked_limit) = (Vec::<(String, String)>::new(), false);
-    for (Candidate { spec, checks, covers }, availability) in results {
+    for (Candidate { spec, subject, lowered_key }, availability) in results {
         match availability {
-            // An evaluator for a limit that the run adds applies once the pods are resized.
-            Availability::NotApplicable if covers.is_none() => {}
+            // Skipped, unless it measures a lowered value: a limit that the run adds applies once the pods are resized.
+            Availability::NotApplicable if lowered_key.is_none() => {}
             Availability::Available | Availability::NotApplicable => {
                 let is_kills_only = spec.threshold == Some(Decimal::ONE);
                 names.push(if is_kills_only { format!("{} (OOM kills only)", spec.name) } else { spec.to_string() });
                 evaluators.push(spec);
             }
             Availability::Unavailable(reason) => {
-                has_unchecked_limit |= covers.is_some_and(ResourceKey::is_limit);
+                has_unchecked_limit |= lowered_key.is_some_and(ResourceKey::is_limit);
                 match unchecked.iter_mut().find(|(_, other)| *other == reason) {
-                    Some((subjects, _)) => subjects.extend([" or ", checks]),
-                    None => unchecked.push((checks.to_owned(), reason)),
+                    Some((subjects, _)) => subjects.extend([" or ", subject]),
+                    None => unchecked.push((subject.to_owned(), reason)),
                 }
             }
         }
@@ -108,12 +109,12 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
     }
     let source = policy.http_metrics.as_ref().and_then(HttpSource::from_stored);
     let source = source.filter(|_| selected(requests::LATENCY) || selected(requests::ERRORS));
-    let origin =
+    let source_note =
         source.map(|source| format!("; request metrics: {} ({})", source.preset.histogram, source.preset.name));
     if !selected(restarts::NAME) {
         names.push(restarts::NAME.to_owned());
         evaluators.push(EvaluatorSpec { name: restarts::NAME.to_owned(), threshold: None });
     }
-    let summary = format!("Analyzing {}{}", names.join(", "), origin.unwrap_or_default());
+    let summary = format!("Analyzing {}{}", names.join(", "), source_note.unwrap_or_default());
     Ok(Selection { evaluators, summary, warnings })
 }

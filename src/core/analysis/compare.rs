@@ -1,4 +1,4 @@
-//! Per-pod cutoffs: the highest of the threshold, the control group mean and the pod's own baseline.
+//! Judges each canary pod against its cutoff: the highest of the threshold, the control group mean and its baseline.
 //!
 //! The threshold alone fails workloads that were already throttled. A pod must therefore also exceed the control group
 //! by the margin, and its own baseline by the margin after correcting for the control group's drift.
@@ -16,8 +16,8 @@ use crate::core::model::pod::PodUid;
 /// exceeding it is only inconclusive.
 const MARGIN_WITHOUT_CONTROL: Decimal = Decimal::percent(30);
 
-/// Above this ratio, throttling is saturated and uninformative: halving the limit of a busy loop moved the ratio by
-/// less than the noise, while CPU usage halved exactly.
+/// Above this ratio, throttling is saturated and CPU usage is judged instead: halving the limit of a busy loop moved
+/// the ratio by less than the noise, while CPU usage halved exactly.
 const SATURATION_RATIO: Decimal = Decimal::percent(60);
 
 /// The samples of one measurement, and baseline samples of the same pods from before the run's first write.
@@ -109,7 +109,7 @@ impl<'a> Comparison<'a> {
             (Some(now), _) if self.is_saturated(baseline_value) => {
                 return self.judge_by_usage(sample, now, baseline, cutoff);
             }
-            // The excess is within the sampling error.
+            // The lower confidence bound is not above the cutoff, so the excess may be a sampling error.
             (Some(now), _) if now.value > cutoff && sample.at_least.is_some_and(|bound| bound <= cutoff) => {
                 Fails::Perhaps
             }
@@ -138,19 +138,20 @@ impl<'a> Comparison<'a> {
             (None, Some(min)) => value.max(min).min(margin),
             (None, None) => margin,
         };
-        let above = |value: Decimal| value.plus(margin_over(value));
-        let above_control = self.control.mean.map(above);
-        let above_baseline = match (baseline, self.control.mean, self.control.drift) {
-            (Some(baseline), Some(_), Some(drift)) => Some(above(baseline.plus(drift))),
-            // With a scaled margin, the threshold may be below the workload's usual value. So the mean of all baselines
-            // is the minimum, which also covers a pod without a baseline. With no control group, the margin is doubled.
-            (_, None, _) if relative_margin.or(min_margin).is_some() => {
-                baseline.max(self.mean_baseline).map(|baseline| above(baseline).plus(margin_over(baseline)))
+        let plus_margin = |value: Decimal| value.plus(margin_over(value));
+        let has_scaled_margin = relative_margin.or(min_margin).is_some();
+        let control_cutoff = self.control.mean.map(plus_margin);
+        let baseline_cutoff = match (baseline, self.control.mean, self.control.drift) {
+            (Some(baseline), Some(_), Some(drift)) => Some(plus_margin(baseline.plus(drift))),
+            // With a scaled margin, the threshold may be below the workload's usual value, so a low or missing baseline
+            // is raised to the mean of all baselines. The margin is added twice because there is no control group.
+            (_, None, _) if has_scaled_margin => {
+                baseline.max(self.mean_baseline).map(|baseline| plus_margin(baseline).plus(margin_over(baseline)))
             }
             (Some(baseline), None, _) => Some(baseline.plus(MARGIN_WITHOUT_CONTROL.max(margin))),
             (None, _, _) | (Some(_), Some(_), None) => None,
         };
-        [above_control, above_baseline].into_iter().flatten().fold(threshold, Decimal::max)
+        [control_cutoff, baseline_cutoff].into_iter().flatten().fold(threshold, Decimal::max)
     }
 
     /// The result for a pod above its cutoff. Relative rules need a control group for a definite failure.
@@ -172,10 +173,10 @@ impl<'a> Comparison<'a> {
         baseline: Option<&'a SampleValue>,
         cutoff: Decimal,
     ) -> JudgedPod<'a> {
-        let before = baseline.and_then(|baseline| baseline.usage);
-        let (fails, capped) = match (now.usage, now.limit, before) {
-            (Some(usage), Some(limit), Some(before)) => {
-                let capped = is_capped(usage, limit, before);
+        let baseline_usage = baseline.and_then(|baseline| baseline.usage);
+        let (fails, capped) = match (now.usage, now.limit, baseline_usage) {
+            (Some(usage), Some(limit), Some(baseline_usage)) => {
+                let capped = is_capped(usage, limit, baseline_usage);
                 (if capped { self.result_when_capped() } else { Fails::No }, capped)
             }
             _ if now.value > self.rules.threshold => (Fails::Perhaps, false),
@@ -187,7 +188,7 @@ impl<'a> Comparison<'a> {
     /// A capped pod fails only if the control group's usage stayed within 10 % of its baseline.
     pub(crate) fn result_when_capped(&self) -> Fails {
         match self.control.usage {
-            Some((now, before)) if now * 10 >= before * 9 && now * 10 <= before * 11 => Fails::Yes,
+            Some((now, baseline)) if now * 10 >= baseline * 9 && now * 10 <= baseline * 11 => Fails::Yes,
             Some(_) | None => Fails::Perhaps,
         }
     }
@@ -200,7 +201,7 @@ impl<'a> Comparison<'a> {
     /// Whether both groups use less than 70 % of their baseline CPU, through contention or lower load. The absence of
     /// throttling then does not show that the new limit is sufficient.
     pub(crate) fn usage_fell_in_both_groups(&self) -> bool {
-        let fell = |usage: Option<(u64, u64)>| usage.is_some_and(|(now, before)| now * 10 < before * 7);
+        let fell = |usage: Option<(u64, u64)>| usage.is_some_and(|(now, baseline)| now * 10 < baseline * 7);
         self.rules.saturates && fell(self.canary_usage()) && fell(self.control.usage)
     }
 
@@ -216,8 +217,8 @@ impl<'a> Comparison<'a> {
 }
 
 /// Whether usage is at least 90 % of the limit and at most 80 % of the baseline.
-pub(crate) fn is_capped(usage: u64, limit: u64, before: u64) -> bool {
-    usage * 10 >= limit * 9 && usage * 10 <= before * 8
+pub(crate) fn is_capped(usage: u64, limit: u64, baseline: u64) -> bool {
+    usage * 10 >= limit * 9 && usage * 10 <= baseline * 8
 }
 
 fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a SampleValue, &'a SampleValue)>) -> Option<(u64, u64)> {
@@ -239,7 +240,7 @@ impl ControlStats {
         let paired = control()
             .filter_map(|sample| Some((sample.state.measured()?, *baselines.get(&sample.uid)?)))
             .collect::<Vec<_>>();
-        // Idle pods are a valid control group only if all pods were idle before: a leader may always be busier.
+        // Idle pods are a valid control group only if all pods were idle before, since a leader may always be busier.
         let was_idle = samples.baseline.iter().all(|sample| sample.state.class() == SampleClass::Idle);
         let idle_mean = (known > 0 && was_idle && !samples.baseline.is_empty()).then_some(Decimal::ZERO);
         Self {

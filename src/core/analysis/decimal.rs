@@ -8,6 +8,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 const SCALE: i64 = 1_000_000;
 
+/// The most digits on either side of the point, so that all digits together fit an `i128`.
+const MAX_DIGITS: usize = 18;
+
 /// A number in millionths. The range of 9.2e12 covers memory sizes in bytes and every ratio.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Decimal(i64);
@@ -110,18 +113,15 @@ impl FromStr for Decimal {
         let (number, scale) = text.strip_suffix('%').map_or((text, SCALE), |number| (number, SCALE / 100));
         let (negative, digits) = number.strip_prefix('-').map_or((false, number), |rest| (true, rest));
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-        let is_digits = |s: &str| s.bytes().all(|b| b.is_ascii_digit());
-        if whole.is_empty() && fraction.is_empty()
-            || !is_digits(whole)
-            || !is_digits(fraction)
-            || fraction.len() > 18
-            || whole.len() > 18
-        {
+        let is_valid = |part: &str| part.len() <= MAX_DIGITS && part.bytes().all(|byte| byte.is_ascii_digit());
+        let is_empty = whole.is_empty() && fraction.is_empty();
+        if is_empty || !is_valid(whole) || !is_valid(fraction) {
             return Err(invalid());
         }
         let mantissa = format!("{whole}{fraction}").parse::<i128>().map_err(|_| invalid())?;
         let divisor = 10i128.pow(u32::try_from(fraction.len()).map_err(|_| invalid())?);
         let scaled = mantissa.checked_mul(i128::from(scale)).ok_or_else(invalid)?;
+        // A value finer than a millionth is rejected, not rounded.
         if scaled % divisor != 0 {
             return Err(invalid());
         }

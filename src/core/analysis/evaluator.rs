@@ -56,7 +56,7 @@ pub struct EvaluatorRules {
     /// Lower and upper bounds of the metric, if any.
     pub lower_bound: Option<Decimal>,
     pub upper_bound: Option<Decimal>,
-    /// The metric is uninformative above 0.6, so CPU usage is judged instead.
+    /// Set if high values of the metric are uninformative, so that CPU usage is judged instead (see `compare`).
     pub saturates: bool,
     /// A pass requires at least one pod under load.
     pub requires_load: bool,
@@ -101,7 +101,7 @@ pub trait Evaluator: Send + Sync {
     /// The name used in output and in the record.
     fn name(&self) -> String;
 
-    /// The queries, whose results are merged; empty if pod status is enough. Their length does not depend on the number
+    /// The queries, whose results are merged; empty if pod status is enough. Their text must not grow with the number
     /// of pods.
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String>;
 
@@ -120,8 +120,8 @@ pub trait Evaluator: Send + Sync {
         &labels.pod
     }
 
-    /// Checks the preflight result beyond the presence of [`Self::metrics`]. `Err` is why no measurement can be judged;
-    /// `Ok(Some(_))` is why measurements would be inconclusive at the current load.
+    /// Further preflight checks of the series, once [`Self::metrics`] exist. `Err` is the reason why no measurement can
+    /// be judged; `Ok(Some(_))` is the reason why measurements would be inconclusive at the current load.
     fn check_series(
         &self,
         _expected: &ExpectedPods,
@@ -151,7 +151,7 @@ pub fn evaluators(policy: &AnalysisPolicy) -> Vec<Box<dyn Evaluator>> {
     policy.evaluators.iter().flat_map(make).collect()
 }
 
-/// One sample for each expected pod, canary pods first.
+/// One sample for each expected pod, canary pods first. Control pods that are gone are skipped.
 pub fn read_samples(
     evaluator: &dyn Evaluator,
     expected: &ExpectedPods,

@@ -1,8 +1,8 @@
 //! The settle gate. A measurement is valid once every canary pod has been at target, running and ready, without a
 //! restart, for the whole window plus the collection lag.
 //!
-//! Without the lag, the window includes data from before the resize: in nine of nine experiments, it showed throttling
-//! that had already ended.
+//! Without waiting for the lag, the window includes data from before the resize: in nine of nine experiments, it showed
+//! throttling that had already ended.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::policy::AnalysisPolicy;
 use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::time::after;
 
-/// Timing of the metrics server, measured in preflight.
+/// Timing of the Prometheus server, measured in preflight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerTiming {
@@ -49,13 +49,13 @@ pub(crate) fn settle_time(policy: &AnalysisPolicy, server: &ServerTiming) -> Dur
     [policy.collection_lag, server.interval, server.skew].into_iter().fold(policy.lookback, Duration::saturating_add)
 }
 
-/// When the pod settled. `at_target` is the time since which it has been continuously at target.
+/// When the pod settled: the latest of when it reached its target, last started a targeted container and became ready.
 pub(crate) fn settled_since(
     view: &PodView,
     targeted: &BTreeSet<Box<str>>,
-    at_target: Option<Timestamp>,
+    at_target_since: Option<Timestamp>,
 ) -> Result<Timestamp, Unsettled> {
-    let mut since = at_target.ok_or(Unsettled::NotAtTarget)?;
+    let mut since = at_target_since.ok_or(Unsettled::NotAtTarget)?;
     for (name, container) in &view.containers {
         if !targeted.contains(&**name) || container.role == ContainerRole::Init {
             continue;
@@ -112,11 +112,11 @@ mod tests {
         BTreeSet::from(["app".into()])
     }
 
-    fn pod(started: i64, ready: i64) -> PodView {
+    fn pod(started_at: i64, ready_at: i64) -> PodView {
         let mut pod = testing::pod(&[("app", "limits.cpu=100m"), ("sidecar", "limits.cpu=100m")]);
-        pod.ready_since = Some(at(ready));
+        pod.ready_since = Some(at(ready_at));
         pod.containers.get_mut("app").unwrap().state =
-            ContainerState::Running { since: Some(at(started)), ready: true };
+            ContainerState::Running { since: Some(at(started_at)), ready: true };
         pod
     }
 

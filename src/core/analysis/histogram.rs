@@ -19,7 +19,7 @@ pub(crate) struct Histogram {
 }
 
 impl Histogram {
-    /// Takes `(le, cumulative count)` in any order. `None` without the `+Inf` bucket and a finite one.
+    /// Takes `(le, cumulative count)` in any order. Requires the `+Inf` bucket and at least one finite bucket.
     pub(crate) fn new(mut cumulative: Vec<(f64, f64)>, sum: f64) -> Option<Self> {
         cumulative.sort_by(|left, right| left.0.total_cmp(&right.0));
         if cumulative.len() < 2 || cumulative.last()?.0.is_finite() {

@@ -16,7 +16,7 @@ use super::window::{SeriesIndex, Window};
 /// Fewer requests in a window are inconclusive. Default liveness and readiness probes alone make 60 in five minutes.
 pub(crate) const MIN_REQUESTS: u64 = 100;
 
-/// Standard deviations of the one-sided confidence bounds: 97.7 %.
+/// The z-score of the one-sided confidence bounds: 97.7 % confidence.
 pub(crate) const Z_SCORE: f64 = 2.0;
 
 /// The metrics of one instrumentation.
@@ -29,7 +29,7 @@ pub(crate) struct Preset {
     pub histogram: &'static str,
     /// Milliseconds per unit of the histogram.
     pub unit_ms: u16,
-    /// Selects the requests that the pod served, as opposed to those it sent.
+    /// A label matcher for the requests that the pod served, as opposed to those it sent.
     inbound: Option<&'static str>,
     /// Other common names of the namespace and pod labels.
     aliases: &'static [LabelAlias],
@@ -43,7 +43,8 @@ const OTLP: LabelAlias = ("k8s_namespace_name", "k8s_pod_name");
 /// Scrape configurations derived from Prometheus's Kubernetes example.
 const KUBERNETES_SD: LabelAlias = ("kubernetes_namespace", "kubernetes_pod_name");
 
-/// In order of preference. A mesh proxy also measures the time that a request waits for a throttled process.
+/// In order of preference. Meshes come first, because a proxy also measures how long a request waits for a throttled
+/// process.
 const PRESETS: &[Preset] = &[
     Preset {
         name: "Istio",
@@ -91,10 +92,11 @@ pub struct HttpMetrics {
     pub pod_label: Option<String>,
 }
 
-/// A preset with its label names.
+/// A preset, and the names of its namespace and pod labels.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct HttpSource {
     pub preset: &'static Preset,
+    /// `None` if the labels have the same names as on the kubelet's metrics.
     alias: Option<LabelAlias>,
 }
 
@@ -126,14 +128,14 @@ impl HttpSource {
         self.alias.unwrap_or((&names.namespace, &names.pod))
     }
 
-    fn series(self, metric: &str, selector: &SeriesSelector<'_>) -> String {
+    fn series_selector(self, metric: &str, selector: &SeriesSelector<'_>) -> String {
         let (namespace, pod) = self.label_names(selector);
         format!("{metric}{{{}}}", selector.pod_matchers(namespace, pod, self.preset.inbound))
     }
 
     /// An instant query that has a result if the pods have these metrics.
     pub(crate) fn probe_query(self, selector: &SeriesSelector<'_>) -> String {
-        self.series(self.preset.counter, selector)
+        self.series_selector(self.preset.counter, selector)
     }
 
     pub(crate) fn counter_query(self, selector: &SeriesSelector<'_>) -> String {
@@ -144,7 +146,7 @@ impl HttpSource {
     pub(crate) fn histogram_queries(self, selector: &SeriesSelector<'_>) -> [String; 2] {
         let (_, pod) = self.label_names(selector);
         [("bucket", ",le"), ("sum", "")].map(|(suffix, grouping)| {
-            let series = self.series(&format!("{}_{suffix}", self.preset.histogram), selector);
+            let series = self.series_selector(&format!("{}_{suffix}", self.preset.histogram), selector);
             format!("sum by ({pod}{grouping}) (increase({series}[{}]))", selector.window())
         })
     }
@@ -195,12 +197,13 @@ pub(crate) struct Requests {
     pub total: u64,
     /// `None` if the counter has no status label.
     pub failed: Option<u64>,
+    /// The number of points in the longest counter series.
     pub samples: u32,
 }
 
 /// Whether this label is one of the presets' other names for the pod label.
 pub(crate) fn is_pod_alias(name: &str) -> bool {
-    name == OTLP.1 || name == KUBERNETES_SD.1
+    [OTLP, KUBERNETES_SD].iter().any(|(_, pod_label)| *pod_label == name)
 }
 
 /// Whether a label marks its responses as server errors; `None` if it is not a status label.

@@ -159,18 +159,19 @@ impl Measurement {
         let baseline = results.baseline.map_or_else(Vec::new, |(at, result)| {
             read_samples(evaluator, expected, result, &Window { end: at, ..window })
         });
-        let [signed_current, signed_baseline] = [&current, &baseline]
+        let [compared_current, compared_baseline] = [&current, &baseline]
             .map(|samples| samples.iter().map(|sample| negate_sample_if_below(sample, &rules)).collect::<Vec<_>>());
         let comparison_rules = EvaluatorRules { threshold: negate_if_below(rules.threshold, &rules), ..rules };
-        let samples = ComparisonSamples { current: &signed_current, baseline: &signed_baseline };
+        let samples = ComparisonSamples { current: &compared_current, baseline: &compared_baseline };
         let comparison = Comparison::new(&comparison_rules, samples);
         let baseline_warnings = results.baseline.iter().flat_map(|(_, baseline)| &baseline.warnings);
         let mut remarks = results.current.warnings.clone();
         remarks.extend(baseline_warnings.filter(|warning| !results.current.warnings.contains(warning)).cloned());
         remarks.extend(results.vanished_metrics().map(|metric| format!("Prometheus no longer has {metric} series")));
-        let partial = !remarks.is_empty();
+        // Only the remarks so far mean that data may be missing; the evaluator's own are added after the verdict.
+        let is_partial = !remarks.is_empty();
         let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
-        let verdict = judge(rule, &comparison, samples, partial);
+        let verdict = judge(rule, &comparison, samples, is_partial);
         let pods = pod_measurements(&comparison, &current, &rules);
         let failing = pods.iter().filter(|pod| pod.fails == Fails::Yes).count();
         let group_stats = |group| GroupStats::of(current.iter().filter(move |sample| sample.group == group), &baseline);
@@ -213,9 +214,9 @@ impl Measurement {
 
     /// A copy for the record, truncated to the worst pods.
     pub fn for_record(&self) -> Self {
-        let mut compacted = self.clone();
-        compacted.pods.truncate(MAX_RECORDED_PODS);
-        compacted
+        let mut truncated = self.clone();
+        truncated.pods.truncate(MAX_RECORDED_PODS);
+        truncated
     }
 
     pub fn unit(&self) -> Unit {
@@ -272,15 +273,15 @@ fn pod_measurements(comparison: &Comparison<'_>, current: &[PodSample], rules: &
     pods
 }
 
-/// Merges per-metric queries into one equivalent query that users can run themselves.
+/// Merges queries that differ only in their metric into one that users can run themselves. Others are listed.
 fn merge_queries(queries: &[String]) -> String {
     let parts = queries.iter().filter_map(|query| query.split_once('{')).collect::<Vec<_>>();
+    let are_all_selectors = parts.len() == queries.len();
+    let differ_only_in_metric = are_all_selectors && parts.windows(2).all(|pair| pair[0].1 == pair[1].1);
     match parts.first() {
-        Some((_, rest))
-            if queries.len() > 1 && parts.len() == queries.len() && parts.iter().all(|(_, r)| r == rest) =>
-        {
+        Some((_, matchers)) if queries.len() > 1 && differ_only_in_metric => {
             let names = parts.iter().map(|(name, _)| *name).collect::<Vec<_>>().join("|");
-            format!("{{__name__=~\"{names}\",{rest}")
+            format!("{{__name__=~\"{names}\",{matchers}")
         }
         _ => queries.join("; "),
     }

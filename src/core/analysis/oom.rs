@@ -38,18 +38,18 @@ impl OomKills {
         kills.filter(|kills| kills.count > 0).max_by_key(|kills| kills.count)
     }
 
-    /// The kills that began with the resize. `background` is the highest count among the control pods.
+    /// The kills that began with the resize. `control_kills` is the highest count among the control pods.
     pub(crate) fn caused_by_resize(
         baseline: Option<&SampleValue>,
         current: &SampleValue,
-        background: u64,
+        control_kills: u64,
     ) -> Option<Self> {
         let kills = Self::since(baseline, current)?;
         let in_window = |value: &SampleValue| value.oom_counters.get(&kills.container).map_or(0, |c| c.in_window);
-        // Kills that also occur without the resize must more than double, with a margin for small counts.
-        let is_above = |count: u64, usual: u64| usual == 0 || count > usual.saturating_mul(2).saturating_add(2);
-        let is_new = is_above(in_window(current), baseline.map_or(0, in_window)) && is_above(kills.count, background);
-        is_new.then_some(kills)
+        // If kills also occur without the resize, the count must more than double, with a margin for small counts.
+        let exceeds = |count: u64, usual: u64| usual == 0 || count > usual.saturating_mul(2).saturating_add(2);
+        let exceeds_baseline = exceeds(in_window(current), baseline.map_or(0, in_window));
+        (exceeds_baseline && exceeds(kills.count, control_kills)).then_some(kills)
     }
 }
 

@@ -1,9 +1,10 @@
-//! The names that a workload's controller gives its pods. Deleted pods can only be found by name.
+//! Patterns for the names that a workload's controller gives its pods. Metrics of deleted pods can only be found by
+//! name.
 
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The alphabet of template hashes and `generateName` suffixes. It has no vowels, so it rarely matches a word.
-const RANDOM: &str = "[bcdfghjklmnpqrstvwxz2456789]";
+const RANDOM_CHAR: &str = "[bcdfghjklmnpqrstvwxz2456789]";
 
 /// The API server truncates a `generateName` prefix to this length, then appends five random characters.
 const MAX_PREFIX: usize = 58;
@@ -31,7 +32,7 @@ impl PodNames {
             WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet => (truncate(&prefix, MAX_PREFIX), String::new()),
             WorkloadKind::Job => job_pattern(&workload.name, &prefix),
         };
-        Self { stem: stem.to_owned(), suffix: format!("{middle}{RANDOM}{{5}}") }
+        Self { stem: stem.to_owned(), suffix: format!("{middle}{RANDOM_CHAR}{{5}}") }
     }
 
     pub(crate) fn regex(&self) -> String {
@@ -42,24 +43,25 @@ impl PodNames {
 /// The pattern for a template hash (5 to 10 characters) and its trailing dash, truncated to `length` characters.
 fn template_hash(length: usize) -> String {
     match length {
-        0..=5 => format!("{RANDOM}{{{length}}}"),
-        6..=10 => format!("(?:{RANDOM}{{5,{}}}-|{RANDOM}{{{length}}})", length - 1),
-        _ => format!("{RANDOM}{{5,10}}-"),
+        0..=5 => format!("{RANDOM_CHAR}{{{length}}}"),
+        6..=10 => format!("(?:{RANDOM_CHAR}{{5,{}}}-|{RANDOM_CHAR}{{{length}}})", length - 1),
+        _ => format!("{RANDOM_CHAR}{{5,10}}-"),
     }
 }
 
 /// The stem of a Job's pod names, and the pattern between the stem and the random suffix. The pods of an Indexed Job
 /// have their index in the name, and the controller truncates the Job's name so that the index fits.
 fn job_pattern<'a>(name: &'a str, prefix: &'a str) -> (&'a str, String) {
-    let name_length = |digits: usize| MAX_PREFIX - digits - "--".len();
-    let stem = truncate(name, name_length(MAX_INDEX_DIGITS));
+    let max_name_length = |digits: usize| MAX_PREFIX - digits - "--".len();
+    let stem = truncate(name, max_name_length(MAX_INDEX_DIGITS));
     if stem == name {
         return (prefix, "(?:[0-9]+-)?".to_owned());
     }
-    let rest = |text: &str, length: usize| escape_regex(&truncate(text, length)[stem.len()..]);
-    let indexed =
-        (1..=MAX_INDEX_DIGITS).map(|digits| format!("|{}-[0-9]{{{digits}}}-", rest(name, name_length(digits))));
-    (stem, format!("(?:{}{})", rest(prefix, MAX_PREFIX), indexed.collect::<Vec<_>>().concat()))
+    let after_stem = |text: &str, length: usize| escape_regex(&truncate(text, length)[stem.len()..]);
+    // The name is truncated differently for each length of the index, so each length is its own alternative.
+    let indexed = (1..=MAX_INDEX_DIGITS)
+        .map(|digits| format!("|{}-[0-9]{{{digits}}}-", after_stem(name, max_name_length(digits))));
+    (stem, format!("(?:{}{})", after_stem(prefix, MAX_PREFIX), indexed.collect::<Vec<_>>().concat()))
 }
 
 fn truncate(name: &str, length: usize) -> &str {
@@ -83,6 +85,7 @@ mod tests {
         regex::Regex::new(&format!("^(?:{})$", names.regex())).unwrap().is_match(pod)
     }
 
+    /// The name that the API server generates from a prefix, of which it keeps 58 characters.
     fn generated(prefix: &str) -> String {
         format!("{}x7k2p", truncate(prefix, 58))
     }
@@ -103,7 +106,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
         #[test]
         fn own_pods_match_at_any_name_length(name in "[a-z][a-z.-]{38,61}[a-z]|web", hash in "[4-9bcdf]{5,10}", index in "[1-9][0-9]{0,4}") {
-            let indexed = format!("{}-{index}-", truncate(&name, 56 - index.len()));
+            let indexed = format!("{}-{index}-", truncate(&name, 58 - "--".len() - index.len()));
             let pods = [
                 (WorkloadKind::Deployment, generated(&format!("{name}-{hash}-"))),
                 (WorkloadKind::DaemonSet, generated(&format!("{name}-"))),

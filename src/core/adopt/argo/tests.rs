@@ -38,7 +38,7 @@ fn planned_adoption(snapshot: &WorkloadSnapshot) -> Result<Adoption, String> {
     }
 }
 
-/// Applies the single next write to `snapshot`, and returns its target.
+/// Applies the single next write to `snapshot`, and returns a label for it.
 fn apply_next(adoption: &Adoption, snapshot: &mut WorkloadSnapshot) -> String {
     let AdoptionStep::Write(writes) = next_step(adoption, snapshot) else {
         panic!("{:?}", next_step(adoption, snapshot))
@@ -67,7 +67,7 @@ fn apply_next(adoption: &Adoption, snapshot: &mut WorkloadSnapshot) -> String {
 }
 
 /// The template and the stable ReplicaSet have the values; the controller's empty ReplicaSet still exists.
-fn edited() -> (Adoption, WorkloadSnapshot) {
+fn after_replica_set_edit() -> (Adoption, WorkloadSnapshot) {
     let mut snapshot = rollout();
     let adoption = planned_adoption(&snapshot).unwrap();
     assert_eq!(apply_next(&adoption, &mut snapshot), "rollout");
@@ -82,7 +82,7 @@ fn edited() -> (Adoption, WorkloadSnapshot) {
 
 #[test]
 fn the_old_hash_is_retired_before_the_rollout_resumes() {
-    let (adoption, mut snapshot) = edited();
+    let (adoption, mut snapshot) = after_replica_set_edit();
     assert_eq!(apply_next(&adoption, &mut snapshot), "delete two");
     assert_eq!(
         next_step(&adoption, &snapshot),
@@ -98,7 +98,7 @@ fn the_old_hash_is_retired_before_the_rollout_resumes() {
 
 #[test]
 fn undoing_an_unfinished_edit_keeps_the_hash() {
-    let (adoption, mut snapshot) = edited();
+    let (adoption, mut snapshot) = after_replica_set_edit();
     let reversed = adoption.reversed();
     assert_eq!(apply_next(&reversed, &mut snapshot), "rollout");
     snapshot.workload["status"]["currentPodHash"] = "one".into();
@@ -108,15 +108,15 @@ fn undoing_an_unfinished_edit_keeps_the_hash() {
 
 #[test]
 fn the_old_hash_is_also_retired_before_a_normal_update() {
-    let (adoption, mut snapshot) = edited();
+    let (adoption, mut snapshot) = after_replica_set_edit();
     snapshot.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
     assert_eq!([apply_next(&adoption, &mut snapshot), apply_next(&adoption, &mut snapshot)], ["status", "rollout"]);
     assert!(matches!(next_step(&adoption, &snapshot), AdoptionStep::NormalRollout(_)));
 }
 
 #[test]
-fn a_template_that_the_controller_rewrites_is_unchanged() {
-    let (adoption, mut snapshot) = edited();
+fn an_equivalent_rewrite_of_the_template_does_not_stop_the_adoption() {
+    let (adoption, mut snapshot) = after_replica_set_edit();
     let app = &mut snapshot.workload["spec"]["template"]["spec"]["containers"][0];
     (app["tty"], app["resources"]["limits"]["cpu"]) = (false.into(), "1".into());
     assert_eq!(apply_next(&adoption, &mut snapshot), "delete two");

@@ -12,9 +12,9 @@ fn template(cpu: &str) -> Value {
     json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": cpu}}}]}})
 }
 
-fn deployment(cpu: &str, set_cpu: &str) -> WorkloadSnapshot {
-    let set =
-        json!({"metadata": {"name": "web-1", "uid": "r"}, "spec": {"replicas": 1, "template": template(set_cpu)}});
+fn deployment(cpu: &str, replica_set_cpu: &str) -> WorkloadSnapshot {
+    let spec = json!({"replicas": 1, "template": template(replica_set_cpu)});
+    let set = json!({"metadata": {"name": "web-1", "uid": "r"}, "spec": spec});
     let workload = json!({
         "metadata": {"uid": "w", "generation": 1}, "spec": {"template": template(cpu)},
         "status": {"observedGeneration": 1, "replicas": 1, "updatedReplicas": 1},
@@ -78,7 +78,7 @@ fn pods_of_an_older_template_are_named(#[case] strategy: Value, #[case] reason: 
 #[case(WorkloadKind::Deployment, "strategy", json!({"type": "InPlace"}), Some("has strategy InPlace"))]
 #[case(WorkloadKind::Deployment, "strategy", json!({"type": "Recreate"}), None)]
 #[case::missing_pod(WorkloadKind::StatefulSet, "updateStrategy", json!({"rollingUpdate": {"partition": 1}}), Some("has a partition"))]
-fn only_known_strategies_are_allowed(
+fn unknown_strategies_and_stalled_partitions_are_refused(
     #[case] kind: WorkloadKind,
     #[case] field: &str,
     #[case] strategy: Value,
@@ -119,73 +119,77 @@ fn an_unfinished_adoption_is_undone_from_any_point() {
     let snapshot = deployment("20m", "20m");
     let undo = planned_adoption(&snapshot).unwrap().reversed();
     assert_eq!(next_step(&undo, &snapshot), AdoptionStep::Done, "nothing was written");
-    let held = |cpu, set_cpu| {
-        let mut held = deployment(cpu, set_cpu);
+    let held = |cpu, replica_set_cpu| {
+        let mut held = deployment(cpu, replica_set_cpu);
         held.workload["spec"]["paused"] = true.into();
         held
     };
-    let writes = |next: AdoptionStep| format!("{next:?}");
-    assert!(writes(next_step(&undo, &held("30m", "20m"))).contains("20m"), "must restore the old values");
-    assert!(writes(next_step(&undo, &held("20m", "20m"))).contains("remove"), "must release the hold");
-    let mut image = held("30m", "20m");
-    image.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
+    let debug = |next: AdoptionStep| format!("{next:?}");
+    assert!(debug(next_step(&undo, &held("30m", "20m"))).contains("20m"), "must restore the old values");
+    assert!(debug(next_step(&undo, &held("20m", "20m"))).contains("remove"), "must release the hold");
+    let mut new_image = held("30m", "20m");
+    new_image.workload["spec"]["template"]["spec"]["containers"][0]["image"] = "web:2".into();
     assert!(
-        writes(next_step(&undo, &image)).contains("remove"),
+        debug(next_step(&undo, &new_image)).contains("remove"),
         "must release the hold after a manifest changed more than the values"
     );
 
     // A template that another tool applied stays, and the ReplicaSet follows it.
     let with_manifest = Adoption { manifest_deadline: Some(Timestamp::MAX), ..undo };
-    let first = writes(next_step(&with_manifest, &held("30m", "20m")));
+    let first = debug(next_step(&with_manifest, &held("30m", "20m")));
     assert!(first.contains("ReplicaSet") && first.contains("30m"), "{first}");
-    assert!(writes(next_step(&with_manifest, &held("30m", "30m"))).contains("remove"), "must release the hold");
+    assert!(debug(next_step(&with_manifest, &held("30m", "30m"))).contains("remove"), "must release the hold");
     assert_eq!(next_step(&with_manifest, &deployment("30m", "30m")), AdoptionStep::Done);
+}
+
+fn with_strategy(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
+    let mut snapshot = WorkloadSnapshot { kind, update_revision: Some("new".into()), ..deployment("30m", "30m") };
+    snapshot.workload["spec"]["updateStrategy"] = strategy;
+    snapshot
 }
 
 /// Others may change the rest of the strategy during the hold.
 #[test]
 fn release_restores_only_the_hold_field() {
-    let with = |kind, strategy: Value| {
-        let mut snapshot = WorkloadSnapshot { kind, update_revision: Some("new".into()), ..deployment("30m", "30m") };
-        snapshot.workload["spec"]["updateStrategy"] = strategy;
-        snapshot
-    };
-    let daemon_set = planned_adoption(&with(
-        WorkloadKind::DaemonSet,
-        json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}}),
-    ));
-    let held = with(WorkloadKind::DaemonSet, json!({"type": "OnDelete", "rollingUpdate": {"maxUnavailable": "50%"}}));
-    let released = held.strategy_without_hold(&daemon_set.unwrap());
+    let original = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}});
+    let adoption = planned_adoption(&with_strategy(WorkloadKind::DaemonSet, original)).unwrap();
+    let held = json!({"type": "OnDelete", "rollingUpdate": {"maxUnavailable": "50%"}});
+    let released = with_strategy(WorkloadKind::DaemonSet, held).strategy_without_hold(&adoption);
     assert_eq!(released, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "50%"}}));
-    let stateful_set = planned_adoption(&with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"}))).unwrap();
-    let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": i32::MAX, "maxUnavailable": 2}});
-    let released = with(WorkloadKind::StatefulSet, strategy).strategy_without_hold(&stateful_set);
+
+    let original = json!({"type": "RollingUpdate"});
+    let adoption = planned_adoption(&with_strategy(WorkloadKind::StatefulSet, original)).unwrap();
+    let held = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": i32::MAX, "maxUnavailable": 2}});
+    let released = with_strategy(WorkloadKind::StatefulSet, held).strategy_without_hold(&adoption);
     assert_eq!(released, json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}));
-    // A partition that a user sets while the manifest is awaited is kept.
-    let waiting = Adoption { manifest_deadline: Some(Timestamp::MAX), ..stateful_set };
-    let mut changed =
-        with(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}));
-    changed.workload["spec"]["template"] = template("30m");
-    let waiting = Adoption {
-        desired: waiting.previous.clone().into_keys().map(|name| (name, ResourceBlock::default())).collect(),
-        ..waiting
-    };
-    assert!(matches!(next_step(&waiting, &changed), AdoptionStep::NormalRollout(_)));
+}
+
+#[test]
+fn a_partition_set_while_the_manifest_is_awaited_is_a_normal_rollout() {
+    let original = json!({"type": "RollingUpdate"});
+    let planned = planned_adoption(&with_strategy(WorkloadKind::StatefulSet, original)).unwrap();
+    // Resources that the template does not have, so that the manifest counts as not applied yet.
+    let desired = planned.previous.clone().into_keys().map(|name| (name, ResourceBlock::default())).collect();
+    let waiting = Adoption { desired, manifest_deadline: Some(Timestamp::MAX), ..planned };
+    let partitioned = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 1}});
+    let snapshot = with_strategy(WorkloadKind::StatefulSet, partitioned);
+    assert!(matches!(next_step(&waiting, &snapshot), AdoptionStep::NormalRollout(_)));
 }
 
 #[test]
 fn a_strategy_changed_by_the_user_is_kept() {
     let strategy =
         |unavailable: u32| json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": unavailable}});
-    let at = |cpu, unavailable| {
+    let daemon_set = |cpu, unavailable| {
         let mut snapshot = WorkloadSnapshot { kind: WorkloadKind::DaemonSet, ..deployment(cpu, cpu) };
         snapshot.update_revision = Some("new".into());
         snapshot.workload["spec"]["updateStrategy"] = strategy(unavailable);
         snapshot
     };
-    let adoption = planned_adoption(&at("20m", 1)).unwrap();
-    assert_eq!(next_step(&adoption, &at("30m", 2)), AdoptionStep::Done, "the old strategy must not be restored");
-    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &at("30m", 2)) else { panic!("no undo plan") };
+    let adoption = planned_adoption(&daemon_set("20m", 1)).unwrap();
+    let changed = daemon_set("30m", 2);
+    assert_eq!(next_step(&adoption, &changed), AdoptionStep::Done, "the old strategy must not be restored");
+    let Some(AdoptionPlan::Adoption(undo)) = plan_undo(&adoption, &changed) else { panic!("no undo plan") };
     assert_eq!(undo.strategy, strategy(2));
 }
 

@@ -99,7 +99,7 @@ fn a_deployment_is_paused_and_patched_before_its_replica_set() {
 }
 
 #[test]
-fn a_manifest_that_changes_more_is_a_normal_rollout() {
+fn a_manifest_with_another_image_or_other_values_is_a_normal_rollout() {
     let mut snapshot = deployment(OLD);
     let adoption = Adoption { manifest_deadline: Some(Timestamp::MAX), ..adoption(&snapshot) };
     assert_eq!(written(next_step(&adoption, &snapshot)), [("/spec/paused".to_owned(), true.into())]);
@@ -128,8 +128,8 @@ fn quantities_are_compared_by_value() {
 }
 
 fn snapshot_with_strategy(kind: WorkloadKind, strategy: Value) -> WorkloadSnapshot {
-    let mut outdated_pod = pod(&[("app", "requests.cpu=30m")]);
-    outdated_pod.template_hash = Some("old".into());
+    let mut resized_pod = pod(&[("app", "requests.cpu=30m")]);
+    resized_pod.template_hash = Some("old".into());
     let mut snapshot = deployment(OLD);
     snapshot.workload["spec"]["updateStrategy"] = strategy;
     snapshot.workload["status"] = json!({"observedGeneration": 2, "replicas": 1, "updatedReplicas": 1,
@@ -138,7 +138,7 @@ fn snapshot_with_strategy(kind: WorkloadKind, strategy: Value) -> WorkloadSnapsh
         kind,
         replica_sets: Vec::new(),
         update_revision: Some("old".into()),
-        pods: vec![outdated_pod],
+        pods: vec![resized_pod],
         ..snapshot
     }
 }
@@ -157,8 +157,8 @@ fn snapshot_with_strategy(kind: WorkloadKind, strategy: Value) -> WorkloadSnapsh
 fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] original: Value, #[case] held: Value) {
     let mut snapshot = snapshot_with_strategy(kind, original.clone());
     let adoption = adoption(&snapshot);
-    let strategy = "/spec/updateStrategy".to_owned();
-    assert_eq!(written(next_step(&adoption, &snapshot))[0], (strategy.clone(), held.clone()));
+    let strategy_path = "/spec/updateStrategy".to_owned();
+    assert_eq!(written(next_step(&adoption, &snapshot))[0], (strategy_path.clone(), held.clone()));
     snapshot.workload["spec"]["updateStrategy"] = held;
     snapshot.workload["spec"]["template"] = template(NEW, "web:1");
     snapshot.workload["metadata"]["generation"] = 3.into();
@@ -169,10 +169,10 @@ fn pods_are_relabeled_with_the_new_revision(#[case] kind: WorkloadKind, #[case] 
     );
     snapshot.workload["status"]["observedGeneration"] = 3.into();
     snapshot.update_revision = Some("new".into());
-    let label = "/metadata/labels/controller-revision-hash".to_owned();
-    assert_eq!(written(next_step(&adoption, &snapshot)), [(label, "new".into())]);
+    let label_path = "/metadata/labels/controller-revision-hash".to_owned();
+    assert_eq!(written(next_step(&adoption, &snapshot)), [(label_path, "new".into())]);
     snapshot.pods[0].template_hash = Some("new".into());
-    assert_eq!(written(next_step(&adoption, &snapshot)), [(strategy, original.clone())]);
+    assert_eq!(written(next_step(&adoption, &snapshot)), [(strategy_path, original.clone())]);
     snapshot.workload["spec"]["updateStrategy"] = original;
     assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Done);
 }
@@ -203,6 +203,7 @@ fn a_terminating_pod_does_not_block_the_release(#[case] kind: WorkloadKind, #[ca
     let adoption = adoption(&snapshot);
     snapshot.workload["spec"] = json!({"replicas": 1, "updateStrategy": held, "template": template(NEW, "web:1")});
     (snapshot.update_revision, snapshot.pods[0].template_hash) = (Some("new".into()), Some("new".into()));
+    // The status counts two pods; the one that `snapshot.pods` lacks is terminating.
     snapshot.workload["status"] = json!({"observedGeneration": 2, "replicas": 2, "currentNumberScheduled": 2, "currentRevision": "old", "updateRevision": "new"});
     assert_eq!(next_step(&adoption, &snapshot), AdoptionStep::Wait(AdoptionWait::Controller));
     snapshot.workload["status"]["updatedReplicas"] = 1.into();

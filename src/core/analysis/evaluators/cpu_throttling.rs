@@ -20,7 +20,7 @@ const USAGE: &str = "container_cpu_usage_seconds_total";
 /// Ten seconds of work at 100 ms per period. With fewer active periods, a single burst dominates the ratio.
 const MIN_PERIODS: u64 = 100;
 
-/// Above this usage, period counters that do not advance are stale; otherwise the container is idle.
+/// A container without active periods is idle up to this usage. Above it, its period counters are stale.
 const MAX_IDLE_MILLICORES: u64 = 5;
 
 struct CpuThrottling {
@@ -77,14 +77,14 @@ fn throttled_share(
     };
     let periods = series.counter(PERIODS, container, window)?;
     let throttled = series.paired_metric(THROTTLED, periods).ok_or(SampleState::NoNumerator)?;
-    let usage = series.paired_metric(USAGE, periods);
-    let usage = usage.and_then(|usage| (usage.summary.thousandths() * 1000).checked_div(usage.summary.span_ms()));
+    let cpu_time = series.paired_metric(USAGE, periods).map(|cpu_time| &cpu_time.summary);
+    let millicores = cpu_time.and_then(|cpu_time| (cpu_time.thousandths() * 1000).checked_div(cpu_time.span_ms()));
     let (period_count, throttled_count) = (periods.summary.count(), throttled.summary.count());
     // The state for counters that did not advance for most of the window.
     let stale = SampleState::Stale { seconds: window.lookback.as_secs() };
     if period_count < MIN_PERIODS {
-        return Err(match (throttled_count, period_count, usage) {
-            (0, 0, Some(usage)) if usage > MAX_IDLE_MILLICORES => stale,
+        return Err(match (throttled_count, period_count, millicores) {
+            (0, 0, Some(millicores)) if millicores > MAX_IDLE_MILLICORES => stale,
             (0, ..) => SampleState::Idle,
             _ => SampleState::TooFewPeriods { periods: period_count },
         });
@@ -94,5 +94,5 @@ fn throttled_share(
     }
     let value = SampleValue::ratio(throttled_count, period_count, periods.summary.samples)
         .ok_or(SampleState::TooFewPeriods { periods: period_count })?;
-    Ok(SampleValue { usage, limit, ..value })
+    Ok(SampleValue { usage: millicores, limit, ..value })
 }

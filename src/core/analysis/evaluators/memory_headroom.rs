@@ -1,7 +1,7 @@
 //! `memory-headroom`: the peak working set in the window as a share of the container's actual memory limit.
 //!
-//! The working set includes active page cache, so a high value only warns of an OOM kill. The evaluator also fails on
-//! OOM-killed child processes, and warns about usage above a new memory request.
+//! The working set includes active page cache, so a high value shows a risk of an OOM kill, not a certain one. The
+//! evaluator also fails on OOM-killed child processes, and warns about usage above a new memory request.
 
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
@@ -63,12 +63,12 @@ impl Evaluator for MemoryHeadroom {
         let mut sample = index.sample_containers(pod, |container, series| {
             let limit = container.memory_limit.ok_or(SampleState::NotApplicable)?;
             let working_set = &series.gauge(WORKING_SET, container, window)?.summary;
-            // The kill counter is otherwise optional, but if present it must be usable.
+            // Validates the kill counter, which is read below. It may be absent, unless only kills are checked.
             if self.checks_only_kills() || series.metric(OOM_EVENTS).is_some() {
                 series.counter(OOM_EVENTS, container, window)?;
             }
             let peak = round_to_u64(working_set.max);
-            // A running container always uses memory, so the exporter is broken.
+            // A running container always uses memory, so zero means that the exporter is broken.
             if peak == 0 {
                 return Err(SampleState::NoSeries);
             }
@@ -98,14 +98,14 @@ impl Evaluator for MemoryHeadroom {
         let no_kill_counter = (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS))
             .then(|| format!("cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series"));
         let above_request = expected.memory_requests.iter().filter_map(|(container, request)| {
-            let peaks = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET));
-            let peaks = peaks.map(|series| round_to_u64(series.summary.max)).filter(|peak| *peak > request.get());
-            let peaks = peaks.collect::<Vec<_>>();
-            let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks.iter().max()?, request.get());
+            let working_sets = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET));
+            let peaks = working_sets.map(|series| round_to_u64(series.summary.max));
+            let peaks_above = peaks.filter(|peak| *peak > request.get()).collect::<Vec<_>>();
+            let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks_above.iter().max()?, request.get());
             Some(format!(
                 "container {container} uses up to {peak}, above its new memory request of {request}, in {} of {} pods: \
                  under node memory pressure, such pods are evicted first",
-                peaks.len(),
+                peaks_above.len(),
                 pods().count()
             ))
         });

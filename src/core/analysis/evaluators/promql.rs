@@ -24,9 +24,8 @@ pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn
     for check in &policy.promql {
         // The threshold of `promql:N` applies only to a query without bounds of its own.
         let above = check.above.or(spec.threshold.filter(|_| check.below.is_none()));
-        let thresholds =
-            above.map(|threshold| (threshold, false)).into_iter().chain(check.below.map(|threshold| (threshold, true)));
-        for (threshold, below) in thresholds {
+        for (threshold, below) in [(above, false), (check.below, true)] {
+            let Some(threshold) = threshold else { continue };
             let rules = EvaluatorRules { below, ..EvaluatorRules::absolute(threshold, policy) };
             evaluators.push(Box::new(Promql { check: check.clone(), rules }));
         }

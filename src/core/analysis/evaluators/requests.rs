@@ -1,6 +1,6 @@
 //! `latency` and `errors`: the 95th percentile of a pod's request durations, and the share of its requests that failed.
 //!
-//! A pod fails only if the difference is both material (the margins) and significant (the lower confidence bound).
+//! A pod fails only if its increase exceeds the margins, and still does so at the lower confidence bound.
 
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn
 }
 
 impl RequestEvaluator {
-    /// The pod's state, and the lower confidence bound of its value.
+    /// The pod's state, and the lower confidence bound of its value. `Err` is a state that has no bound.
     fn measure(
         &self,
         pod: &ExpectedPod,
@@ -80,7 +80,7 @@ impl RequestEvaluator {
         if requests.total == 0 {
             return Err(too_few);
         }
-        let (estimate, part) = match self.signal {
+        let (estimate, failed) = match self.signal {
             Signal::Latency => (latency_ms(source, pod, index, requests), 0),
             Signal::Errors => {
                 let failed = requests.failed.ok_or(SampleState::NoStatusLabel)?;
@@ -92,7 +92,7 @@ impl RequestEvaluator {
             return Ok((too_few, estimate.map(|(_, bound)| bound)));
         }
         let (value, bound) = estimate.ok_or(SampleState::NoNumerator)?;
-        let value = SampleValue { part, whole: requests.total, ..SampleValue::plain(value, requests.samples) };
+        let value = SampleValue { part: failed, whole: requests.total, ..SampleValue::plain(value, requests.samples) };
         Ok((SampleState::Measured(value), Some(bound)))
     }
 }
@@ -109,7 +109,7 @@ fn latency_ms(source: HttpSource, pod: &ExpectedPod, index: &SeriesIndex<'_>, re
     if histogram.count() * 2.0 < total {
         return None;
     }
-    // The number of requests below the true quantile is binomial.
+    // The standard error of the share of requests below the true quantile, whose count is binomial.
     let deviation = (QUANTILE * (1.0 - QUANTILE) / total).sqrt();
     let quantile = |share| Some(histogram.quantile(share)? * f64::from(source.preset.unit_ms));
     Some((quantile(QUANTILE)?, quantile(QUANTILE - Z_SCORE * deviation)?))
@@ -157,8 +157,8 @@ impl Evaluator for RequestEvaluator {
         lookback: Duration,
     ) -> Result<Option<String>, String> {
         let Some(preset) = self.source.map(|source| source.preset) else { return Ok(None) };
-        let any_series = |test: fn(&Labels) -> bool| {
-            expected.pods.iter().any(|pod| index.of_pod(&pod.name).any(|series| test(&series.labels)))
+        let any_series = |predicate: fn(&Labels) -> bool| {
+            expected.pods.iter().any(|pod| index.of_pod(&pod.name).any(|series| predicate(&series.labels)))
         };
         match self.signal {
             Signal::Errors if !any_series(|labels| labels.is_server_error.is_some()) => {
