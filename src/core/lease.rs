@@ -71,8 +71,8 @@ pub(crate) enum LeaseLiveness {
 /// Determines liveness by comparing each read of a lease with the first one.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaseWatch {
-    /// The resourceVersion and the time of the first read.
-    first: Option<(String, Duration)>,
+    /// The lease's resourceVersion at the first read, and the time of that read.
+    first_read: Option<(String, Duration)>,
 }
 
 impl LeaseWatch {
@@ -80,9 +80,9 @@ impl LeaseWatch {
     pub(crate) fn observe(&mut self, lease: Option<&LeaseView>, at: Duration) -> LeaseLiveness {
         let Some(lease) = lease.filter(|lease| lease.holder.is_some()) else { return LeaseLiveness::Free };
         let duration = lease.duration.min(MAX_LEASE_DURATION);
-        match &self.first {
+        match &self.first_read {
             None => {
-                self.first = Some((lease.version.clone(), at));
+                self.first_read = Some((lease.version.clone(), at));
                 LeaseLiveness::Watching { left: duration }
             }
             Some((version, _)) if *version != lease.version => LeaseLiveness::Alive,
@@ -150,7 +150,7 @@ mod tests {
     fn a_lease_is_stale_after_exactly_its_duration() {
         let mut watch = LeaseWatch::default();
         let held = lease(Some("a"), "1");
-        let _ = watch.observe(Some(&held), SECOND);
+        assert_eq!(watch.observe(Some(&held), SECOND), LeaseLiveness::Watching { left: LEASE_DURATION });
         assert_eq!(watch.observe(Some(&held), 60 * SECOND), LeaseLiveness::Watching { left: SECOND });
         assert_eq!(watch.observe(Some(&held), 61 * SECOND), LeaseLiveness::Stale);
     }

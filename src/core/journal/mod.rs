@@ -44,7 +44,7 @@ pub struct Record {
     pub compacted: CompactedHistory,
     /// The last run, finished or not. It is compacted when the next one starts.
     pub run: Option<Run>,
-    /// The revision that another process wants to roll out instead, and its operator.
+    /// A request to supersede the run: the new revision, and the operator (`user@host`) who requested it.
     pub supersede_request: Option<(Revision, String)>,
     /// The stored record contains passwords or tokens from an earlier version. They are redacted on load and removed by
     /// the next full rewrite.
@@ -55,6 +55,7 @@ pub struct Record {
 #[derive(Clone, Debug)]
 pub struct Validated<'a> {
     pub started: &'a RunStarted,
+    /// The operator who started it.
     pub by: &'a str,
     /// When its last step passed.
     pub at: Timestamp,
@@ -141,7 +142,7 @@ impl Record {
         self.compacted.runs.iter().cloned().chain(last).collect()
     }
 
-    /// Whether any run or denial has data of a startup check.
+    /// Whether any run has or requests a startup check, or any revision was denied by one.
     fn has_startup_check(&self) -> bool {
         self.policies().any(|policy| policy.verify_startup.is_some())
             || self.run.as_ref().is_some_and(|run| run.startup.is_some())
@@ -164,7 +165,7 @@ impl Record {
         self.compacted.denied.get(revision.full())
     }
 
-    /// The compacted history, including the last run's summary, for a new run that supersedes nothing.
+    /// The history that run `next_run` starts from if it supersedes nothing: the last run is reduced to its summary.
     pub fn compact(&self, next_run: u32, at: Timestamp) -> CompactedHistory {
         let mut compacted = self.compacted.clone();
         compacted.runs.extend(self.run.as_ref().map(|run| run.summary(next_run, at)));
@@ -185,6 +186,7 @@ impl Record {
         match entry {
             Entry::RunStarted(started) => return self.start(*started, at, by),
             Entry::Denied { revision, cause } => {
+                // Run numbers start at 1, so 0 means that the record has no run.
                 let (run, target) = self
                     .run
                     .as_ref()
@@ -223,9 +225,10 @@ impl Record {
                 if matches!(entry, Entry::Resumed | Entry::Stopped(_) | Entry::Ended { .. }) {
                     self.supersede_request = None;
                 }
-                let awaits_persistence =
+                let ends_awaiting_persistence =
                     matches!(&entry, Entry::Ended { ending: RunOutcome::ValidatedAwaitingPersistence, .. });
-                if matches!(entry, Entry::Persisting) || (awaits_persistence && self.compacted.persistence.is_none()) {
+                let lacks_persistence = ends_awaiting_persistence && self.compacted.persistence.is_none();
+                if matches!(entry, Entry::Persisting) || lacks_persistence {
                     self.compacted.persistence = Some(Persistence::pending(&run.started, at));
                 }
                 run.record_takeover(&entry, at, by);

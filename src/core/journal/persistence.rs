@@ -24,8 +24,8 @@ impl Persistence {
 }
 
 impl Record {
-    /// The `Persisted` entry to write if the workload's template now has a validated revision, regardless of who
-    /// installed the policy.
+    /// The `Persisted` entry to write if the template now has a validated run's revision annotation and values. The
+    /// admission policy that set them need not have been installed by kapr.
     pub fn persisted_entry(&self, workload: &WorkloadView) -> Option<Entry> {
         let annotated_revision = workload.revision_annotation.as_deref()?;
         // An active run records its own state.
@@ -58,7 +58,8 @@ impl Record {
             .collect()
     }
 
-    /// The aborted run that set one of these values, unless another run has validated it.
+    /// The number of an aborted run that changed a pod to one of these values, if no run has validated that value.
+    /// Only compacted runs are searched for the abort.
     pub(crate) fn unvalidated_run(&self, values: &ContainerResources) -> Option<u32> {
         let value_of = |containers: &ContainerResources, name: &String, key: ResourceKey| {
             containers.get(name).and_then(|resources| resources.get(key))
@@ -112,7 +113,7 @@ impl Record {
         }
     }
 
-    /// Whether this persistence belongs to a validated run before the active one. A superseded run never qualifies.
+    /// Whether a run is active and this persistence belongs to an earlier run that was validated, not superseded.
     fn is_of_earlier_run(&self, persistence: &Persistence) -> bool {
         let is_validated = |run: &RunSummary| run.started.run == persistence.run && run.outcome.is_validated();
         self.active().is_some() && self.compacted.runs.iter().any(is_validated)
@@ -123,8 +124,9 @@ impl Record {
     pub(crate) fn must_clear_policies(&self, is_rollback: bool) -> bool {
         let (Some(run), Some(persistence)) = (self.active(), self.pending_persistence()) else { return false };
         match run.stage {
-            // A policy would modify the template concurrently with the adoption.
+            // A policy would reapply the values after a rollback, or modify the template during an adoption.
             Stage::Persisting { .. } => is_rollback || run.adoption.is_some(),
+            // A rollback keeps the policy of an earlier validated run.
             Stage::RollingBack { .. } => !self.is_of_earlier_run(persistence),
             Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } => !is_rollback,
             Stage::Ended { .. } => false,
@@ -143,7 +145,7 @@ impl Record {
         })
     }
 
-    /// Updates the outcome of a validated run when its persistence state changes.
+    /// Sets the outcome of run number `run`, if it is validated and not persisted yet.
     fn update_outcome(&mut self, run: u32, new_outcome: &RunOutcome) {
         let change = |outcome: &mut RunOutcome| {
             if may_be_persisted(outcome) {

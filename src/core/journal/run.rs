@@ -48,9 +48,11 @@ pub enum PodDisposition {
     /// selected.
     #[serde(rename = "released")]
     Superseded,
+    /// It stayed Deferred, and `--on-deferred=skip` excluded it.
     Skipped,
     /// Restored to its baseline and evicted. Its replacement takes its slot.
     Evicted,
+    /// Excluded because another client changed its resources.
     Foreign,
 }
 
@@ -64,7 +66,9 @@ impl PodDisposition {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Run {
     pub started: RunStarted,
+    /// When the run started.
     pub at: Timestamp,
+    /// The operator (`user@host`) who started it.
     pub by: String,
     /// Changes of operator, in order.
     pub takeovers: Vec<Takeover>,
@@ -84,7 +88,7 @@ pub struct Run {
     pub analysis: Option<AnalysisState>,
     /// The run's completed or intended change to the pod template.
     pub adoption: Option<AdoptionState>,
-    /// The old values, if the template could not be restored to them.
+    /// The template's values from before the adoption, if they could not be restored. Otherwise empty.
     pub unrestored_template: ContainerResources,
     /// `None` without `--verify-startup`.
     pub startup: Option<StartupCheck>,
@@ -210,7 +214,7 @@ impl Run {
         self.baselines().into_iter().map(|(baseline, _)| baseline).collect()
     }
 
-    /// The run's summary. An unfinished run is summarized as superseded by run number `by_run`.
+    /// The run's summary. An unfinished run is summarized as superseded at `at` by run number `by_run`.
     pub fn summary(&self, by_run: u32, at: Timestamp) -> RunSummary {
         let (outcome, ended, not_restored) = if let Stage::Ended { outcome, at, not_restored } = &self.stage {
             (outcome.clone(), *at, not_restored.clone())
@@ -343,6 +347,7 @@ impl Run {
         evicted.map(|(uid, _)| uid).chain(replaced).cloned().collect()
     }
 
+    /// Records the state of the startup check, reopening the run if it has ended.
     fn set_startup(&mut self, check: StartupCheck, at: Timestamp) {
         if self.is_ended() {
             self.enter(Stage::Persisting { since: at });
@@ -358,6 +363,7 @@ impl Run {
         self.preempted.extend(preempted);
     }
 
+    /// Changes the stage and discards the step's analysis. Leaving `Ended` records when the run first ended.
     fn enter(&mut self, stage: Stage) {
         if let Stage::Ended { at, .. } = self.stage {
             self.first_ended.get_or_insert(at);
@@ -419,15 +425,15 @@ impl Run {
         }
     }
 
-    /// Marks every selected pod as at target, unless the entry has no generations. A pod whose generation is unchanged
-    /// keeps its earlier time.
+    /// Sets `settled` of every selected pod to `at` and its generation. A pod whose generation is unchanged keeps its
+    /// earlier time. Does nothing if `generations` is empty.
     fn settle(&mut self, generations: &Generations, at: Timestamp) {
         if *generations == Generations::default() {
             return;
         }
         for (uid, recorded) in self.pods.iter_mut().filter(|(_, pod)| pod.disposition.is_selected()) {
             let generation = generations.get(uid);
-            if recorded.settled.is_none_or(|(_, known)| known != generation) {
+            if recorded.settled.is_none_or(|(_, settled_generation)| settled_generation != generation) {
                 recorded.settled = Some((at, generation));
             }
         }

@@ -74,11 +74,11 @@ struct PodSnapshot {
 impl RunSnapshot {
     pub(super) fn of(run: &Run) -> Self {
         let baselines = run.distinct_baselines();
-        let index = baselines.iter().enumerate().map(|(i, baseline)| (baseline, i)).collect::<BTreeMap<_, _>>();
+        let index_of = baselines.iter().enumerate().map(|(i, baseline)| (baseline, i)).collect::<BTreeMap<_, _>>();
         let pods = run.pods.iter().map(|(uid, recorded)| PodSnapshot {
             uid: uid.clone(),
             name: recorded.name.clone(),
-            baseline: index[&*recorded.baseline],
+            baseline: index_of[&*recorded.baseline],
             restarts: recorded.restarts.clone(),
             disposition: recorded.disposition,
             settled: recorded.settled,

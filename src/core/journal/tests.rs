@@ -1,4 +1,4 @@
-//! Tests that secrets are never recorded, and that those from earlier versions are removed.
+//! Tests of recorded settings: format 1 can read them, no secret is written, and stored secrets are removed on load.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,12 @@ use super::*;
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::testing::run_started;
 
-const SECRET: &str = "https://ana:hunter2@p.example/x?token=hunter2";
+const URL_WITH_SECRETS: &str = "https://ana:hunter2@p.example/x?token=hunter2";
 
 fn source() -> PrometheusSource {
     let pair = |name: &str, value: &str| BTreeMap::from([(name.to_owned(), value.to_owned())]);
     PrometheusSource {
-        url: Some(SECRET.to_owned()),
+        url: Some(URL_WITH_SECRETS.to_owned()),
         headers: pair("X-Api-Key", "hunter2"),
         header_files: pair("X-Other-Key", "key"),
         label_names: "pod=pod_name".parse().unwrap(),
@@ -45,12 +45,12 @@ fn settings_are_redacted_and_readable_by_format_1() {
 
 #[test]
 fn secrets_from_an_earlier_version_are_redacted_on_load() {
-    let mut written = json!(run_started());
-    written["policy"]["analysis"] = json!({"evaluators": ["cpu-throttling"],
-        "prometheus": {"url": SECRET, "headers": {"X-Api-Key": "hunter2"}}});
-    let append = |run: u32, started: &Value| {
+    let mut stored = json!(run_started());
+    stored["policy"]["analysis"] = json!({"evaluators": ["cpu-throttling"],
+        "prometheus": {"url": URL_WITH_SECRETS, "headers": {"X-Api-Key": "hunter2"}}});
+    let append = |started: &Value| {
         let mut started = started.clone();
-        started["run"] = run.into();
+        started["run"] = 1.into();
         started["entry"] = "runStarted".into();
         json!({"schema": 1, "at": "1970-01-01T00:00:00Z", "by": "ann@desk", "entries": [started]})
     };
@@ -58,7 +58,7 @@ fn secrets_from_an_earlier_version_are_redacted_on_load() {
         let appends = appends.iter().map(|append| serde_json::from_value::<Append>(append.clone()).unwrap());
         Record::replay(CompactedHistory::default(), appends.collect::<Vec<_>>()).unwrap()
     };
-    let record = read(&[append(1, &written)]);
+    let record = read(&[append(&stored)]);
     assert!(record.had_secrets);
     let prometheus = &record.run.as_ref().unwrap().started.policy.analysis.prometheus;
     assert_eq!(prometheus.url.as_deref(), Some("https://REDACTED@p.example/x?token=REDACTED"));
@@ -66,5 +66,5 @@ fn secrets_from_an_earlier_version_are_redacted_on_load() {
     let rewritten = Record::replay(record.snapshot(), []).unwrap();
     assert!(!rewritten.had_secrets && rewritten.run == record.run);
     assert!(!json!(record.snapshot()).to_string().contains("hunter2"));
-    assert!(!read(&[append(1, &json!(run_started()))]).had_secrets);
+    assert!(!read(&[append(&json!(run_started()))]).had_secrets);
 }

@@ -3,10 +3,10 @@
 use super::pod::ContainerRole;
 use super::resources::Resources;
 
-/// For each key, the larger of: all containers and sidecars together, or the largest init container plus the sidecars
-/// that start before it. Init containers and sidecars must be in spec order.
+/// For each key, the larger of two sums: the regular containers plus all sidecars, and the peak of one init container
+/// plus the sidecars that start before it. Init containers and sidecars must be in spec order.
 pub(crate) fn effective_resources(containers: impl IntoIterator<Item = (ContainerRole, Resources)>) -> Resources {
-    let (mut running, mut sidecars, mut peak) = (Resources::default(), Resources::default(), Resources::default());
+    let [mut running, mut sidecars, mut init_peak] = [Resources::default(); 3];
     for (role, resources) in containers {
         match role {
             ContainerRole::Regular => running = running.combine(&resources, u64::saturating_add),
@@ -14,10 +14,13 @@ pub(crate) fn effective_resources(containers: impl IntoIterator<Item = (Containe
                 running = running.combine(&resources, u64::saturating_add);
                 sidecars = sidecars.combine(&resources, u64::saturating_add);
             }
-            ContainerRole::Init => peak = peak.combine(&sidecars.combine(&resources, u64::saturating_add), u64::max),
+            ContainerRole::Init => {
+                let with_sidecars = sidecars.combine(&resources, u64::saturating_add);
+                init_peak = init_peak.combine(&with_sidecars, u64::max);
+            }
         }
     }
-    running.combine(&peak, u64::max)
+    running.combine(&init_peak, u64::max)
 }
 
 #[cfg(test)]

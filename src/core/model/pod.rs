@@ -47,13 +47,13 @@ pub enum QosClass {
 pub struct PodView {
     pub name: Box<str>,
     pub uid: PodUid,
-    /// Orders two views of a pod if both versions are numeric, which Kubernetes >= 1.35 guarantees.
+    /// Used by `is_older_than` if it is numeric, which Kubernetes >= 1.35 guarantees.
     pub resource_version: Box<str>,
     /// `metadata.generation`: incremented by every spec change.
     pub generation: i64,
     /// `status.observedGeneration`; `None` before 1.34, where the kubelet does not report it.
     pub observed_generation: Option<i64>,
-    /// Interned, like every string that many pods share.
+    /// `spec.nodeName`. Interned, like every string that many pods share.
     pub node: Option<Arc<str>>,
     pub owner_uid: Option<Arc<str>>,
     /// `creationTimestamp`, for display.
@@ -63,9 +63,9 @@ pub struct PodView {
     pub phase: PodPhase,
     pub terminating: bool,
     pub qos: QosClass,
-    /// A resize may preempt pods below this priority; `None` if it cannot preempt.
+    /// The pod's priority: its resize may preempt pods of a lower one. `None` with `preemptionPolicy: Never`.
     pub preempts_below: Option<i32>,
-    /// Why the pod cannot be resized to any target.
+    /// Set if the pod is of a kind that can never be resized.
     pub unresizable: Option<UnresizablePod>,
     /// Pod-level resources (`spec.resources`). Usually empty.
     pub pod_level: Resources,
@@ -206,7 +206,7 @@ impl PodView {
         self.containers.iter().any(|(_, view)| view.role == ContainerRole::Init)
     }
 
-    /// The pod's aggregate resources, with each container's values supplied by `resources_of`.
+    /// The [`effective_resources`] of the containers if they had the values from `resources_of`. Ignores `pod_level`.
     pub(crate) fn footprint(&self, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
         let entry = |(name, view): (&Arc<str>, &ContainerView)| {
             (view.position, view.role, resources_of(name, view).with_implied_requests())

@@ -8,8 +8,8 @@ use super::pod::{ContainerView, PodView};
 use super::resources::{ResourceKey, Resources};
 use crate::core::preflight::ineligible::IneligibleReason;
 
-/// The pod-level resources after the containers change to the values from `resources_of`. Values that `template` sets
-/// are kept.
+/// The pod-level resources after the containers change to the values from `resources_of`. Only defaulted values change.
+/// `template` is the pod template's `spec.resources`.
 pub(crate) fn after(
     pod: &PodView,
     template: &Resources,
@@ -53,7 +53,7 @@ pub(crate) fn check_containers_fit(
     pod_level: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,
 ) -> Result<(), IneligibleReason> {
-    let check = |container: Option<&str>, resources: Resources, key, pod_key| {
+    let check_at_most = |container: Option<&str>, resources: Resources, key, pod_key| {
         let values = resources.get(key).zip(pod_level.get(pod_key));
         let Some((requested, pod_value)) = values.filter(|(requested, pod_value)| requested > pod_value) else {
             return Ok(());
@@ -67,12 +67,13 @@ pub(crate) fn check_containers_fit(
         })
     };
     let sum = pod.footprint(&resources_of);
+    // Each container's limit must be within the pod's limit, and the total requests within its request and its limit.
     for (request, limit) in ResourceKey::PAIRS {
         for (name, view) in &pod.containers {
-            check(Some(name), resources_of(name, view), limit, limit)?;
+            check_at_most(Some(name), resources_of(name, view), limit, limit)?;
         }
-        check(None, sum, request, request)?;
-        check(None, sum, request, limit)?;
+        check_at_most(None, sum, request, request)?;
+        check_at_most(None, sum, request, limit)?;
     }
     Ok(())
 }
@@ -117,17 +118,16 @@ mod tests {
         let mut pod =
             testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m,limits.cpu=50m")]);
         pod.pod_level = testing::parse_resources(pod_level);
-        let unchanged = |_: &str, view: &ContainerView| view.desired;
-        let large = |name: &str, view: &ContainerView| {
+        let resized = |name: &str, view: &ContainerView| {
             if name == "app" { testing::parse_resources("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
         };
-        let grown = after(&pod, &testing::parse_resources(template), large);
+        let grown = after(&pod, &testing::parse_resources(template), resized);
         assert_eq!(grown, testing::parse_resources(want));
         // The rollback needs only the pod's current state.
         let mut pod = PodView { pod_level: grown, ..pod };
-        let before = pod.containers["app"].desired;
+        let baseline = pod.containers["app"].desired;
         pod.containers.get_mut("app").unwrap().desired = testing::parse_resources("requests.cpu=40m,limits.cpu=150m");
-        let restored = |name: &str, view: &ContainerView| if name == "app" { before } else { unchanged(name, view) };
+        let restored = |name: &str, view: &ContainerView| if name == "app" { baseline } else { view.desired };
         assert_eq!(after(&pod, &testing::parse_resources(template), restored), testing::parse_resources(pod_level));
     }
 
@@ -135,7 +135,7 @@ mod tests {
     fn a_limit_is_defaulted_only_if_every_container_has_one() {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m")]);
         pod.pod_level = testing::parse_resources("requests.cpu=100m,limits.cpu=100m");
-        let large = |_: &str, _: &ContainerView| testing::parse_resources("requests.cpu=20m,limits.cpu=90m");
-        assert_eq!(after(&pod, &Resources::default(), large), pod.pod_level);
+        let resized = |_: &str, _: &ContainerView| testing::parse_resources("requests.cpu=20m,limits.cpu=90m");
+        assert_eq!(after(&pod, &Resources::default(), resized), pod.pod_level);
     }
 }

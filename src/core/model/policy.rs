@@ -100,6 +100,7 @@ pub struct Policy {
     /// A pod that is not at target this long after its patch (and not Deferred) fails the step.
     #[serde(with = "duration_text")]
     pub resize_timeout: Duration,
+    /// How long a resize may stay Deferred before `on_deferred` applies.
     #[serde(with = "duration_text")]
     pub deferred_timeout: Duration,
     pub on_deferred: OnDeferred,
@@ -124,7 +125,7 @@ pub struct Policy {
     /// Check that a new pod can start with the values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify_startup: Option<StartupMode>,
-    /// Persist the values even if pods have crashed at them.
+    /// Persist the values even if pods that run with them were OOM-killed or are crash-looping.
     #[serde(default, skip_serializing_if = "is_default")]
     pub allow_unhealthy: bool,
     /// The analysis after each pause. Off by default.
@@ -185,7 +186,7 @@ impl Policy {
         self.analysis.is_enabled() || self.require_history.is_some()
     }
 
-    /// Every setting, without passwords and tokens.
+    /// A copy with the Prometheus passwords and tokens redacted.
     #[must_use]
     pub fn redacted(&self) -> Self {
         let prometheus = self.analysis.prometheus.redacted();

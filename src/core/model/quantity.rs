@@ -49,11 +49,8 @@ impl Millicores {
     /// Rounded for display: from ten cores up, as cores with two decimals.
     pub fn rounded(self) -> String {
         let exact = self.to_string();
-        if exact.trim_end_matches('m').len() <= MAX_DISPLAY_DIGITS || !exact.ends_with('m') {
-            exact
-        } else {
-            format_ratio(self.0, 1000, 2)
-        }
+        let has_too_many_digits = exact.strip_suffix('m').is_some_and(|digits| digits.len() > MAX_DISPLAY_DIGITS);
+        if has_too_many_digits { format_ratio(self.0, 1000, 2) } else { exact }
     }
 }
 
@@ -75,9 +72,10 @@ impl Bytes {
     pub(crate) fn parse_floor(text: &str) -> Result<(Self, bool), QuantityError> {
         let rounded_up = Self::parse(text)?;
         let decimal = Decimal::parse(text)?;
+        // There is a fraction if `numerator / divisor` has a remainder. A divisor that overflows exceeds any numerator.
         let divisor = 10_u128.checked_pow((-decimal.power_of_ten).max(0).unsigned_abs());
-        let digits = decimal.digits.saturating_mul(1 << decimal.power_of_two);
-        let has_fraction = decimal.digits > 0 && divisor.is_none_or(|divisor| !digits.is_multiple_of(divisor));
+        let numerator = decimal.mantissa.saturating_mul(1 << decimal.power_of_two);
+        let has_fraction = decimal.mantissa > 0 && divisor.is_none_or(|divisor| !numerator.is_multiple_of(divisor));
         Ok((Self(rounded_up.0 - u64::from(has_fraction)), has_fraction))
     }
 
@@ -123,8 +121,8 @@ impl fmt::Display for Bytes {
             units.iter().find(fits).map_or((self.0, ""), |(size, unit)| (self.0 / size, *unit))
         };
         let (binary, decimal) = (in_largest_unit(&BINARY), in_largest_unit(&DECIMAL));
-        let digits = |value: u64| value.checked_ilog10();
-        let (value, unit) = if digits(decimal.0) < digits(binary.0) { decimal } else { binary };
+        let magnitude = |value: u64| value.checked_ilog10();
+        let (value, unit) = if magnitude(decimal.0) < magnitude(binary.0) { decimal } else { binary };
         write!(f, "{value}{unit}")
     }
 }
@@ -141,9 +139,9 @@ fn format_ratio(value: u64, unit: u64, places: u32) -> String {
     }
 }
 
-/// A mantissa of decimal digits, scaled by a power of ten and a power of two.
+/// A parsed quantity: `mantissa * 10^power_of_ten * 2^power_of_two`.
 struct Decimal {
-    digits: u128,
+    mantissa: u128,
     power_of_ten: i32,
     power_of_two: u32,
 }
@@ -166,11 +164,11 @@ impl Decimal {
             return Err(malformed());
         }
         let fraction = fraction.trim_end_matches('0');
-        let mantissa = format!("{}{fraction}", whole.trim_start_matches('0'));
-        if mantissa.len() > MAX_DIGITS {
+        let digits = format!("{}{fraction}", whole.trim_start_matches('0'));
+        if digits.len() > MAX_DIGITS {
             return Err(QuantityError::TooLarge(text.to_owned()));
         }
-        let digits = if mantissa.is_empty() { 0 } else { mantissa.parse::<u128>().map_err(|_| malformed())? };
+        let mantissa = if digits.is_empty() { 0 } else { digits.parse::<u128>().map_err(|_| malformed())? };
         let (power_of_ten, power_of_two) = unit_scale(unit).ok_or_else(|| {
             if unit.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'+') {
                 QuantityError::UnknownUnit { text: text.to_owned(), unit: unit.to_owned() }
@@ -178,31 +176,33 @@ impl Decimal {
                 malformed()
             }
         })?;
-        if negative && digits != 0 {
+        if negative && mantissa != 0 {
             return Err(QuantityError::Negative(text.to_owned()));
         }
         let places = i32::try_from(fraction.len()).map_err(|_| malformed())?;
-        Ok(Self { digits, power_of_ten: power_of_ten.saturating_sub(places), power_of_two })
+        Ok(Self { mantissa, power_of_ten: power_of_ten.saturating_sub(places), power_of_two })
     }
 
     /// `self * 10^extra_power`, rounded up to an integer of at most 2^63-1 (the largest quantity Kubernetes holds).
     fn scaled_ceil(&self, extra_power: i32, text: &str) -> Result<u64, QuantityError> {
         let too_large = || QuantityError::TooLarge(text.to_owned());
-        if self.digits == 0 {
+        if self.mantissa == 0 {
             return Ok(0);
         }
-        let binary = self.digits.checked_mul(1u128 << self.power_of_two).ok_or_else(too_large)?;
+        let shifted = self.mantissa.checked_mul(1u128 << self.power_of_two).ok_or_else(too_large)?;
         let exponent = self.power_of_ten.saturating_add(extra_power);
         let power = |n: u32| 10u128.checked_pow(n);
         let value = if exponent >= 0 {
-            power(exponent.unsigned_abs()).and_then(|p| binary.checked_mul(p)).ok_or_else(too_large)?
+            power(exponent.unsigned_abs()).and_then(|p| shifted.checked_mul(p)).ok_or_else(too_large)?
         } else {
-            // A power beyond 10^38 is larger than any mantissa we hold: the quotient rounds up to one.
-            power(exponent.unsigned_abs()).map_or(1, |p| binary.div_ceil(p))
+            // A power beyond 10^38 is larger than any mantissa: the quotient rounds up to one.
+            power(exponent.unsigned_abs()).map_or(1, |p| shifted.div_ceil(p))
         };
         u64::try_from(value).ok().filter(|v| i64::try_from(*v).is_ok()).ok_or_else(too_large)
     }
 }
+
+const MAX_EXPONENT_DIGITS: usize = 4;
 
 /// The power of ten and of two that a unit stands for.
 fn unit_scale(unit: &str) -> Option<(i32, u32)> {
@@ -226,7 +226,7 @@ fn unit_scale(unit: &str) -> Option<(i32, u32)> {
         _ => {
             let exponent = unit.strip_prefix(['e', 'E'])?;
             let digits = exponent.strip_prefix(['+', '-']).unwrap_or(exponent);
-            if digits.is_empty() || digits.len() > 4 || !digits.bytes().all(|b| b.is_ascii_digit()) {
+            if digits.is_empty() || digits.len() > MAX_EXPONENT_DIGITS || !digits.bytes().all(|b| b.is_ascii_digit()) {
                 return None;
             }
             (exponent.parse().ok()?, 0)

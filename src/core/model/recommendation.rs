@@ -15,6 +15,13 @@ pub struct Recommendation {
 /// More than any real pod has. Bounds the record size for untrusted input.
 pub(crate) const MAX_CONTAINERS: usize = 256;
 
+/// The maximum lengths of a DNS-1123 subdomain and label.
+const MAX_SUBDOMAIN_LENGTH: usize = 253;
+const MAX_LABEL_LENGTH: usize = 63;
+
+/// An error quotes at most this many characters of an invalid name.
+const MAX_QUOTED_LENGTH: usize = 80;
+
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RecommendationError {
     #[error("recommendation for {0} names no container: write at least one under spec.containers, or use --set")]
@@ -41,8 +48,8 @@ pub enum RecommendationError {
 
 impl Recommendation {
     pub fn new(workload: WorkloadRef, containers: ContainerResources) -> Result<Self, RecommendationError> {
-        check_name("workload name", &workload.name, 253)?;
-        check_name("namespace", &workload.namespace, 63)?;
+        check_name("workload name", &workload.name, MAX_SUBDOMAIN_LENGTH)?;
+        check_name("namespace", &workload.namespace, MAX_LABEL_LENGTH)?;
         if containers.is_empty() {
             return Err(RecommendationError::NoContainers(workload.to_string()));
         }
@@ -53,7 +60,7 @@ impl Recommendation {
             });
         }
         for (name, resources) in &containers {
-            check_name("container name", name, 63)?;
+            check_name("container name", name, MAX_LABEL_LENGTH)?;
             check_container(name, resources)?;
         }
         Ok(Self { workload, containers })
@@ -80,7 +87,7 @@ fn check_container(name: &str, resources: &Resources) -> Result<(), Recommendati
     })
 }
 
-/// Whether this is a valid object name. Anything else must not reach a request path.
+/// Whether this is a valid object name of at most `max` characters. An invalid name must not be used in a request URL.
 pub(crate) fn is_valid_name(name: &str, max: usize) -> bool {
     let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     !name.is_empty()
@@ -95,6 +102,6 @@ fn check_name(field: &'static str, name: &str, max: usize) -> Result<(), Recomme
     if is_valid_name(name, max) {
         Ok(())
     } else {
-        Err(RecommendationError::BadName { what: field, name: name.chars().take(80).collect(), max })
+        Err(RecommendationError::BadName { what: field, name: name.chars().take(MAX_QUOTED_LENGTH).collect(), max })
     }
 }

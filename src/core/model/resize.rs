@@ -22,10 +22,12 @@ pub enum ResizeState {
     /// The kubelet failed to apply it and keeps retrying.
     Failed(Box<str>),
     Applied,
-    /// Allocated, with no condition, but the actual values differ. Transient unless it lasts for `DIVERGENCE_GRACE`.
+    /// The values are allocated and the pod has no resize condition, but the actual values differ. Transient unless it
+    /// lasts for `DIVERGENCE_GRACE`.
     Unsettled(String),
     /// Another client changed the spec.
     Foreign(String),
+    /// The pod has finished, has failed or is terminating.
     Gone(&'static str),
 }
 
@@ -33,7 +35,8 @@ pub enum ResizeState {
 /// sync (10 s).
 pub(crate) const DIVERGENCE_GRACE: Duration = Duration::from_secs(30);
 
-/// The state of the resize to `target`, which has all values of each container that it names.
+/// The state of the resize to `target`. `target` must have every request and limit of the containers that it names,
+/// not only the changed ones.
 pub fn classify(view: &PodView, target: &ContainerResources) -> ResizeState {
     if let Some(reason) = gone_reason(view) {
         return ResizeState::Gone(reason);
@@ -74,8 +77,8 @@ pub(crate) fn runs_with(view: &PodView, target: &ContainerResources) -> bool {
     classify_by_values(view, target) == ResizeState::Applied
 }
 
-/// Whether the kubelet reports these values with no resize outstanding. A stopped container gets them at its next
-/// start.
+/// Whether the kubelet reports these values with no resize outstanding. Unlike [`runs_with`], this accepts a stopped
+/// container, which gets them at its next start.
 pub(crate) fn is_configured(view: &PodView, target: &ContainerResources) -> bool {
     let reports = |(name, resources): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
@@ -112,7 +115,8 @@ pub fn is_accepted(view: &PodView) -> bool {
     matches!(state, ResizeState::InProgress | ResizeState::Unsettled(_) | ResizeState::Applied)
 }
 
-/// The container's applied resources: the spec, overridden wherever status shows a different value.
+/// The container's applied resources. Each key keeps its spec value, unless status reports only other values: then
+/// the allocated value is used, or else the actual one.
 pub(crate) fn applied_resources(container: &ContainerView) -> Resources {
     let mut applied = container.desired;
     for (key, desired) in container.desired.present() {
@@ -124,9 +128,9 @@ pub(crate) fn applied_resources(container: &ContainerView) -> Resources {
             rounded || equal_for_kernel(key, desired, Some(*value))
         };
         let mut reported = allocated.into_iter().chain(actual);
-        let first = reported.clone().next();
-        if first.is_some() && !reported.any(|value| matches_desired(&value)) {
-            applied.set(key, first);
+        let first_reported = reported.clone().next();
+        if first_reported.is_some() && !reported.any(|value| matches_desired(&value)) {
+            applied.set(key, first_reported);
         }
     }
     applied
@@ -150,10 +154,10 @@ pub(crate) fn spec_difference(view: &PodView, target: &ContainerResources) -> Op
             return Some(format!("container {name} is not in the pod"));
         };
         for key in ResourceKey::ALL {
-            let (current, desired) = (container.desired.get(key), resources.get(key));
-            if current != desired {
-                let (current, desired) = (exact_or_absent(key, current), exact_or_absent(key, desired));
-                return Some(format!("container {name} {key} is {current}, not {desired}"));
+            let (in_spec, in_target) = (container.desired.get(key), resources.get(key));
+            if in_spec != in_target {
+                let (in_spec, in_target) = (exact_or_absent(key, in_spec), exact_or_absent(key, in_target));
+                return Some(format!("container {name} {key} is {in_spec}, not {in_target}"));
             }
         }
     }
@@ -181,6 +185,7 @@ fn classify_by_values(view: &PodView, target: &ContainerResources) -> ResizeStat
     }
 }
 
+/// Whether `allocatedResources` has the target's requests. Also true if the kubelet does not report that field.
 fn is_allocated(container: &ContainerView, target: &Resources) -> bool {
     let Some(allocated) = container.allocated else { return true };
     ResourceKey::REQUESTS.into_iter().all(|key| target.get(key).is_none() || target.get(key) == allocated.get(key))
@@ -225,7 +230,7 @@ mod tests {
     const TARGET: &[(&str, &str)] = &[("app", "requests.cpu=200m,limits.memory=1Gi")];
 
     fn condition(reason: &str, generation: Option<i64>) -> ResizeCondition {
-        ResizeCondition { reason: reason.into(), message: "words".into(), observed_generation: generation, since: None }
+        ResizeCondition { reason: reason.into(), message: "text".into(), observed_generation: generation, since: None }
     }
 
     /// Classifies a pod whose spec has the target at generation 5, after applying `change`.
@@ -237,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn at_the_values_and_running_is_applied() {
+    fn a_running_pod_with_the_target_values_is_applied() {
         assert_eq!(state_with(|_| {}), ResizeState::Applied);
     }
 
@@ -252,11 +257,11 @@ mod tests {
     }
 
     #[rstest]
-    #[case("Deferred", Some(5), ResizeState::Deferred("words".into()))]
-    #[case("Deferred", None, ResizeState::Deferred("words".into()))]
-    #[case("Infeasible", Some(5), ResizeState::Infeasible("words".into()))]
+    #[case("Deferred", Some(5), ResizeState::Deferred("text".into()))]
+    #[case("Deferred", None, ResizeState::Deferred("text".into()))]
+    #[case("Infeasible", Some(5), ResizeState::Infeasible("text".into()))]
     // An unknown reason may still resolve.
-    #[case("OutOfcpu", Some(5), ResizeState::Deferred("words".into()))]
+    #[case("OutOfcpu", Some(5), ResizeState::Deferred("text".into()))]
     // A condition from an older generation is ignored.
     #[case("Infeasible", Some(4), ResizeState::Applied)]
     fn a_pending_condition_is_classified_by_its_reason(
@@ -269,7 +274,7 @@ mod tests {
 
     #[rstest]
     #[case("", Some(5), ResizeState::InProgress)]
-    #[case("Error", Some(5), ResizeState::Failed("words".into()))]
+    #[case("Error", Some(5), ResizeState::Failed("text".into()))]
     // An error message may be stale until the kubelet has processed the new generation.
     #[case("Error", Some(4), ResizeState::InProgress)]
     fn an_in_progress_condition_is_classified_by_its_reason(
@@ -321,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_does_not_run_proves_nothing() {
+    fn a_stopped_container_is_in_progress() {
         let state = state_with(|view| {
             view.containers.get_mut("app").unwrap().state = ContainerState::Waiting { reason: "".into() };
         });

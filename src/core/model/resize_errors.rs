@@ -5,15 +5,13 @@ use super::resources::ResourceKey;
 /// Shortens a capacity error to `100m CPU left, 250m requested`. Other messages are unchanged.
 pub(crate) fn shorten_capacity_error(message: &str) -> String {
     let position_of = |needle: &str| message.find(needle);
-    let Some(start) = position_of("cpu, requested: ").into_iter().chain(position_of("memory, requested: ")).min()
-    else {
-        return message.to_owned();
-    };
+    let first_shortfall = ["cpu, requested: ", "memory, requested: "].into_iter().filter_map(position_of).min();
+    let Some(shortfalls_start) = first_shortfall else { return message.to_owned() };
+    let error_start = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(position_of);
+    let leading_text = &message[..error_start.map_or(shortfalls_start, |at| at.min(shortfalls_start))];
     // Keep kapr's own prefix, but drop the API server's, which only names the pod.
-    let start_of_detail = ["Node didn't have enough", "node didn't have enough"].into_iter().find_map(position_of);
-    let leading_text = &message[..start_of_detail.map_or(start, |at| at.min(start))];
     let prefix = if leading_text.ends_with(" is forbidden: ") { "" } else { leading_text };
-    let shortfalls = message[start..].split("; ").map(shorten_shortfall).collect::<Option<Vec<_>>>();
+    let shortfalls = message[shortfalls_start..].split("; ").map(shorten_shortfall).collect::<Option<Vec<_>>>();
     shortfalls.map_or_else(|| message.to_owned(), |shortfalls| format!("{prefix}{}", shortfalls.join("; ")))
 }
 
@@ -72,7 +70,7 @@ mod tests {
         "still Deferred after 600s: Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000",
         "still Deferred after 600s: 100m CPU left, 250m requested"
     )]
-    #[case("somebody said 12582912", "somebody said 12582912")]
+    #[case::other_message("runtime error 12582912", "runtime error 12582912")]
     #[case::cut_off("cpu, requested: 250, used: 19", "cpu, requested: 250, used: 19")]
     fn capacity_errors_are_shortened(#[case] message: &str, #[case] want: &str) {
         assert_eq!(shorten_capacity_error(message), want);

@@ -1,4 +1,4 @@
-//! Requests and limits of one container.
+//! Requests and limits, of one container (`Resources`) or by container name (`ContainerResources`).
 //!
 //! An absent value is distinct from zero: no operation here adds or drops a key implicitly.
 
@@ -82,10 +82,10 @@ impl ResourceKey {
         if self.is_cpu() { Millicores::new(value).rounded() } else { Bytes::new(value).rounded() }
     }
 
-    /// Formats two values for comparison, exactly if rounding would make them appear equal.
-    pub(crate) fn display_pair(self, first: u64, other: u64) -> (String, String) {
-        let texts = (self.display(first), self.display(other));
-        if texts.0 == texts.1 && first != other { (self.exact(first), self.exact(other)) } else { texts }
+    /// Formats two values for comparison: rounded, or exact if rounding would make them appear equal.
+    pub(crate) fn display_pair(self, first: u64, second: u64) -> (String, String) {
+        let texts = (self.display(first), self.display(second));
+        if texts.0 == texts.1 && first != second { (self.exact(first), self.exact(second)) } else { texts }
     }
 }
 
@@ -230,13 +230,13 @@ pub(crate) fn contains_values(template: &ContainerResources, target: &ContainerR
         .all(|(name, values)| template.get(name).is_some_and(|in_template| values.changes_from(in_template).is_empty()))
 }
 
-/// ` --set app=requests.cpu=250m`, one for each container.
+/// Flags to append to a command, each with a leading space: ` --set app=requests.cpu=250m` for each container.
 pub(crate) fn set_flags(values: &ContainerResources) -> String {
     let format_container = |(name, resources): (&String, &Resources)| format!(" --set {name}={resources}");
     values.iter().map(format_container).collect::<Vec<_>>().concat()
 }
 
-/// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
+/// Formats the values for a message: `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
 pub(crate) fn format_values(values: &ContainerResources) -> String {
     let format_container = |(name, resources): (&String, &Resources)| {
         let resources = resources.present().map(|(key, value)| format!("{key} {}", key.display(value)));
@@ -245,13 +245,13 @@ pub(crate) fn format_values(values: &ContainerResources) -> String {
     values.iter().map(format_container).collect::<Vec<_>>().join("; ")
 }
 
-/// The entries of `values` whose container and key are also in `keys`.
+/// The entries of `values` whose container and key are also in `keys`. The amounts in `keys` are ignored.
 pub(crate) fn restrict_to_keys(values: &ContainerResources, keys: &ContainerResources) -> ContainerResources {
     let mut out = ContainerResources::new();
-    for (name, resources) in keys {
-        let Some(current) = values.get(name) else { continue };
-        for (key, _) in resources.present().filter(|(key, _)| current.get(*key).is_some()) {
-            out.entry(name.clone()).or_default().set(key, current.get(key));
+    for (name, selection) in keys {
+        let Some(source) = values.get(name) else { continue };
+        for (key, _) in selection.present().filter(|(key, _)| source.get(*key).is_some()) {
+            out.entry(name.clone()).or_default().set(key, source.get(key));
         }
     }
     out
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn added_keys_are_named() {
+    fn added_to_lists_only_new_keys() {
         let want = parse_resources("requests.cpu=250m,limits.cpu=1");
         assert_eq!(want.added_to(&parse_resources("requests.cpu=100m")), vec![ResourceKey::LimitsCpu]);
     }

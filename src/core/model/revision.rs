@@ -17,12 +17,15 @@ pub struct Revision(String);
 /// The first line of the canonical text. Bump it when the format changes; that changes every revision.
 const VERSION_TAG: &str = "kapr.dev/revision/v1";
 
+/// The length of a full revision, in hex digits.
+const FULL_LENGTH: usize = 64;
+
 /// The length of a short revision, in hex digits.
 pub(crate) const SHORT: usize = 10;
 
 impl Revision {
     pub fn of(recommendation: &Recommendation) -> Self {
-        Self(hex_digest(canonical(recommendation), 64))
+        Self(hex_digest(canonical(recommendation), FULL_LENGTH))
     }
 
     /// The first ten hex digits, for display.
@@ -50,7 +53,7 @@ impl TryFrom<String> for Revision {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        if text.len() == 64 && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)) {
+        if text.len() == FULL_LENGTH && text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)) {
             Ok(Self(text))
         } else {
             Err(format!("{text:?} is not a revision: 64 lower-case hex digits"))

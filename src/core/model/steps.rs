@@ -129,7 +129,8 @@ impl Steps {
         &self.0
     }
 
-    /// Prepends a one-pod step if the first step lacks a percent sign: `50` for 8 pods would resize all at once.
+    /// Prepends a one-pod step if the first step was probably meant as a percentage: `50` would resize all of 8 pods
+    /// at once.
     #[must_use]
     pub(crate) fn with_safe_first_step(&self, eligible: usize) -> Self {
         let mut shares = self.0.clone();
@@ -141,19 +142,19 @@ impl Steps {
 
     /// Warnings about steps that are probably unintended for this number of eligible pods.
     pub fn warnings(&self, eligible: usize) -> Vec<String> {
-        let available = if eligible == 1 { "1 is".to_owned() } else { format!("{eligible} are") };
-        let too_many = self.0.iter().find_map(|share| match share {
+        let verb = if eligible == 1 { "is" } else { "are" };
+        let excessive_count = self.0.iter().find_map(|share| match share {
             Share::Count(count) if usize::try_from(*count).is_ok_and(|count| count > eligible) => Some(*count),
             Share::Count(_) | Share::Percent(_) => None,
         });
         let mut out = Vec::new();
-        if let Some(count) = too_many.filter(|_| eligible > 0) {
+        if let Some(count) = excessive_count.filter(|_| eligible > 0) {
             let suggestion = if Share::Count(count).lacks_percent_sign(eligible) {
                 format!("; did you mean {count}%?")
             } else {
                 String::new()
             };
-            out.push(format!("step {count} means {count} pods, but only {available} eligible{suggestion}"));
+            out.push(format!("step {count} means {count} pods, but only {eligible} {verb} eligible{suggestion}"));
         }
         if self.with_safe_first_step(eligible) != *self {
             out.push("a one-pod step is added first".to_owned());
@@ -165,9 +166,10 @@ impl Steps {
 
 /// Describes the pods that the last of `steps` does not cover, if any: `1 of 4 pods; 3 are not part of any step`.
 pub(crate) fn describe_uncovered(steps: &[Share], eligible: usize) -> Option<String> {
-    let last = steps.last()?.of(eligible);
-    let (rest, verb) = (eligible - last, if eligible - last == 1 { "is" } else { "are" });
-    (rest > 0).then(|| format!("{last} of {eligible} pods; {rest} {verb} not part of any step"))
+    let covered = steps.last()?.of(eligible);
+    let uncovered = eligible - covered;
+    let verb = if uncovered == 1 { "is" } else { "are" };
+    (uncovered > 0).then(|| format!("{covered} of {eligible} pods; {uncovered} {verb} not part of any step"))
 }
 
 impl Default for Steps {

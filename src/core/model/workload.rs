@@ -53,10 +53,11 @@ pub struct WorkloadView {
     pub conflicting_controllers: Vec<ConflictingController>,
     /// Workloads that share its pods: a Deployment's non-empty ReplicaSets, or a ReplicaSet's Deployment.
     pub related: Vec<RelatedWorkload>,
-    /// Set if an Argo Rollout's stable ReplicaSet was edited but still has the hash of its old template. The value is
-    /// the `status.collisionCount` that gives the old template a different hash.
+    /// The `status.collisionCount` that an Argo Rollout must be raised to. Set if its stable ReplicaSet was edited but
+    /// still has the hash of the old template, so that applying the old manifest would not restore the old values.
     pub stale_hash: Option<i64>,
-    /// New pods may come from an older template: a paused Deployment, or a StatefulSet with a `partition`.
+    /// New pods may come from an older template: a paused Deployment, a paused or updating Argo Rollout, or a
+    /// StatefulSet with a `partition`.
     pub is_paused: bool,
     /// The tool that manages its manifest, such as Flux, Argo CD or Helm.
     pub managed_by: Option<ManagedBy>,

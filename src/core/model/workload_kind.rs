@@ -19,12 +19,14 @@ pub enum WorkloadKind {
 impl WorkloadKind {
     pub(crate) const ALL: [Self; 6] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout, Self::Job];
-    /// The kinds that other tools recommend values for.
+    /// The kinds that are accepted in VPA and KRR recommendations.
     pub(crate) const RECOMMENDED: [Self; 5] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout];
+    /// The `apiVersion` of every kind except Job and Rollout.
     pub(crate) const API_VERSION: &'static str = "apps/v1";
 
-    /// The kind, singular, plural, short name and `apiVersion`, as in `kubectl api-resources`.
+    /// The kind, singular, plural, short name and `apiVersion`, as in `kubectl api-resources`. Job has no short name,
+    /// so its singular is repeated.
     const fn names(self) -> [&'static str; 5] {
         match self {
             Self::Deployment => ["Deployment", "deployment", "deployments", "deploy", Self::API_VERSION],

@@ -1,4 +1,4 @@
-//! The analysis in preflight: the settings that a run uses, and the values that it lowers.
+//! The analysis settings that a run uses, and the suggestion to add an analysis to a run that lowers a value.
 
 use std::collections::BTreeSet;
 
@@ -36,14 +36,14 @@ impl PreflightReport {
         AnalysisPolicy { http_metrics: recorded.http_metrics.clone(), ..requested }
     }
 
-    /// The values that the run lowers on any pod. Adding a limit counts as lowering it.
+    /// The requests and limits that the run lowers on any pod. Adding a limit counts as lowering it.
     pub(crate) fn lowered_values(&self, spec: &RunSpec) -> BTreeSet<ResourceKey> {
         let target = spec.recommendation.containers();
-        let distinct_values = self.plan.eligible().map(|(pod, _)| &pod.before).collect::<BTreeSet<_>>();
+        let baselines = self.plan.eligible().map(|(pod, _)| &pod.before).collect::<BTreeSet<_>>();
         let is_lowered = |key: &ResourceKey| {
-            distinct_values.iter().flat_map(|containers| containers.iter()).any(|(name, before)| {
+            baselines.iter().flat_map(|containers| containers.iter()).any(|(name, baseline)| {
                 let after = target.get(name).and_then(|values| values.get(*key));
-                after.is_some_and(|after| before.get(*key).map_or(key.is_limit(), |before| after < before))
+                after.is_some_and(|after| baseline.get(*key).map_or(key.is_limit(), |before| after < before))
             })
         };
         ResourceKey::ALL.into_iter().filter(is_lowered).collect()

@@ -24,7 +24,7 @@ pub(crate) fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) 
 }
 
 /// The `collisionCount` that repairs a Rollout's stale pod template hash, left by an adoption with an earlier kapr
-/// version. A rollback needs no repair, because it makes the hash correct again.
+/// version. `None` unless a run is persisted: rolling an adoption back makes the hash correct again.
 pub(crate) fn stale_hash(observation: &Observation<'_>, record: &Record) -> Option<i64> {
     let ObservedWorkload::Present(workload) = observation.workload else { return None };
     workload

@@ -13,10 +13,10 @@ fn revision(digit: char) -> Revision {
     Revision::try_from(digit.to_string().repeat(64)).unwrap()
 }
 
-fn started(run: u32, digit: char, persist: Persist) -> Entry {
+fn started(run: u32, revision_digit: char, persist: Persist) -> Entry {
     Entry::RunStarted(Box::new(RunStarted {
         run,
-        revision: revision(digit),
+        revision: revision(revision_digit),
         target: containers(&[("app", "requests.cpu=250m")]),
         policy: Policy { persist, ..Policy::default() },
         ..run_started()
@@ -32,6 +32,7 @@ fn record(entries: Vec<Entry>) -> Record {
     Record::replay(CompactedHistory::default(), [append]).unwrap()
 }
 
+/// Run 1 of revision `a`, which ended with its persistence pending.
 fn awaiting() -> Vec<Entry> {
     let mode = Persist::AdmissionOnNextPodTemplateChange;
     vec![started(1, 'a', mode), Entry::Persisting, ended(RunOutcome::ValidatedAwaitingPersistence)]
@@ -42,7 +43,7 @@ fn workload(revision_annotation: Option<char>, cpu: &str) -> WorkloadView {
     WorkloadView { revision_annotation, ..testing::workload(&format!("requests.cpu={cpu}")) }
 }
 
-fn outcome(record: &Record) -> RunOutcome {
+fn last_outcome(record: &Record) -> RunOutcome {
     record.finished().next().unwrap().1.clone()
 }
 
@@ -57,22 +58,23 @@ fn a_template_with_the_values_is_recorded_once() {
     let entry = pending.persisted_entry(&workload(Some('a'), "0.25")).unwrap();
     assert_eq!(entry, Entry::Persisted { revision: revision('a') });
     let persisted = record([awaiting(), vec![entry]].concat());
-    assert_eq!(outcome(&persisted), RunOutcome::Persisted);
+    assert_eq!(last_outcome(&persisted), RunOutcome::Persisted);
     assert!(!persisted.compacted.persistence.as_ref().unwrap().is_pending());
     assert_eq!(persisted.persisted_entry(&workload(Some('a'), "250m")), None);
 }
 
 #[test]
-fn a_policy_that_an_administrator_applied_counts_too() {
+fn a_run_without_persist_is_persisted_once_the_template_has_its_values() {
     let entries = vec![started(1, 'a', Persist::None), ended(RunOutcome::ValidatedWithoutPersistence)];
     let entry = record(entries.clone()).persisted_entry(&workload(Some('a'), "250m")).unwrap();
-    assert_eq!(outcome(&record([entries, vec![entry]].concat())), RunOutcome::Persisted);
+    assert_eq!(last_outcome(&record([entries, vec![entry]].concat())), RunOutcome::Persisted);
 }
 
 #[test]
 fn a_cleared_run_is_no_longer_pending() {
     let cleared = record([awaiting(), vec![Entry::PersistenceCleared]].concat());
-    assert_eq!((outcome(&cleared), cleared.compacted.persistence), (RunOutcome::ValidatedWithoutPersistence, None));
+    assert_eq!(last_outcome(&cleared), RunOutcome::ValidatedWithoutPersistence);
+    assert_eq!(cleared.compacted.persistence, None);
 }
 
 #[test]
@@ -94,12 +96,14 @@ fn only_persist_pods_overrides_new_pods() {
 #[test]
 fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
     let values = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
-    let run = |number: u32, before: &str, ending: RunOutcome| {
+    let run = |number: u32, baseline_cpu: &str, ending: RunOutcome| {
         let pod = SelectedPod { uid: PodUid::new("a"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
-        let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![values(before)], pods: vec![pod] };
+        let baselines = vec![values(baseline_cpu)];
+        let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![pod] };
         vec![started(number, 'a', Persist::None), selected, ended(ending)]
     };
-    let aborted = |before: &str| run(1, before, RunOutcome::Aborted { by: "ana@laptop".into() });
+    let aborted = |baseline_cpu: &str| run(1, baseline_cpu, RunOutcome::Aborted { by: "ana@laptop".into() });
+    // Appended to every record, so that the runs before it are compacted.
     let rolled_back = run(3, "250m", RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
     let unvalidated_run = |runs: &[Vec<Entry>], cpu: &str| {
         record([&runs.concat()[..], &rolled_back].concat()).unvalidated_run(&values(cpu))

@@ -9,8 +9,8 @@ use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
 use crate::core::rollout::types::observation::ResizePatchResult;
 
 impl PreflightReport {
-    /// The plan indices of the pods that exceed allocatable. If a node cannot be read, the dry run of a pod with the
-    /// same shape decides.
+    /// The plan indices of the pods whose new requests exceed their node's allocatable resources. If the node was not
+    /// read, a pod counts if the dry run that represents it was rejected for node capacity.
     pub fn too_large(&self) -> BTreeSet<usize> {
         let nodes = self.nodes.iter().map(|node| (&node.name, node)).collect::<BTreeMap<_, _>>();
         let rejected = self.node_capacity_rejections().flat_map(|(dry_run, _)| &dry_run.pods).collect::<BTreeSet<_>>();
@@ -27,11 +27,11 @@ impl PreflightReport {
     /// The warning for pods that exceed allocatable.
     pub(crate) fn too_large_warning(&self, spec: &RunSpec) -> Option<String> {
         let too_large = self.too_large();
-        let first = *too_large.first()?;
-        let pod = &self.plan.pods[first];
+        let first_index = *too_large.first()?;
+        let pod = &self.plan.pods[first_index];
         let dry_run_reason = || {
             self.node_capacity_rejections()
-                .find(|(dry_run, _)| dry_run.pods.contains(&first))
+                .find(|(dry_run, _)| dry_run.pods.contains(&first_index))
                 .map(|(_, reason)| shorten_capacity_error(reason))
         };
         let node = self.nodes.iter().find(|node| pod.node.as_ref() == Some(&node.name));

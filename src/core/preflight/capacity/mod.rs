@@ -1,5 +1,5 @@
-//! Node and quota capacity for a plan. Only visible pods are counted, so the number of pods that fit a node is an upper
-//! bound.
+//! Node and quota capacity for a plan. Only the pods that the user may list are counted, so the number of pods that fit
+//! a node is an upper bound.
 
 pub(crate) mod allocatable;
 pub(crate) mod node_autoscaler;
@@ -24,6 +24,7 @@ use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Re
 pub struct PodResize {
     pub uid: PodUid,
     pub node: Option<Arc<str>>,
+    /// The pod's effective requests and limits.
     pub effective: BeforeAfter,
     /// See [`PodView::preempts_below`](crate::core::model::pod::PodView::preempts_below).
     pub preempts_below: Option<i32>,
@@ -139,6 +140,7 @@ pub struct Shortage {
     key: ResourceKey,
     /// The sum of the increases.
     requested: u64,
+    /// The unused capacity, including what the decreases free.
     left: u64,
 }
 
@@ -183,16 +185,18 @@ impl fmt::Display for Shortage {
 
 /// Formats two amounts for comparison: `3000m` and `1400m`, not `3` and `1400m`.
 fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) {
+    const CORE: u64 = 1000;
     const MEBIBYTE: u64 = 1 << 20;
-    // Larger amounts use their usual units.
-    let max_exact = 9999 * if key.is_cpu() { 1 } else { MEBIBYTE };
-    if requested.max(left) > max_exact {
+    const GIBIBYTE: u64 = 1 << 30;
+    // An amount that needs more than four digits in `m` or `Mi` is shown in its usual unit.
+    let max_in_small_unit = 9999 * if key.is_cpu() { 1 } else { MEBIBYTE };
+    if requested.max(left) > max_in_small_unit {
         return key.display_pair(requested, left);
     }
     let is_whole = |unit: u64| requested.is_multiple_of(unit) && left.is_multiple_of(unit);
-    let (requested_shown, left_shown) = if key.is_cpu() && !is_whole(1000) {
+    let (requested_shown, left_shown) = if key.is_cpu() && !is_whole(CORE) {
         (format!("{requested}m"), format!("{left}m"))
-    } else if !key.is_cpu() && requested >= MEBIBYTE && !is_whole(MEBIBYTE << 10) {
+    } else if !key.is_cpu() && requested >= MEBIBYTE && !is_whole(GIBIBYTE) {
         (format!("{}Mi", requested.div_ceil(MEBIBYTE)), format!("{}Mi", left / MEBIBYTE))
     } else {
         (key.display(requested), key.display(left))
@@ -204,10 +208,10 @@ fn in_one_unit(key: ResourceKey, requested: u64, left: u64) -> (String, String) 
 fn shortages<'a>(changes: &[PodResize], nodes: impl IntoIterator<Item = &'a NodeCapacity>) -> Vec<Shortage> {
     let node_shortage = |node: &NodeCapacity| {
         let on_node = changes.iter().filter(|pod| pod.is_on(node)).collect::<Vec<_>>();
-        let running = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
-        let requested = running.fold(Amounts::default(), |sum, pod| sum.combine(pod.requests, u64::saturating_add));
+        let bound = node.pods.iter().filter(|node_pod| !node_pod.is_nominated);
+        let used = bound.fold(Amounts::default(), |sum, pod| sum.combine(pod.requests, u64::saturating_add));
         let resources = |requests: Amounts| Resources { requests, limits: Amounts::default() };
-        scarcest(&ShortageScope::Node(node.name.clone()), &on_node, resources(node.allocatable), resources(requested))
+        scarcest(&ShortageScope::Node(node.name.clone()), &on_node, resources(node.allocatable), resources(used))
     };
     nodes.into_iter().filter_map(node_shortage).collect()
 }
@@ -236,18 +240,18 @@ pub(crate) fn quota_surge_warnings(
     }
     let warning = |quota: &QuotaUsage| {
         let shortfall = |key: &ResourceKey| {
-            let (hard, surge_pod) = (quota.hard.get(*key)?, surge_pod.get(*key)?);
+            let (hard, needed) = (quota.hard.get(*key)?, surge_pod.get(*key)?);
             let amount = |resources: &Resources| resources.get(*key).unwrap_or(0);
             let used = amount(&quota.used);
             let projected = used.saturating_add(amount(&after)).saturating_sub(amount(&before));
-            let surge_fits = |usage: u64| usage.saturating_add(surge_pod) <= hard;
+            let surge_fits = |usage: u64| usage.saturating_add(needed) <= hard;
             // `over_quota` reports a resize that itself exceeds the quota.
-            (surge_fits(used) && !surge_fits(projected) && projected <= hard).then(|| (hard - projected, surge_pod))
+            (surge_fits(used) && !surge_fits(projected) && projected <= hard).then(|| (hard - projected, needed))
         };
-        let (key, (left, surge_pod)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, shortfall(&key)?)))?;
-        let (surge_pod, left) = in_one_unit(key, surge_pod, left);
+        let (key, (left, needed)) = ResourceKey::ALL.into_iter().find_map(|key| Some((key, shortfall(&key)?)))?;
+        let (needed, left) = in_one_unit(key, needed, left);
         Some(format!(
-            "ResourceQuota {} will have {left} of {key} left, but a new pod needs {surge_pod}: a rolling update would stall",
+            "ResourceQuota {} will have {left} of {key} left, but a new pod needs {needed}: a rolling update would stall",
             quota.name
         ))
     };
@@ -313,11 +317,13 @@ mod tests {
     use crate::core::preflight::plan::{Plan, plan};
     use crate::core::testing::{self, parse_resources};
 
+    const SERVER_MINOR: u32 = 37;
+
     #[rstest]
     #[case("requests.cpu=2,requests.memory=1Gi", None)]
     #[case("requests.cpu=2500m,requests.memory=3Gi", Some("2 CPU allocatable, 2500m requested"))]
     #[case("requests.memory=3Gi", Some("2Gi memory allocatable, 3Gi requested"))]
-    fn a_pod_above_allocatable(#[case] pod: &str, #[case] want: Option<&str>) {
+    fn requests_above_allocatable_are_reported(#[case] pod: &str, #[case] want: Option<&str>) {
         let node = NodeCapacity {
             allocatable: parse_resources("requests.cpu=2,requests.memory=2Gi").requests,
             ..NodeCapacity::default()
@@ -354,24 +360,17 @@ mod tests {
         )
     )]
     #[case("requests.cpu=2", "requests.cpu=3", "requests.cpu=10m", None)]
-    fn a_node_that_is_too_full(
+    fn a_node_shortage_names_the_scarcest_resource(
         #[case] allocatable: &str,
-        #[case] requested: &str,
+        #[case] used: &str,
         #[case] target: &str,
         #[case] want: Option<&str>,
     ) {
-        let named_pod = |index: usize| {
-            let mut pod = testing::pod(&[("app", "requests.cpu=20m,requests.memory=64Mi")]);
-            pod.uid = PodUid::new(&format!("pod-{index}"));
-            pod
-        };
-        let pods = (0..5).map(named_pod).collect::<Vec<_>>();
-        let plan =
-            plan(&testing::workload(""), &pods, &testing::containers(&[("app", target)]), &Policy::default(), 37);
-        let messages = shortages(&plan.changes(), &[node(allocatable, requested)])
-            .iter()
-            .map(ToString::to_string)
-            .collect::<Vec<_>>();
+        let pods = pods([[("app", "requests.cpu=20m,requests.memory=64Mi")]; 5]);
+        let target = testing::containers(&[("app", target)]);
+        let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), SERVER_MINOR);
+        let found = shortages(&plan.changes(), &[node(allocatable, used)]);
+        let messages = found.iter().map(ToString::to_string).collect::<Vec<_>>();
         assert_eq!(messages, want.into_iter().collect::<Vec<_>>());
     }
 
@@ -387,7 +386,7 @@ mod tests {
         assert_shortage(&pods, &[("app", app), ("sidecar", sidecar)], "requests.cpu=600m", want);
     }
 
-    /// One pod goes from 400m to 200m, the others from 100m.
+    /// On a full node, one pod shrinks from 400m to 200m and the others grow from 100m to 200m.
     #[rstest]
     #[case::enough_for_both(3, None)]
     #[case::enough_for_two_of_three(
@@ -397,12 +396,12 @@ mod tests {
     fn decreases_free_capacity(#[case] count: usize, #[case] want: Option<&str>) {
         let pods =
             pods((0..count).map(|at| [("app", if at == 0 { "requests.cpu=400m" } else { "requests.cpu=100m" })]));
-        let full = format!("requests.cpu={}m", 300 + 100 * count);
-        assert_shortage(&pods, &[("app", "requests.cpu=200m")], &full, want);
+        let allocatable = format!("requests.cpu={}m", 300 + 100 * count);
+        assert_shortage(&pods, &[("app", "requests.cpu=200m")], &allocatable, want);
     }
 
     #[test]
-    fn a_single_pod_is_singular() {
+    fn the_message_for_one_pod_is_singular() {
         let want = "node n1 has no capacity for 1 pod that needs 100m more of requests.cpu: it has 0 left";
         let pods = pods([[("app", "requests.cpu=100m")]]);
         assert_shortage(&pods, &[("app", "requests.cpu=200m")], "requests.cpu=100m", Some(want));
@@ -416,16 +415,17 @@ mod tests {
         list.into_iter().enumerate().map(named_pod).collect()
     }
 
-    /// Checks the message for a node on which `full` is both allocatable and requested.
-    fn assert_shortage(pods: &[PodView], target: &[(&str, &str)], full: &str, want: Option<&str>) {
-        let plan = plan(&testing::workload(""), pods, &testing::containers(target), &Policy::default(), 37);
-        let output = shortages(&plan.changes(), &[node(full, full)]);
+    /// Checks the message for a full node, whose pods request all of `allocatable`.
+    fn assert_shortage(pods: &[PodView], target: &[(&str, &str)], allocatable: &str, want: Option<&str>) {
+        let plan = plan(&testing::workload(""), pods, &testing::containers(target), &Policy::default(), SERVER_MINOR);
+        let output = shortages(&plan.changes(), &[node(allocatable, allocatable)]);
         let output = output.iter().map(ToString::to_string).collect::<String>();
         assert!(want.map_or(output.is_empty(), |want| output.contains(want)), "{output}");
     }
 
-    fn node(allocatable: &str, requested: &str) -> NodeCapacity {
-        let requests = parse_resources(requested).requests;
+    /// A node with one pod that stands for all of its pods and requests `used`.
+    fn node(allocatable: &str, used: &str) -> NodeCapacity {
+        let requests = parse_resources(used).requests;
         let node_pod = NodePod {
             uid: PodUid::new("all"),
             name: "shop/all".into(),
@@ -445,13 +445,8 @@ mod tests {
 
     fn plan_of_five_pods(target: &str) -> Plan {
         let pods = pods([[("app", "requests.cpu=20m")]; 5]);
-        plan(
-            &testing::workload("requests.cpu=20m"),
-            &pods,
-            &testing::containers(&[("app", target)]),
-            &Policy::default(),
-            37,
-        )
+        let target = testing::containers(&[("app", target)]);
+        plan(&testing::workload("requests.cpu=20m"), &pods, &target, &Policy::default(), SERVER_MINOR)
     }
 
     #[rstest]
@@ -475,8 +470,8 @@ mod tests {
             used: parse_resources("requests.cpu=100m"),
         }];
         let messages = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
-        let full = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
-        assert_eq!([messages, full].concat().join("; "), want);
+        let surge = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
+        assert_eq!([messages, surge].concat().join("; "), want);
     }
 
     #[rstest]
@@ -492,7 +487,7 @@ mod tests {
     ) {
         let changes = plan_of_five_pods(target).changes();
         let changes = changes.into_iter().map(|change| PodResize { preempts_below, ..change }).collect::<Vec<_>>();
-        let output = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
-        assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|suffix| format!("{output}{suffix}")));
+        let prefix = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
+        assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|suffix| format!("{prefix}{suffix}")));
     }
 }

@@ -23,8 +23,8 @@ impl fmt::Display for NodeAutoscaler {
 }
 
 impl NodeAutoscaler {
-    /// A warning that rescheduled pods lose the values. `None` if the values are persisted or already in the template,
-    /// or if the workload is a Job.
+    /// A warning that rescheduled pods lose the values. `None` with `--persist`, if the values are already in the
+    /// template, or if the workload is a Job.
     pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
         let reference = &workload.reference;
         let from_template = template_differences(target, &workload.template);
@@ -61,8 +61,8 @@ mod tests {
     use crate::core::persist::ManagedBy;
     use crate::core::testing::{containers, workload};
 
-    const LOST: &str = "Karpenter manages this cluster's nodes: a rescheduled pod gets app: requests.cpu \
-                        100m from the template, not these values; ";
+    const PREFIX: &str = "Karpenter manages this cluster's nodes: a rescheduled pod gets app: requests.cpu \
+                          100m from the template, not these values; ";
 
     #[rstest]
     #[case::lost("250m", Persist::None, None, "--persist=adopt keeps them")]
@@ -78,11 +78,11 @@ mod tests {
         #[case] cpu: &str,
         #[case] persist: Persist,
         #[case] managed_by: Option<ManagedBy>,
-        #[case] want: &str,
+        #[case] advice: &str,
     ) {
         let workload = WorkloadView { managed_by, ..workload("requests.cpu=100m") };
         let target = containers(&[("app", &format!("requests.cpu={cpu}"))]);
         let reported = NodeAutoscaler::Karpenter.warning(&workload, &target, persist);
-        assert_eq!(reported.unwrap_or_default(), if want.is_empty() { String::new() } else { format!("{LOST}{want}") });
+        assert_eq!(reported, (!advice.is_empty()).then(|| format!("{PREFIX}{advice}")));
     }
 }

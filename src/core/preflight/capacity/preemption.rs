@@ -50,7 +50,8 @@ pub(crate) fn predict_preemption(changes: &[PodResize], nodes: &[NodeCapacity]) 
     if !victims.is_empty() {
         return Some(Preemption::Victims(victims));
     }
-    // On unreadable nodes, report only pods above the default priority: pods below it are meant to be preempted.
+    // On unreadable nodes, count only resized pods above the default priority. The others can only preempt pods of
+    // negative priority, which are meant to be preempted.
     let is_node_known = |pod: &PodResize| nodes.iter().any(|node| node.has_all_pods && pod.is_on(node));
     let unknown = changes.iter().filter(|pod| may_preempt(pod) && !is_node_known(pod)).count();
     (unknown > 0).then_some(Preemption::Unknown(unknown))
@@ -61,7 +62,7 @@ pub(crate) fn may_preempt(pod: &PodResize) -> bool {
     pod.preempts_below.is_some_and(|priority| priority > 0) && pod.grows()
 }
 
-/// The changes of rolling the run back. `template` has the template's pod-level resources.
+/// The resizes that a rollback of the run would make. `template` is the pod template's `spec.resources`.
 pub(crate) fn rollback_changes(run: &Run, pods: &[PodView], template: &Resources) -> Vec<PodResize> {
     let change = |pod: &PodView| {
         let recorded = run.pods.get(&pod.uid).filter(|recorded| recorded.disposition != PodDisposition::Foreign)?;
@@ -109,7 +110,7 @@ fn victims_on_node(changes: &[PodResize], node: &NodeCapacity) -> Vec<Box<str>> 
     for pod in changes.iter().filter(|pod| pod.is_on(node)) {
         let Some(index) = node_pods.iter().position(|node_pod| node_pod.uid == pod.uid) else { continue };
         let mut resized = node_pods.remove(index);
-        // The pod overhead is unchanged.
+        // The scheduler also counts the pod overhead, which a resize does not change.
         let overhead = resized.requests.combine(pod.effective.before.requests, u64::saturating_sub);
         let requested = overhead.combine(pod.effective.after.requests, u64::saturating_add);
         if let Some(preempted) = select_victims(node, &mut node_pods, pod.preempts_below, requested) {
@@ -130,26 +131,26 @@ fn select_victims(
     requested: Amounts,
 ) -> Option<Vec<Box<str>>> {
     let add = |sum: Amounts, node_pod: &NodePod| sum.combine(node_pod.requests, u64::saturating_add);
-    // Nominated pods count if their priority is at least as high.
+    // A nominated pod takes up capacity only if its priority is at least that of the resized pod.
     let is_counted = |node_pod: &&NodePod| {
         !node_pod.is_nominated || preempts_below.is_none_or(|priority| node_pod.priority >= priority)
     };
     if node.can_hold(node_pods.iter().filter(is_counted).fold(requested, add)) {
         return Some(Vec::new());
     }
-    let below = preempts_below.filter(|_| !node.disables_preemption)?;
-    let is_lower = |node_pod: &NodePod| node_pod.priority < below && !node_pod.is_nominated;
+    let resized_priority = preempts_below.filter(|_| !node.disables_preemption)?;
+    let is_lower = |node_pod: &NodePod| node_pod.priority < resized_priority && !node_pod.is_nominated;
     let (lower, remaining): (Vec<_>, Vec<_>) = node_pods.iter().cloned().partition(is_lower);
-    let mut sum = remaining.iter().filter(is_counted).fold(requested, add);
-    if !node.can_hold(sum) {
+    let mut total = remaining.iter().filter(is_counted).fold(requested, add);
+    if !node.can_hold(total) {
         return None;
     }
     // Like the scheduler: remove all lower-priority pods, then add back those that fit.
     *node_pods = remaining;
     let (mut reprieved, mut victims) = (Vec::new(), Vec::new());
     for node_pod in reprieve_order(node, lower) {
-        if node.can_hold(add(sum, &node_pod)) {
-            sum = add(sum, &node_pod);
+        if node.can_hold(add(total, &node_pod)) {
+            total = add(total, &node_pod);
             reprieved.push(node_pod);
         } else {
             victims.push(node_pod);
@@ -166,14 +167,15 @@ fn select_victims(
     Some(names)
 }
 
-/// The order of reprieve: pods whose PodDisruptionBudget would be violated first, each group by priority and then age.
+/// The order in which the scheduler tries to spare pods. Those whose preemption would violate a PodDisruptionBudget
+/// come first. Within each group, the highest priority comes first, then the oldest pod.
 fn reprieve_order(node: &NodeCapacity, mut node_pods: Vec<NodePod>) -> Vec<NodePod> {
     node_pods.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.started_at.cmp(&b.started_at)));
     let mut disruptions_allowed = node.budgets.clone();
     let (mut violating, others): (Vec<_>, Vec<_>) = node_pods.into_iter().partition(|node_pod| {
         let mut violates_pdb = false;
-        for budget in &node_pod.budgets {
-            let Some(remaining) = disruptions_allowed.get_mut(*budget) else { continue };
+        for pdb_index in &node_pod.budgets {
+            let Some(remaining) = disruptions_allowed.get_mut(*pdb_index) else { continue };
             *remaining -= 1;
             violates_pdb |= *remaining < 0;
         }
@@ -194,8 +196,8 @@ mod tests {
     use crate::core::preflight::plan::plan;
     use crate::core::testing::{self, parse_resources};
 
-    fn node_pod(name: &str, priority: i32, requests: &str, age: i64) -> NodePod {
-        let started_at = Some(jiff::Timestamp::from_second(1000 - age).unwrap());
+    fn node_pod(name: &str, priority: i32, requests: &str, age_seconds: i64) -> NodePod {
+        let started_at = Some(jiff::Timestamp::from_second(1000 - age_seconds).unwrap());
         NodePod {
             uid: PodUid::new(name),
             name: format!("pay/{name}").into(),
@@ -212,7 +214,7 @@ mod tests {
         cpu: &str,
         priority: Option<i32>,
         others: &[NodePod],
-        change: impl Fn(&mut NodeCapacity),
+        edit_node: impl Fn(&mut NodeCapacity),
     ) -> Option<Preemption> {
         let pods = ["high-0", "high-1"].map(|name| PodView {
             uid: PodUid::new(name),
@@ -220,7 +222,7 @@ mod tests {
             ..testing::pod(&[("app", "requests.cpu=150m")])
         });
         let target = testing::containers(&[("app", &format!("requests.cpu={cpu}"))]);
-        let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), 38);
+        let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), RESIZE_PREEMPTION_SINCE);
         let own_pods = ["high-0", "high-1"].map(|name| node_pod(name, priority.unwrap_or(0), "requests.cpu=150m", 0));
         let node_pods = own_pods.into_iter().chain(others.iter().cloned()).collect();
         let allocatable = parse_resources("requests.cpu=2,requests.memory=1Gi").requests;
@@ -231,10 +233,11 @@ mod tests {
             has_all_pods: true,
             ..NodeCapacity::default()
         };
-        change(&mut node);
+        edit_node(&mut node);
         predict_preemption(&plan.changes(), &[node])
     }
 
+    /// The node also has `low-0` and the younger `low-1`, with 700m each.
     #[rstest]
     #[case::enough_capacity("200m", Some(10), &[0, 0], "")]
     #[case::one_victim_for_two_resizes("600m", Some(10), &[0, 0], "pay/low-1")]
@@ -244,9 +247,14 @@ mod tests {
     #[case::preemption_policy_never("600m", None, &[0, 0], "")]
     #[case::larger_than_the_node("3", Some(10), &[0, 0], "")]
     #[case::preemption_would_not_help("1900m", Some(10), &[20, 0], "")]
-    fn victim_selection(#[case] cpu: &str, #[case] priority: Option<i32>, #[case] others: &[i32], #[case] want: &str) {
-        let others = others.iter().zip(["low-0", "low-1"]).zip([9, 1]);
-        let others = others.map(|((priority, name), age)| node_pod(name, *priority, "requests.cpu=700m", age));
+    fn victim_selection(
+        #[case] cpu: &str,
+        #[case] priority: Option<i32>,
+        #[case] other_priorities: &[i32],
+        #[case] want: &str,
+    ) {
+        let others = other_priorities.iter().zip([("low-0", 9), ("low-1", 1)]);
+        let others = others.map(|(priority, (name, age))| node_pod(name, *priority, "requests.cpu=700m", age));
         let mut predicted = match predict(cpu, priority, &others.collect::<Vec<_>>(), |_| {}) {
             None => Vec::new(),
             Some(Preemption::Victims(names)) => names,
@@ -300,11 +308,10 @@ mod tests {
         );
     }
 
-    /// A pod that is nominated for the node.
     #[rstest]
     #[case::equal_priority(10, "pay/low")]
     #[case::lower_priority(9, "")]
-    fn nominated_pods_count(#[case] priority: i32, #[case] want: &str) {
+    fn a_nominated_pod_counts_unless_its_priority_is_lower(#[case] priority: i32, #[case] want: &str) {
         let nominated = NodePod { is_nominated: true, ..node_pod("next", priority, "requests.cpu=700m", 0) };
         let others = [node_pod("low", 0, "requests.cpu=700m", 0), nominated];
         let predicted = predict("600m", Some(10), &others, |_| {});

@@ -11,8 +11,8 @@ use crate::core::preflight::PreflightReport;
 pub(crate) const MAX_NODES: u32 = 50;
 
 impl PreflightReport {
-    /// Returns a resized pod whose surge copy fits on none of the workload's nodes; the caller must then check the
-    /// other nodes. `None` if the plan already reports a shortage, or if the cluster can add or free capacity.
+    /// A resized pod whose copy fits on none of the workload's nodes; the caller must then check the other nodes.
+    /// `None` if the plan already reports a shortage, or if a node autoscaler or preemption could provide capacity.
     pub(crate) fn surge_candidate(&self) -> Option<PodResize> {
         let changes = self.plan.changes();
         let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;
@@ -55,6 +55,7 @@ pub(crate) fn is_schedulable(pod: &Value, node: &Value) -> bool {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let is_tolerated = |taint: &Value| {
         list(&pod["spec"]["tolerations"]).iter().any(|toleration| {
+            // An empty key or effect matches every taint.
             let matches = |field: &str| text(&toleration[field]).is_empty() || toleration[field] == taint[field];
             let any_value = toleration["operator"] == "Exists";
             matches("key") && matches("effect") && (any_value || text(&toleration["value"]) == text(&taint["value"]))
@@ -87,8 +88,8 @@ mod tests {
         json!({"taints": [{"key": "gpu", "value": "x", "effect": "NoSchedule"}]}),
         true
     )]
-    fn scheduling_constraints(#[case] pod: Value, #[case] node: Value, #[case] expected: bool) {
-        let node = json!({"metadata": {"labels": {"pool": "a"}}, "spec": node});
-        assert_eq!(is_schedulable(&json!({"spec": pod}), &node), expected);
+    fn scheduling_constraints(#[case] pod_spec: Value, #[case] node_spec: Value, #[case] expected: bool) {
+        let node = json!({"metadata": {"labels": {"pool": "a"}}, "spec": node_spec});
+        assert_eq!(is_schedulable(&json!({"spec": pod_spec}), &node), expected);
     }
 }
