@@ -228,6 +228,9 @@ mod tests {
     #[case("{.pods[?(@.name!=\"web-1\")].name}", "web-2")]
     #[case("{range .pods[*]}{.name}{\"\\t\"}{.ready}{\"\\n\"}{end}", "web-1\ttrue\nweb-2\tfalse\n")]
     #[case("{.notes.kapr\\.dev/revision} {.notes['kapr.dev/revision']}", "ab12 ab12")]
+    #[case(r#"{"\""}{.state}{"\"}"}"#, r#""Done"}"#)]
+    #[case(r#"{"a\\n\\"}{'it\'s'}"#, r"a\n\it's")]
+    #[case(r#"{.pods[?(@.name!="\"]")].name}"#, "web-1 web-2")]
     #[case("run {.run}, {.nothing.there}.", "run 3, .")]
     #[case("{.pods[0]}", r#"{"name":"web-1","ready":true}"#)]
     fn output_matches_kubectl(#[case] template: &str, #[case] want: &str) {
