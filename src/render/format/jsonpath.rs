@@ -62,9 +62,11 @@ fn tokenize(template: &str) -> Result<Vec<TemplateToken>, String> {
 
 /// The position of the first unquoted `delimiter`.
 fn find_unquoted(text: &str, delimiter: char) -> Option<usize> {
-    let mut quote = None;
+    let (mut quote, mut is_escaped) = (None, false);
     text.char_indices().find_map(|(at, c)| {
         match quote {
+            Some(_) if is_escaped => is_escaped = false,
+            Some(_) if c == '\\' => is_escaped = true,
             Some(open) if open == c => quote = None,
             None if c == '"' || c == '\'' => quote = Some(c),
             None if c == delimiter => return Some(at),
@@ -100,8 +102,21 @@ fn parse_nodes(tokens: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<
 /// Removes quotes and expands escapes; `None` if the text is not quoted.
 fn unquote(text: &str) -> Option<String> {
     let within = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
-    let inner = within('"').or_else(|| within('\''))?;
-    Some(inner.replace("\\n", "\n").replace("\\t", "\t").replace("\\\"", "\""))
+    let mut chars = within('"').or_else(|| within('\''))?.chars();
+    let mut out = String::new();
+    while let Some(c) = chars.next() {
+        if c != '\\' {
+            out.push(c);
+            continue;
+        }
+        match chars.next()? {
+            'n' => out.push('\n'),
+            't' => out.push('\t'),
+            escaped @ ('"' | '\'' | '\\') => out.push(escaped),
+            other => out.extend(['\\', other]),
+        }
+    }
+    Some(out)
 }
 
 fn parse_path(text: &str) -> Result<Vec<PathSegment>, String> {
