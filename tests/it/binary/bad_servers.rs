@@ -71,7 +71,8 @@ fn not_an_api_server(#[case] response: Vec<u8>, #[case] expected: &str) {
     let server = format!("http://{}", serve_bytes(response));
     for command in [&["status"][..], &["plan", "deploy/web", "--set=a=requests.cpu=1"], &["resume", "deploy/web"]] {
         let output = workdir.run(&[command, &["--server", &server, SHORT_TIMEOUT]].concat());
-        output.assert_error(1, &["cannot read the server version", expected, "hint: run `kubectl cluster-info`"]);
+        let hint = format!("hint: run `kubectl cluster-info --server {server}`");
+        output.assert_error(1, &["cannot read the server version", expected, &hint]);
         assert!(!output.stderr.contains("hunter"), "{}", output.stderr);
     }
     let checked = workdir.run(&["check", "--server", &server, SHORT_TIMEOUT]);

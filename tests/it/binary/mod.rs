@@ -8,11 +8,11 @@ mod autoscalers;
 mod bad_input;
 mod bad_servers;
 mod commit;
+mod connection_flags;
 mod credential_trust;
 mod eviction;
 #[cfg(unix)]
 mod exec_plugin;
-mod explicit_context;
 mod fleet;
 #[cfg(unix)]
 mod manual;

@@ -63,7 +63,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     running.signal("INT");
     running.wait().expect(130);
     let status = ns.kapr(&["status", "deploy/web", mia]).expect(0);
-    assert!(status.stdout.contains("kubectl kapr resume"), "{}", status.stdout);
+    assert!(status.stdout.contains("kubectl kapr --as mia resume"), "{}", status.stdout);
     ns.kapr(&["resume", "deploy/web", "--yes", "-o=json", mia]).expect(0);
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.kapr(&["history", "deploy/web", mia]).expect(0);
@@ -72,7 +72,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
 
     ns.rollout("web", "app=requests.cpu=500", &["--steps=1,100%", mia]).expect(3);
     let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=500", "--exit-code", mia]).expect(7);
-    assert!(planned.stdout.contains("kubectl kapr allow deployment/web"), "{}", planned.stdout);
+    assert!(planned.stdout.contains("kubectl kapr --as mia allow deployment/web"), "{}", planned.stdout);
     let denied = ns.kapr(&["denied", "deploy/web", "-o=json", mia]).expect(0);
     let record = ns.record("deployment-web");
     let revision = record.compacted.denied.keys().next().unwrap();

@@ -29,9 +29,11 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
     super::wait_for("the permission", || ns.try_kubectl(&can_i, "").ok());
 
     let refused = ns.rollout("web", "app=requests.cpu=25m", &[PERSIST_ON_TEMPLATE_CHANGE, "--as=eve"]).expect(7);
-    for part in
-        ["create mutatingadmissionpolicies", "kubectl kapr persist policy deployment/web", "kind: ClusterRole\n"]
-    {
+    for part in [
+        "create mutatingadmissionpolicies",
+        "kubectl kapr --as eve persist policy deployment/web",
+        "kind: ClusterRole\n",
+    ] {
         assert!(refused.stderr.contains(part), "no {part:?} in {}", refused.stderr);
     }
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
@@ -49,7 +51,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
     });
     // The policy would conflict with a new recommendation, and the user cannot remove it.
     let refused = ns.rollout("web", "app=requests.cpu=30m", &["--as=eve"]).expect(7);
-    assert!(refused.stderr.contains("kubectl delete mutatingadmissionpolicybinding"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("kubectl delete --as eve mutatingadmissionpolicybinding"), "{}", refused.stderr);
     ns.assert_all_at("web", "requests.cpu", "25m");
 
     ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);

@@ -1,4 +1,4 @@
-//! Suggested commands repeat an explicit `--context`, so that they act on the same cluster when pasted.
+//! Suggested commands repeat the connection flags, so that they reach the same cluster as the same user when pasted.
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
@@ -68,4 +68,37 @@ async fn error_hints_repeat_the_context() {
         let error = run(&workdir, "status deploy/missing", flag).stderr;
         assert!(error.contains(&format!("hint: kubectl get --context {context} deployments -n shop")), "{error}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suggestions_repeat_the_kubeconfig_and_data_does_not() {
+    let workdir = TestDir::new();
+    let _cluster = staging(&workdir).await;
+    // Only the flag leads to the cluster.
+    std::fs::rename(workdir.dir.path().join("config"), workdir.dir.path().join("other")).unwrap();
+    let kapr = |line: &str| run(&workdir, &format!("{line} --kubeconfig=other --token=hunter2"), CONTEXT);
+    let prefix = "kubectl kapr --context 'my staging' --kubeconfig other ";
+    let assert_repeats = |text: &str, verb: &str| {
+        assert!(text.contains(&format!("{prefix}{verb} deployment/web")), "{text}");
+        assert_eq!(text.matches("kubectl kapr ").count(), text.matches(prefix).count(), "{text}");
+        assert!(!text.contains("hunter2") && !text.contains("other --context"), "{text}");
+    };
+
+    assert_repeats(&kapr("report deploy/web").stderr, "rollout");
+    assert_repeats(&kapr(ROLLOUT).stdout, "adopt");
+    assert_repeats(&kapr("status deploy/web").stdout, "adopt");
+    for line in ["status deploy/web -o json", "export deploy/web", "job deploy/web --requests=cpu=200m"] {
+        let data = kapr(line).stdout;
+        assert!(!data.is_empty() && !data.contains("--kubeconfig"), "{line}: {data}");
+    }
+    assert_repeats(&kapr("adopt deploy/web --yes").stderr, "commit");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn persist_status_repeats_the_context() {
+    let workdir = TestDir::new();
+    let _cluster = staging(&workdir).await;
+    let rollout = run(&workdir, &format!("{ROLLOUT} --persist=AdmissionOnNextPodTemplateChange"), CONTEXT);
+    assert_eq!(rollout.code, Some(0), "{rollout:?}");
+    assert_suggests(&run(&workdir, "persist status deploy/web", CONTEXT).stdout, "persist clear");
 }
