@@ -13,8 +13,9 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::status::command;
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{EngineError, LeaseError, RunError};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::preflight;
-use crate::render::term::text::{sanitize, with_context, wrap_paragraphs};
+use crate::render::term::text::{sanitize, wrap_paragraphs};
 use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
 use crate::source::SourceError;
@@ -69,8 +70,8 @@ impl CommandError {
     }
 
     /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters. Suggested
-    /// commands get the explicit `context`.
-    pub fn render(&self, columns: usize, context: Option<&str>) -> String {
+    /// commands get `flags`.
+    pub fn render(&self, columns: usize, flags: &ConnectionFlags) -> String {
         let has_snippet = self.error.is::<SourceError>();
         let mut text = String::from("error: ");
         let mut printed = String::new();
@@ -82,13 +83,13 @@ impl CommandError {
             }
             let separator = if depth == 0 { "" } else { ": " };
             // Only source snippets may span lines. Text from the cluster must not be able to start a line.
-            let cleaned = if has_snippet { sanitize_lines(&cause) } else { with_context(&sanitize(&cause), context) };
+            let cleaned = if has_snippet { sanitize_lines(&cause) } else { flags.add_to(&sanitize(&cause)) };
             let _ = write!(text, "{separator}{cleaned}");
             printed.push_str(&cause);
         }
         text.push('\n');
         for hint in &self.hints {
-            let _ = writeln!(text, "hint: {}", with_context(&sanitize(hint), context));
+            let _ = writeln!(text, "hint: {}", flags.add_to(&sanitize(hint)));
         }
         // Wrapping would misalign a source snippet.
         if !has_snippet {
@@ -315,19 +316,22 @@ mod tests {
     proptest! {
         #[test]
         fn server_text_cannot_add_lines_to_an_error(bad in "([\\x00-\\x1f\\x7f-\\x9f\u{200b}-\u{200f}\u{2028}-\u{202e}]|\nerror: |\x1b\\[2J|[a-z ]){0,20}") {
-            let shown = CommandError::refused(format!("pod {bad} is not there")).hint(bad.clone()).render(usize::MAX, None);
+            let shown = CommandError::refused(format!("pod {bad} is not there")).hint(bad.clone()).render(usize::MAX, &ConnectionFlags::default());
             let lines = shown.split('\n').collect::<Vec<_>>();
             prop_assert_eq!(lines.len(), 3);
             prop_assert!(lines[0].starts_with("error: pod ") && lines[1].starts_with("hint: ") && lines[2].is_empty());
             prop_assert!(lines.iter().all(|line| sanitize(line) == *line), "{shown:?}");
             let store = StoreError::Unreadable { what: bad.clone(), reason: bad };
-            prop_assert_eq!(CommandError::from(store).render(usize::MAX, None).lines().count(), 2);
+            prop_assert_eq!(CommandError::from(store).render(usize::MAX, &ConnectionFlags::default()).lines().count(), 2);
         }
     }
 
     #[test]
     fn a_block_is_not_wrapped() {
-        let error = CommandError::refused("no").hint("apply:").block("a: 1\nb: \u{1b}[2J\n").render(12, None);
+        let error = CommandError::refused("no")
+            .hint("apply:")
+            .block("a: 1\nb: \u{1b}[2J\n")
+            .render(12, &ConnectionFlags::default());
         assert_eq!(error, "error: no\nhint: apply:\na: 1\nb: \\x1b[2J\n");
     }
 }

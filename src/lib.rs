@@ -46,11 +46,11 @@ pub fn main() -> ExitCode {
             return ExitCode::from(Exit::Unexpected.code());
         }
     };
-    let (streams_events, context) = (cli.streams_events(), cli.explicit_context());
+    let streams_events = cli.streams_events();
     let exit = match runtime.block_on(commands::run(cli)) {
         Ok(exit) => exit,
         Err(error) => {
-            let text = error.render(commands::session::stderr_columns(), context.as_deref());
+            let text = error.render(commands::session::stderr_columns(), commands::session::command_line_flags());
             commands::session::write_stderr_verbatim(&text);
             if streams_events {
                 let _ = commands::session::print(&error.event(clock::Clock::now(&clock::SystemClock::default())));

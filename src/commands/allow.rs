@@ -87,7 +87,7 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
     print(&session.output.list(history::denied_table(&record, false, columns(), session.clock.now())))?;
     let example = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
     let hint = format!("\nto allow one: kubectl kapr allow {reference} {example} -n {}\n", reference.namespace);
-    write_stderr(&session.with_context(&[hint]).concat());
+    write_stderr(&hint);
     Ok(Exit::Usage)
 }
 

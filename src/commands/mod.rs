@@ -39,6 +39,7 @@ use self::session::Session;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::source::SourceScope;
 
 /// Resize running pods in place as a canary, then keep the values or roll back
@@ -96,11 +97,11 @@ pub enum Command {
 }
 
 impl Cli {
-    /// The context that the user named, to repeat in error hints. With several contexts it is a placeholder, because
-    /// an error does not identify its cluster.
-    pub(crate) fn explicit_context(&self) -> Option<String> {
+    /// The flags to repeat in output that does not identify its cluster, such as an error. With several contexts, the
+    /// context is a placeholder.
+    fn connection_flags(&self) -> ConnectionFlags {
         let of_fleet = |fleet: &fleet::FleetArgs| fleet.contexts().into_iter().flatten().collect();
-        let contexts = match &self.command {
+        let contexts: Vec<String> = match &self.command {
             Command::Rollout(args) => of_fleet(&args.fleet),
             Command::Plan(args) => of_fleet(&args.fleet),
             Command::Resume(args) => of_fleet(&args.common.fleet),
@@ -109,12 +110,15 @@ impl Cli {
             Command::Adopt(args) => args.clusters.contexts.clone(),
             Command::Status(args) => args.clusters.contexts.clone(),
             Command::History(args) => args.clusters.contexts.clone(),
+            // These commands suggest commands for a cluster of their own.
+            Command::Demo(_) | Command::Sandbox(_) => return ConnectionFlags::default(),
             _ => Vec::new(),
         };
+        let flags = self.kube.connection_flags();
         match &contexts[..] {
-            [] => self.kube.connect_options().context,
-            [only] => Some(only.clone()),
-            _ => Some("CONTEXT".to_owned()),
+            [] => flags,
+            [only] => flags.with_context(Some(only.as_str())),
+            _ => flags.with_context(Some("CONTEXT")),
         }
     }
 
@@ -167,6 +171,7 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
 }
 
 pub async fn run(cli: Cli) -> CommandResult {
+    session::set_command_line_flags(cli.connection_flags());
     let Cli { command, mut kube, output } = cli;
     kube.is_read_only = command.is_read_only();
     // `report` has its own output formats.

@@ -137,7 +137,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
         pending_revision: engine::pending_revision(&session.cluster, &reference, &template).await,
         now: session.clock.now(),
     };
-    let text = |_, columns| session.with_context(&[persist_view::detail(&view, columns)]).concat();
+    let text = |_, columns| persist_view::detail(&view, columns);
     show(session, || persist_view::json(&view), text)
 }
 

@@ -10,7 +10,7 @@ use super::args::recommendation::RecommendationArgs;
 use super::fleet::{self, FleetArgs};
 use super::pipeline::{Clusters, Operation, Target};
 use super::rollout::{DryRun, RolloutArgs};
-use super::session::{Session, inform, print, warn};
+use super::session::{Session, inform, print};
 use super::ui::printer::show;
 use super::ui::progress;
 use crate::core::exit::Exit;
@@ -129,7 +129,7 @@ pub(crate) async fn inspect(
     }
     if args.dry_run != DryRun::None {
         inform(&report.notices);
-        warn(&session.with_context(&report.warnings));
+        session.warn(&report.warnings);
     }
     Ok(report)
 }
@@ -146,12 +146,7 @@ pub(crate) async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSumm
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;
         }
-        let view = plan::PlanView {
-            context: session.connection.context.as_deref(),
-            explicit_context: session.explicit_context.as_deref(),
-            spec,
-            preflight: &report,
-        };
+        let view = plan::PlanView { context: session.connection.context.as_deref(), spec, preflight: &report };
         show(session, || plan::json(&view), |wide, columns| plan::table(&view, wide, columns))?;
     }
     Ok(summary)

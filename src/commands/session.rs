@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -23,9 +23,10 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::live;
 use crate::render::term::mode::{Mode, OutputFlag, Progress, TerminalEnv, resolve};
-use crate::render::term::text::{sanitize, with_context, wrap_paragraphs};
+use crate::render::term::text::{sanitize, wrap_paragraphs};
 use crate::render::{Reporter, Streams};
 use crate::source::SourceScope;
 use crate::store::{KubeStore, RecordOwner, StoreError};
@@ -39,8 +40,8 @@ pub struct Session {
     pub holder: ProcessIdentity,
     pub version: ServerVersion,
     pub output: OutputFlags,
-    /// The context if the user named it, as with `--context` or `--contexts`. Suggested commands repeat it.
-    pub explicit_context: Option<String>,
+    /// The flags that commands suggested for this cluster repeat.
+    pub connection_flags: ConnectionFlags,
     /// The namespace was named with `-n`.
     is_namespace_given: bool,
     /// The command must write nothing, not even to a record.
@@ -100,7 +101,7 @@ impl Session {
             holder,
             version,
             output: output.clone(),
-            explicit_context: kube.connect_options().context,
+            connection_flags: kube.connection_flags(),
             is_namespace_given: kube.namespace.is_some(),
             is_read_only: kube.is_read_only,
             field_manager: kube.field_manager.clone(),
@@ -192,9 +193,9 @@ impl Session {
         Err(CommandError::refused(message))
     }
 
-    /// Adds the explicit context to the commands that the messages suggest.
-    pub(crate) fn with_context(&self, messages: &[String]) -> Vec<String> {
-        messages.iter().map(|message| with_context(message, self.explicit_context.as_deref())).collect()
+    /// Prints warnings about this cluster. Suggested commands get its context, even if the command has several.
+    pub(crate) fn warn(&self, warnings: &[String]) {
+        warn(&warnings.iter().map(|warning| self.connection_flags.add_to(warning)).collect::<Vec<_>>());
     }
 
     /// The output mode, from the flags and the environment.
@@ -230,7 +231,7 @@ impl Session {
             },
             size: Box::new(live::stderr_size),
             watching: false,
-            explicit_context: self.explicit_context.clone(),
+            flags: self.connection_flags.clone(),
         }
     }
 }
@@ -265,6 +266,18 @@ impl Clock for ServerClock {
     }
 }
 
+static COMMAND_LINE_FLAGS: OnceLock<ConnectionFlags> = OnceLock::new();
+
+/// Must be called before any output. Only the first call has an effect.
+pub(crate) fn set_command_line_flags(flags: ConnectionFlags) {
+    COMMAND_LINE_FLAGS.get_or_init(|| flags);
+}
+
+/// The flags that messages, prompts and errors add to the commands that they suggest.
+pub(crate) fn command_line_flags() -> &'static ConnectionFlags {
+    COMMAND_LINE_FLAGS.get_or_init(ConnectionFlags::default)
+}
+
 /// Writes preformatted text to stderr, ignoring errors.
 pub(crate) fn write_stderr_verbatim(text: &str) {
     progress::suspend(|| drop(io::stderr().write_all(text.as_bytes())));
@@ -283,9 +296,9 @@ pub(crate) fn inform(notices: &[String]) {
     }
 }
 
-/// Writes to stderr, word-wrapped if it is a terminal.
+/// Writes a message to stderr, word-wrapped if it is a terminal. Suggested commands get the connection flags.
 pub(crate) fn write_stderr(text: &str) {
-    write_stderr_verbatim(&wrap_paragraphs(text, stderr_columns()));
+    write_stderr_verbatim(&wrap_paragraphs(&command_line_flags().add_to(text), stderr_columns()));
 }
 
 /// The width of the terminal on stderr, or `usize::MAX`.
@@ -293,12 +306,12 @@ pub(crate) fn stderr_columns() -> usize {
     live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
 }
 
-/// Writes a message to stdout, word-wrapped if it is a terminal.
+/// Like `write_stderr`, for stdout.
 pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
-    print(&wrap_paragraphs(text, columns()))
+    print(&wrap_paragraphs(&command_line_flags().add_to(text), columns()))
 }
 
-/// Writes to stdout. A closed pipe is not an error.
+/// Writes to stdout verbatim. A closed pipe is not an error.
 pub(crate) fn print(text: &str) -> CommandResult<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {

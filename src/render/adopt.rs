@@ -4,6 +4,7 @@ use std::io;
 
 use jiff::Timestamp;
 
+use super::connection_flags::ConnectionFlags;
 use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
@@ -20,7 +21,7 @@ pub(crate) struct AdoptReporter {
     stderr: Sink,
     /// The width of stderr.
     columns: usize,
-    explicit_context: Option<String>,
+    flags: ConnectionFlags,
     /// The hold is reported only once.
     has_reported_hold: bool,
 }
@@ -28,17 +29,16 @@ pub(crate) struct AdoptReporter {
 impl AdoptReporter {
     pub(crate) fn new(workload: String, streams: Streams, columns: usize) -> Self {
         let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
-        Self { workload, stdout, stderr, columns, explicit_context: streams.explicit_context, has_reported_hold: false }
+        Self { workload, stdout, stderr, columns, flags: streams.flags, has_reported_hold: false }
     }
 
     fn log(&mut self, message: &str) {
         let line = format!("{}: {}\n", self.workload, text::sanitize(message));
-        let line = text::with_context(&line, self.explicit_context.as_deref());
-        self.stderr.write(&text::wrap_paragraphs(&line, self.columns));
+        self.stderr.write(&text::wrap_paragraphs(&self.flags.add_to(&line), self.columns));
     }
 
     fn suggest(&mut self, command: &str) {
-        let command = text::with_context(&text::sanitize(command), self.explicit_context.as_deref());
+        let command = self.flags.add_to(&text::sanitize(command));
         self.stderr.write(&format!("    {command}\n"));
     }
 }

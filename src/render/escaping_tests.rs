@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
+use super::connection_flags::ConnectionFlags;
 use super::event_fixtures::{self, EventScript, SharedBuffer};
 use super::record_fixtures::{self, RecordBuilder};
 use super::status::{history, list, workload};
@@ -238,7 +239,7 @@ fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, 
         stderr: Box::new(stderr.clone()),
         size: Box::new(|| Some((100, 30))),
         watching: false,
-        explicit_context: None,
+        flags: ConnectionFlags::default(),
     };
     let mode = Mode { progress, output, color_stdout: color, color_stderr: color };
     event_fixtures::replay_events(script, &mut *reporter(mode, streams));
@@ -306,7 +307,7 @@ fn pages(
     status.workload.name = payload.into();
     status.workload.namespace = payload.into();
     status.gone = Some(payload.into());
-    let view = workload::StatusView { context: Some(payload), explicit_context: Some(payload), status: &status, now };
+    let view = workload::StatusView { context: Some(payload), status: &status, now };
     let entries = history_entries(&record, &holder, now);
     let mut reference = record_fixtures::reference();
     reference.name = payload.into();
@@ -323,8 +324,7 @@ fn pages(
         [node, refused].map(|response| DryRunResult { pod: payload.into(), pods: vec![0, 1], response }).into();
     let denial = record.compacted.denied.values().next().cloned();
     report.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
-    let planned =
-        plan::PlanView { context: Some(payload), explicit_context: Some(payload), spec: &spec, preflight: &report };
+    let planned = plan::PlanView { context: Some(payload), spec: &spec, preflight: &report };
     let listed = [Ok(record.clone()), Err(payload.to_owned())].map(|record| list::StatusRow {
         context: Some(payload.to_owned()),
         workload: reference.clone(),

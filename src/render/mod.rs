@@ -6,6 +6,7 @@
 pub(crate) mod adopt;
 pub(crate) mod analysis;
 pub(crate) mod commit_message;
+pub mod connection_flags;
 pub(crate) mod control;
 pub(crate) mod eviction;
 pub(crate) mod fleet;
@@ -34,10 +35,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use self::connection_flags::ConnectionFlags;
 use self::format::json::Json;
 use self::rollout::plain::Plain;
 use self::rollout::summary::Summary;
-use self::term::live::{Live, Size};
+use self::rollout::view_model::RunViewModel;
+use self::term::live::{Live, LiveView, Size};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
 use crate::core::rollout::types::event::Event;
@@ -67,23 +70,42 @@ pub struct Streams {
     pub size: Size,
     /// Another process drives the run.
     pub watching: bool,
-    /// The context that the user named, which suggested commands repeat.
-    pub explicit_context: Option<String>,
+    /// The flags that suggested commands repeat.
+    pub flags: ConnectionFlags,
 }
 
-/// The reporter for a mode.
+/// The reporter of a run.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
-    let context = streams.explicit_context.as_deref();
-    let stdout = Sink::new(streams.stdout);
-    let output: Box<dyn Reporter> = match mode.output {
-        OutputFlag::Text => Box::new(Summary::new(stdout.with_context(context), mode.color_stdout)),
-        OutputFlag::Json => Box::new(Json::new(stdout)),
+    let view = RunViewModel::new(streams.watching, streams.flags.clone());
+    select_reporter(mode, streams, view, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout))
+}
+
+/// Combines the progress output and the result output that `mode` selects.
+fn select_reporter<E, V, P, J, S>(
+    mode: Mode,
+    streams: Streams,
+    view: V,
+    plain: impl FnOnce(Sink) -> P,
+    json: impl Fn(Sink) -> J,
+    summary: impl FnOnce(Sink) -> S,
+) -> Box<dyn Reporter<E>>
+where
+    E: 'static,
+    V: LiveView<Event = E> + 'static,
+    P: Reporter<E> + 'static,
+    J: Reporter<E> + 'static,
+    S: Reporter<E> + 'static,
+{
+    let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
+    let output: Box<dyn Reporter<E>> = match mode.output {
+        OutputFlag::Text => Box::new(summary(stdout.with_flags(&streams.flags))),
+        OutputFlag::Json => Box::new(json(stdout)),
     };
-    let stderr = Sink::new(streams.stderr);
-    let progress: Box<dyn Reporter> = match mode.progress {
-        Progress::Live => Box::new(Live::new(stderr, streams.size, mode.color_stderr).watching(streams.watching)),
-        Progress::Plain => Box::new(Plain::new(stderr.with_context(context))),
-        Progress::Json => Box::new(Json::new(stderr)),
+    let progress: Box<dyn Reporter<E>> = match mode.progress {
+        // A live view adds the connection flags itself, before it truncates its lines.
+        Progress::Live => Box::new(Live::of(view, stderr, streams.size, mode.color_stderr)),
+        Progress::Plain => Box::new(plain(stderr.with_flags(&streams.flags))),
+        Progress::Json => Box::new(json(stderr)),
         Progress::Quiet => return output,
     };
     Box::new(TeeReporter(progress, output))
@@ -192,7 +214,7 @@ mod tests {
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),
             watching: false,
-            explicit_context: None,
+            flags: ConnectionFlags::default(),
         };
         event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
         assert!(
@@ -209,7 +231,7 @@ mod tests {
             stderr: Box::new(stderr.clone()),
             size: Box::new(|| None),
             watching: false,
-            explicit_context: None,
+            flags: ConnectionFlags::default(),
         };
         event_fixtures::replay_events(&event_fixtures::healthy(), &mut *reporter(mode, streams));
         let last: serde_json::Value = serde_json::from_str(stdout.text().lines().last().unwrap()).unwrap();

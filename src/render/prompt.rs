@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
+use super::connection_flags::ConnectionFlags;
 use super::term::text::{pad, sanitize, wrap_hanging};
 
 /// The width of the label column, including the indent and the gap.
@@ -38,6 +39,13 @@ impl Prompt {
     pub fn warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Self {
         self.warnings.extend(warnings);
         self
+    }
+
+    /// Adds `flags` to the commands that the warnings suggest. The fields may quote a command of the user.
+    #[must_use]
+    pub(crate) fn with_flags(self, flags: &ConnectionFlags) -> Self {
+        let warnings = self.warnings.iter().map(|warning| flags.add_to(warning)).collect();
+        Self { warnings, ..self }
     }
 
     /// The sanitized text, wrapped to `columns`. The caller appends the yes/no question.

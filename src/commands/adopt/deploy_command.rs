@@ -6,7 +6,7 @@ use futures::future::{Either, select};
 use tokio::process::Command as Process;
 use tokio::sync::watch;
 
-use crate::commands::session::{Session, warn, write_stderr};
+use crate::commands::session::{Session, stderr_columns, write_stderr_verbatim};
 use crate::commands::ui::signals::{Signals, exit_with_signal};
 use crate::core::exit::Exit;
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
@@ -14,6 +14,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::engine::DeployGate;
 use crate::error::{CommandError, CommandResult};
 use crate::render::rollout::wording::changes;
+use crate::render::term::text::{sanitize, wrap_paragraphs};
 
 /// Delay between the end of the command and the notice that the manifests have not arrived.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
@@ -54,9 +55,9 @@ impl<'a> DeployCommand<'a> {
                 let is_adopted = results.iter().all(|result| matches!(result, Ok(Exit::Done)));
                 if *self.is_running.borrow() && !is_adopted {
                     let command_line = &self.command_line;
-                    warn(&[format!(
-                        "the workloads are released, but `{command_line}` is still running: any manifest that it applies now replaces the pods"
-                    )]);
+                    write_quoting_command(&format!(
+                        "Warning: the workloads are released, but `{command_line}` is still running: any manifest that it applies now replaces the pods"
+                    ));
                 }
                 (results, deploy.await)
             }
@@ -75,8 +76,8 @@ impl<'a> DeployCommand<'a> {
             Either::Left((results, _)) => results,
             Either::Right(((), adoptions)) => {
                 if !self.command_line.is_empty() && self.stop.borrow().is_none() {
-                    write_stderr(&format!(
-                        "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads\n",
+                    write_quoting_command(&format!(
+                        "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads",
                         self.command_line
                     ));
                 }
@@ -119,9 +120,9 @@ impl<'a> DeployCommand<'a> {
         }
         let command_line = &self.command_line;
         if !deployed? {
-            warn(&[format!(
-                "`{command_line}` was not run: a workload could not be held, so its pods would have been replaced"
-            )]);
+            write_quoting_command(&format!(
+                "Warning: `{command_line}` was not run: a workload could not be held, so its pods would have been replaced"
+            ));
             return Ok(Exit::Done);
         }
         let mut exit = Exit::Done;
@@ -130,13 +131,18 @@ impl<'a> DeployCommand<'a> {
             let Some(workload) = workload else { continue };
             let template_values = restrict_to_keys(&workload.template, pod_values);
             let changes = changes(&template_values, std::slice::from_ref(pod_values), "→").join("; ");
-            warn(&[format!(
-                "`{command_line}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
-            )]);
+            write_quoting_command(&format!(
+                "Warning: `{command_line}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
+            ));
             exit = Exit::PartiallyDone;
         }
         Ok(exit)
     }
+}
+
+/// Writes a line that quotes the user's command. That is not a suggestion, so it must not get the connection flags.
+fn write_quoting_command(message: &str) {
+    write_stderr_verbatim(&wrap_paragraphs(&format!("{}\n", sanitize(message)), stderr_columns()));
 }
 
 /// The first signal releases all workloads, but only after the command has ended: a manifest applied later would
@@ -145,7 +151,7 @@ async fn handle_signals(stop: watch::Sender<Option<i32>>, mut is_running: watch:
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     if *is_running.borrow() {
-        write_stderr(&format!("stopping when `{command_line}` has ended; a second signal stops at once\n"));
+        write_quoting_command(&format!("stopping when `{command_line}` has ended; a second signal stops at once"));
     }
     let command_ended = async { drop(is_running.wait_for(|is_running| !is_running).await) };
     let second = match select(Box::pin(command_ended), Box::pin(signals.next())).await {

@@ -191,9 +191,9 @@ async fn check_all<'a>(
     let (mut targets, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(target) = checks.next().await.transpose()? {
         let Adoptable { workload, validated, new_pods, warnings } = &target.checked;
-        let warnings = target.session.with_context(warnings);
-        warn(&warnings.iter().map(|warning| format!("{}: {warning}", workload.reference)).collect::<Vec<_>>());
-        warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
+        let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
+        target.session.warn(&warnings.collect::<Vec<_>>());
+        target.session.warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
         let is_adopted =
             workload.new_pods_have(&validated.target) && (validated.is_persisted || validated.new_run.is_some());
         if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {

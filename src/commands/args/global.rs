@@ -12,6 +12,8 @@ use clap_complete::ArgValueCandidates;
 use crate::cluster::FIELD_MANAGER;
 use crate::cluster::client::connection::{ConnectOptions, Impersonation};
 use crate::commands::completion::candidates;
+use crate::core::url::without_credentials;
+use crate::render::connection_flags::{ConnectionFlags, INSECURE_SKIP_TLS_VERIFY};
 use crate::render::term::mode::{ColorFlag, ProgressFlag};
 
 /// Resets the help heading, which clap otherwise carries over, so that common flags appear under "Options".
@@ -117,6 +119,30 @@ impl KubeFlags {
             request_timeout: self.request_timeout.0,
             disable_compression: self.disable_compression,
         }
+    }
+
+    /// The flags that select the cluster and the user, without the token or any credentials in the server's URL.
+    pub(crate) fn connection_flags(&self) -> ConnectionFlags {
+        let options = self.connect_options();
+        let path = |path: Option<PathBuf>| path.map(|path| path.to_string_lossy().into_owned());
+        let Impersonation { user, groups, uid, extras } = options.impersonate;
+        let single = [
+            ("--kubeconfig", path(options.kubeconfig)),
+            ("--cluster", options.cluster),
+            ("--user", options.user),
+            ("--server", options.server.as_deref().map(without_credentials)),
+            ("--certificate-authority", path(options.certificate_authority)),
+            ("--client-certificate", path(options.client_certificate)),
+            ("--client-key", path(options.client_key)),
+            (INSECURE_SKIP_TLS_VERIFY, options.insecure_skip_tls_verify.map(|is_set| is_set.to_string())),
+            ("--tls-server-name", options.tls_server_name),
+            ("--as", user),
+            ("--as-uid", uid),
+        ];
+        let mut others = single.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect::<Vec<_>>();
+        others.extend(groups.into_iter().map(|group| ("--as-group", group)));
+        others.extend(extras.into_iter().map(|(key, value)| ("--as-user-extra", format!("{key}={value}"))));
+        ConnectionFlags::new(options.context, others)
     }
 }
 
@@ -408,6 +434,14 @@ mod tests {
         let cli = parse("rollout x --token s3cret").unwrap();
         assert!(!format!("{cli:?} {:?}", cli.kube.connect_options()).contains("s3cret"));
         assert_eq!(cli.kube.connect_options().token.as_deref(), Some("s3cret"));
+    }
+
+    #[test]
+    fn suggested_commands_repeat_no_secret() {
+        let line =
+            "rollout x --token s3cret -s https://ann:s3cret@api/?key=s3cret --as bob --as-group a --user= -n shop";
+        let flags = parse(line).unwrap().kube.connection_flags();
+        assert_eq!(flags.add_to("kubectl get pods"), "kubectl get --server https://api/ --as bob --as-group a pods");
     }
 
     #[test]

@@ -17,7 +17,7 @@ use self::metrics::metrics_group;
 use self::permissions::{AccessReviews, feature_name, namespace_check};
 use super::args::analysis::PrometheusFlags;
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
-use super::session::write_stderr;
+use super::session::{command_line_flags, write_stderr};
 use super::ui::printer::document;
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::environment::Environment;
@@ -300,16 +300,14 @@ fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         for check in &group.checks {
             writeln!(out, "{} {}", check.status.mark(), sanitize(&check.text))?;
             if let Some(hint) = &check.hint {
-                writeln!(out, "    {} [{}]", sanitize(hint), check.id)?;
+                writeln!(out, "    {} [{}]", command_line_flags().add_to(&sanitize(hint)), check.id)?;
             }
         }
         writeln!(out)?;
     }
     if let Some(grant) = &report.grant {
-        writeln!(
-            out,
-            "An administrator can grant the missing permissions with these manifests (`kubectl kapr check --grant`):\n"
-        )?;
+        let command = command_line_flags().add_to("kubectl kapr check --grant");
+        writeln!(out, "An administrator can grant the missing permissions with these manifests (`{command}`):\n")?;
         for line in grant.lines() {
             writeln!(out, "{}", sanitize(line))?;
         }

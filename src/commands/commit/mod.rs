@@ -131,8 +131,8 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     output::print(session, &git, &items, || output::oneline_log(&items))?;
     committed?;
     let (default_branch, current_dir) = (git.default_branch().await, std::env::current_dir().unwrap_or_default());
-    let (branches, explicit_context) = (git.branches().await, session.explicit_context.clone());
-    let checkout = Checkout { root: git.root, current_dir, branch, default_branch, branches, explicit_context };
+    let (branches, flags) = (git.branches().await, session.connection_flags.clone());
+    let checkout = Checkout { root: git.root, current_dir, branch, default_branch, branches, flags };
     write_stderr(&checkout.next_steps(&items.iter().filter_map(Committed::of).collect::<Vec<_>>()));
     Ok(exit)
 }

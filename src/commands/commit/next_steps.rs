@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use super::output::CommitItem;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::render::term::text::{sanitize, shell_quote, with_context};
+use crate::render::connection_flags::{ConnectionFlags, FlagSyntax};
+use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
 
 /// The work tree that has the commits, and the directory from which the user runs the commands.
@@ -18,8 +19,8 @@ pub(super) struct Checkout {
     pub default_branch: Option<String>,
     /// All known branches. Any other synced revision may be a tag or a commit, which no push or merge changes.
     pub branches: Vec<String>,
-    /// The context that the user named, which the commands repeat.
-    pub explicit_context: Option<String>,
+    /// The flags that the deploy commands repeat. `adopt` gets them on output, like any suggested command.
+    pub flags: ConnectionFlags,
 }
 
 /// A workload whose values were committed.
@@ -107,21 +108,17 @@ impl Checkout {
             }
         }
         let others = by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy));
-        let steps = adopt_steps(&published, &Deploy::Command(publish.to_owned())).into_iter().chain(others);
-        steps.map(|step| with_context(&step, self.explicit_context.as_deref())).collect()
+        adopt_steps(&published, &Deploy::Command(publish.to_owned())).into_iter().chain(others).collect()
     }
 
     fn deploy(&self, item: &Committed<'_>) -> Deploy {
-        let context_flag = |flag: &str| {
-            self.explicit_context.as_ref().map_or_else(String::new, |name| format!(" {flag} {}", shell_quote(name)))
-        };
         match item.deploy {
             DeployMethod::KubectlApply { path, is_kustomization, needs_namespace } => {
                 let flag = if *is_kustomization { "-k" } else { "-f" };
                 let namespace = needs_namespace.then(|| format!(" -n {}", item.workload.namespace));
-                let context = context_flag("--context");
+                let connection = self.flags.arguments(FlagSyntax::Kubectl);
                 Deploy::Command(format!(
-                    "kubectl apply{context} {flag} {}{}",
+                    "kubectl apply{connection} {flag} {}{}",
                     self.path(path),
                     namespace.unwrap_or_default()
                 ))
@@ -129,10 +126,10 @@ impl Checkout {
             DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
                 let (release, namespace, chart) = (shell_quote(release), shell_quote(namespace), self.path(chart));
                 let files = values_files.iter().map(|file| format!(" -f {}", self.path(file))).collect::<Vec<_>>();
-                let context = context_flag("--kube-context");
+                let connection = self.flags.arguments(FlagSyntax::Helm);
                 // The edit was verified with these layers: the chart's defaults, the installed values, then the files.
                 Deploy::Command(format!(
-                    "helm upgrade{context} {release} {chart} -n {namespace} --reset-then-reuse-values{}",
+                    "helm upgrade{connection} {release} {chart} -n {namespace} --reset-then-reuse-values{}",
                     files.concat()
                 ))
             }
@@ -199,7 +196,7 @@ mod tests {
             branch: branch.map(str::to_owned),
             default_branch: Some("main".to_owned()),
             branches: vec!["main".to_owned(), "prod".to_owned()],
-            explicit_context: None,
+            flags: ConnectionFlags::default(),
         }
     }
 
@@ -270,9 +267,10 @@ mod tests {
         "helm upgrade --kube-context 'a b' web ./chart -n ops --reset-then-reuse-values"
     )]
     fn a_deploy_command_repeats_an_explicit_context(#[case] deploy: DeployMethod, #[case] want: &str) {
-        let checkout = Checkout { explicit_context: Some("a b".to_owned()), ..checkout("/src/shop", Some("main")) };
+        let flags = ConnectionFlags::new(Some("a b".to_owned()), Vec::new());
+        let checkout = Checkout { flags, ..checkout("/src/shop", Some("main")) };
         let want = format!("kubectl kapr --context 'a b' adopt deployment/web -n shop -- {want}");
-        assert_eq!(steps_in(&checkout, &deploy, &["shop"])[1], want);
+        assert_eq!(checkout.flags.add_to(&steps_in(&checkout, &deploy, &["shop"])[1]), want);
     }
 
     #[test]

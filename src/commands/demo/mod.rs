@@ -28,6 +28,7 @@ use crate::cluster::FIELD_MANAGER;
 use crate::core::exit::Exit;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::sandbox::{Behavior, PROMETHEUS_SERVICE, Sandbox, SandboxConfig, SandboxServer};
 
 /// Watch a rollout on an embedded cluster; no cluster or network required
@@ -263,6 +264,8 @@ impl DemoCluster {
         };
         let mut session = Session::open(&kube, output, "demo").await?;
         session.is_embedded = true;
+        // The kubeconfig is temporary, so suggested commands must not name it.
+        session.connection_flags = ConnectionFlags::default();
         Ok(session)
     }
 }

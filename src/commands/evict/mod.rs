@@ -20,7 +20,6 @@ use super::session::{ServerClock, Session, warn, write_stderr};
 use super::ui::confirm::confirm;
 use super::ui::signals;
 use crate::cluster::KubeLifecycle;
-use crate::cluster::client::connection::Connection;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::missing_permissions;
@@ -35,7 +34,7 @@ use crate::engine::eviction::{EvictionRunner, EvictionSpec};
 use crate::error::{CommandError, CommandResult};
 use crate::render::eviction::reporter;
 use crate::render::prompt::Prompt;
-use crate::render::term::text::{list, plural, shell_quote};
+use crate::render::term::text::{list, plural};
 
 /// Evict pods gracefully, respecting responders and disruption budgets
 ///
@@ -205,7 +204,7 @@ async fn execute(
     let exit_message = match resolved.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
-            let command = withdraw_command(&session.connection, &requests.collect::<Vec<_>>());
+            let command = withdraw_command(session, &requests.collect::<Vec<_>>());
             format!("stopped at once; withdraw the remaining requests with: {command}")
         }
     };
@@ -237,8 +236,8 @@ async fn execute(
 }
 
 /// A self-contained kubectl command that withdraws these requests.
-fn withdraw_command(connection: &Connection, requests: &[Box<str>]) -> String {
-    let context = connection.context.as_ref().map_or(String::new(), |name| format!(" --context {}", shell_quote(name)));
-    let namespace = &connection.namespace;
-    format!("kubectl delete{context} -n {namespace} --ignore-not-found evictionrequests {}", requests.join(" "))
+fn withdraw_command(session: &Session, requests: &[Box<str>]) -> String {
+    let flags = session.connection_flags.with_context(session.connection.context.as_deref());
+    let (namespace, requests) = (&session.connection.namespace, requests.join(" "));
+    flags.add_to(&format!("kubectl delete -n {namespace} --ignore-not-found evictionrequests {requests}"))
 }

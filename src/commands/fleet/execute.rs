@@ -14,6 +14,7 @@ use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
 use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
 use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
+use crate::commands::session::{Session, command_line_flags};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
 use crate::core::exit::Exit;
@@ -25,7 +26,7 @@ use crate::core::rollout::types::event::{Event as RunEvent, Level};
 use crate::engine::DeployGate;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::{plural, sanitize};
-use crate::render::{Reporter, fleet};
+use crate::render::{Reporter, Streams, fleet};
 
 /// Receives the signal number when all runs must stop.
 type StopSignal = watch::Receiver<Option<i32>>;
@@ -46,12 +47,18 @@ impl Reporter for MemberReporter {
     }
 }
 
+/// The output of the whole fleet, which must not take its context from the one cluster of `session`.
+fn fleet_screen(session: &Session) -> Screen<FleetEvent> {
+    let streams = Streams { flags: command_line_flags().clone(), ..session.streams() };
+    Screen::new(fleet::reporter(session.mode(), streams), session.clock).embedded(session.is_embedded)
+}
+
 pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
     let (start_event, is_dry_run) = (options.start_event(&all), options.is_dry_run);
     let Some(session) = all.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
-    let (began, screen) = (session.clock.now(), session.screen(fleet::reporter));
+    let (began, screen) = (session.clock.now(), fleet_screen(session));
     let contexts = all.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
     let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
     // A cluster is identified by the index of its first workload.

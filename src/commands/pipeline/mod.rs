@@ -14,7 +14,7 @@ use super::args::workload::full_name;
 use super::control::{ControlArgs, ControlRequest, ControlTarget};
 use super::fleet::FleetArgs;
 use super::rollout::{self, RolloutArgs};
-use super::session::{Session, is_env_set, print_wrapped, warn, write_stderr};
+use super::session::{Session, command_line_flags, is_env_set, print_wrapped, warn, write_stderr};
 use super::ui::confirm::{can_prompt, confirm_takeover};
 use super::ui::progress;
 use crate::core::control::ControlAction;
@@ -104,7 +104,8 @@ impl Clusters {
 }
 
 pub(crate) fn warn_skipped(context: Option<&str>, error: &CommandError) {
-    warn(&[format!("skipped context {}: {:#}", context.unwrap_or("none"), error.error)]);
+    let message = format!("skipped context {}: {:#}", context.unwrap_or("none"), error.error);
+    warn(&[command_line_flags().for_member(context).add_to(&message)]);
 }
 
 /// One operation on one workload in one cluster.
@@ -187,7 +188,6 @@ impl Target<'_> {
     /// Returns `None` if the user declined.
     async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Exit>> {
         let (session, consent) = (self.session, self.consent());
-        let warn = |warnings: &[String]| warn(&session.with_context(warnings));
         let preflight = progress::during(session.mode(), "planning", None, self.preflight(&warn)).await?;
         let Prepared { task, prompt, warnings } = match preflight {
             Preflight::Ready(prepared) => *prepared,
@@ -201,7 +201,7 @@ impl Target<'_> {
         if consent.yes {
             warn(&warnings);
         }
-        let prompt = prompt.warnings(session.with_context(&warnings));
+        let prompt = prompt.warnings(warnings);
         match confirm_takeover(session, &task.workload, prompt, consent).await? {
             ConsentDecision::No => Ok(None),
             confirmation => execute_run(session, RunTask { confirmation, background, ..task }).await.map(Some),

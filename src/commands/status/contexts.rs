@@ -5,7 +5,7 @@ use super::history::{self, HistoryArgs};
 use crate::commands::args::global::{KubeFlags, OutputFlags};
 use crate::commands::fleet::ContextsArg;
 use crate::commands::pipeline::Clusters;
-use crate::commands::session::{Session, print, warn};
+use crate::commands::session::{Session, print};
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 
@@ -53,7 +53,7 @@ async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandR
 
 pub(crate) fn warn_failed(session: &Session, error: &CommandError) {
     let context = session.connection.context.as_deref().unwrap_or_default();
-    warn(&[format!("context {context}: {:#}", error.error)]);
+    session.warn(&[format!("context {context}: {:#}", error.error)]);
 }
 
 /// Fails only if every cluster failed.

@@ -91,12 +91,7 @@ pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> Com
 
 /// Prints the status in the requested format.
 fn print_status(session: &Session, status: &Status) -> CommandResult {
-    let view = StatusView {
-        context: session.connection.context.as_deref(),
-        explicit_context: session.explicit_context.as_deref(),
-        status,
-        now: session.clock.now(),
-    };
+    let view = StatusView { context: session.connection.context.as_deref(), status, now: session.clock.now() };
     let text = |wide, columns| match session.output.output {
         OutputFormat::Name => name_line(&status.workload),
         _ => workload::table(&view, wide, columns),

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::signals::{Signals, exit_with_signal};
 use crate::clock::Clock as _;
-use crate::commands::session::{Session, stderr_columns, write_stderr, write_stderr_verbatim};
+use crate::commands::session::{Session, command_line_flags, stderr_columns, write_stderr, write_stderr_verbatim};
 use crate::core::exit::Exit;
 use crate::core::lease::{LeaseView, format_holder};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -22,7 +22,7 @@ pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<boo
     if yes {
         return Ok(true);
     }
-    let prompt = prompt.into();
+    let prompt = prompt.into().with_flags(command_line_flags());
     if !can_prompt() {
         return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {prompt}"))
             .hint("pass --yes to skip the confirmation"));

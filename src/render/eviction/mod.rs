@@ -15,26 +15,12 @@ pub(crate) use self::plain::notice;
 use self::summary::Summary;
 use self::tree::Tree;
 use super::format::json::Json;
-use super::term::live::Live;
-use super::term::mode::{Mode, OutputFlag, Progress};
-use super::term::sink::Sink;
-use super::{Reporter, Streams, TeeReporter};
+use super::term::mode::Mode;
+use super::{Reporter, Streams, select_reporter};
 use crate::core::eviction::event::Event;
 
-/// The reporter for a mode.
+/// The reporter of an eviction.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
-    let context = streams.explicit_context.as_deref();
-    let stdout = Sink::new(streams.stdout);
-    let output: Box<dyn Reporter<Event>> = match mode.output {
-        OutputFlag::Text => Box::new(Summary::new(stdout.with_context(context), mode.color_stdout)),
-        OutputFlag::Json => Box::new(Json::new(stdout)),
-    };
-    let stderr = Sink::new(streams.stderr);
-    let progress: Box<dyn Reporter<Event>> = match mode.progress {
-        Progress::Live => Box::new(Live::of(Tree::default(), stderr, streams.size, mode.color_stderr)),
-        Progress::Plain => Box::new(Plain::new(stderr.with_context(context))),
-        Progress::Json => Box::new(Json::new(stderr)),
-        Progress::Quiet => return output,
-    };
-    Box::new(TeeReporter(progress, output))
+    let tree = Tree::new(streams.flags.clone());
+    select_reporter(mode, streams, tree, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout))
 }

@@ -10,12 +10,15 @@ use crate::core::eviction::event::{Event, PodEvent, PodState, Started};
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::model::pod::PodUid;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::live::LiveView;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
 #[derive(Debug, Default)]
 pub(crate) struct Tree {
+    /// The flags that suggested commands repeat.
+    flags: ConnectionFlags,
     started: Option<(Timestamp, Started)>,
     /// Each pod name's position in the eviction order.
     positions: BTreeMap<Box<str>, usize>,
@@ -32,6 +35,10 @@ const MAX_RESPONDER_WIDTH: usize = 40;
 const RESPONDER_LINE_OVERHEAD: usize = 23;
 
 impl Tree {
+    pub(crate) fn new(flags: ConnectionFlags) -> Self {
+        Self { flags, ..Self::default() }
+    }
+
     fn header_lines(&self, started_at: Timestamp, started: &Started, now: Timestamp) -> Vec<Line> {
         let pods = text::plural(started.pods.len(), "pod");
         let mut line = Line::new().with(TextStyle::Strong, format!("evict {pods}"));
@@ -131,8 +138,8 @@ impl LiveView for Tree {
                 let position = self.positions.get(&pod.name).copied().unwrap_or(usize::MAX);
                 self.pods.insert((position, pod.uid.clone()), pod.as_ref().clone());
             }
-            Event::Mode { message, .. } => self.mode_message = Some(text::sanitize(message).into_owned()),
-            Event::Notice { message, .. } => self.notice = Some(text::sanitize(message).into_owned()),
+            Event::Mode { message, .. } => self.mode_message = Some(self.flags.add_to(&text::sanitize(message))),
+            Event::Notice { message, .. } => self.notice = Some(self.flags.add_to(&text::sanitize(message))),
             Event::Result(_) => {}
         }
     }

@@ -5,6 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{BUDGET_EXCEEDED, is_multi_context, name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::rollout::types::event::Event as RunEvent;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::{state_style, wording};
 use crate::render::term::live::LiveView;
 use crate::render::term::style::{Line, TextStyle};
@@ -12,6 +13,8 @@ use crate::render::term::text;
 
 #[derive(Debug, Default)]
 pub(crate) struct Board {
+    /// The flags that suggested commands repeat.
+    flags: ConnectionFlags,
     started: Option<FleetStarted>,
     rows: Vec<Row>,
     /// The latest fleet-wide notice.
@@ -97,6 +100,10 @@ impl Row {
 }
 
 impl Board {
+    pub(crate) fn new(flags: ConnectionFlags) -> Self {
+        Self { flags, ..Self::default() }
+    }
+
     /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
     fn bar(&self, started: &FleetStarted) -> Line {
         let (total, ended) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
@@ -179,7 +186,8 @@ impl LiveView for Board {
             lines.push(self.rows[index].running_line(&padded_name(index), now));
         }
         for (index, outcome) in &failed[failed.len() - failure_count..] {
-            let details = format!(" {}  {}", padded_name(*index), outcome_text(outcome));
+            let flags = self.flags.for_member(started.members[*index].context.as_deref());
+            let details = format!(" {}  {}", padded_name(*index), flags.add_to(&outcome_text(outcome)));
             lines.push(Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, details));
         }
         lines.push(footer);

@@ -12,34 +12,21 @@ use self::board::Board;
 use self::json::Json;
 use self::plain::Plain;
 use self::summary::Summary;
-use super::term::live::Live;
-use super::term::mode::{Mode, OutputFlag, Progress};
-use super::term::sink::Sink;
+use super::term::mode::Mode;
 use super::term::text;
-use super::{Reporter, Streams, TeeReporter};
+use super::{Reporter, Streams, select_reporter};
 use crate::core::fleet::{FleetEvent, FleetMember, RequestsDelta, WorkloadOutcome};
 use crate::core::model::resources::ResourceKey;
 
 const BUDGET_EXCEEDED: &str = "--max-failed exceeded: not starting more workloads";
 
-/// The reporter for an output mode.
+/// The reporter of a fleet.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
     let columns = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
-    let stdout = Sink::new(streams.stdout);
-    let output: Box<dyn Reporter<FleetEvent>> = match mode.output {
-        OutputFlag::Text => {
-            Box::new(Summary::new(stdout, columns, mode.color_stdout, streams.explicit_context.is_some()))
-        }
-        OutputFlag::Json => Box::new(Json::new(stdout)),
-    };
-    let stderr = Sink::new(streams.stderr);
-    let progress: Box<dyn Reporter<FleetEvent>> = match mode.progress {
-        Progress::Live => Box::new(Live::of(Board::default(), stderr, streams.size, mode.color_stderr)),
-        Progress::Plain => Box::new(Plain::new(stderr)),
-        Progress::Json => Box::new(Json::new(stderr)),
-        Progress::Quiet => return output,
-    };
-    Box::new(TeeReporter(progress, output))
+    let flags = streams.flags.clone();
+    let plain = |sink| Plain::new(sink, flags.clone());
+    let summary = |sink| Summary::new(sink, columns, mode.color_stdout, flags.clone());
+    select_reporter(mode, streams, Board::new(flags.clone()), plain, Json::new, summary)
 }
 
 /// `deployment/web in shop`, followed by `of CONTEXT` if `with_context` is set.

@@ -10,12 +10,14 @@ use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted};
 use crate::core::rollout::types::event::{Event as RunEvent, Level};
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::wording;
 use crate::render::term::sink::Sink;
 use crate::render::term::text::{self, log_line};
 
 pub(crate) struct Plain {
     sink: Sink,
+    flags: ConnectionFlags,
     members: Vec<FleetMember>,
     /// The number of steps in each workload's run.
     step_counts: Vec<usize>,
@@ -24,12 +26,13 @@ pub(crate) struct Plain {
 }
 
 impl Plain {
-    pub(crate) fn new(sink: Sink) -> Self {
-        Self { sink, members: Vec::new(), step_counts: Vec::new(), disconnected: BTreeSet::new() }
+    pub(crate) fn new(sink: Sink, flags: ConnectionFlags) -> Self {
+        Self { sink, flags, members: Vec::new(), step_counts: Vec::new(), disconnected: BTreeSet::new() }
     }
 
     fn log_member(&mut self, at: Timestamp, member: usize, label: &str, line: &str) {
         let name = name(&self.members[member], is_multi_context(&self.members));
+        let line = self.flags.for_member(self.members[member].context.as_deref()).add_to(line);
         self.sink.write(&log_line(at, label, &format!("{name}: {line}")));
     }
 

@@ -13,6 +13,7 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::core::status::command;
 use crate::render::Reporter;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::checks::fleet_warnings;
 use crate::render::rollout::{change, state_style};
 use crate::render::term::sink::Sink;
@@ -44,13 +45,12 @@ pub(crate) struct Summary {
     sink: Sink,
     columns: usize,
     colored: bool,
-    /// The user named the contexts, so suggested commands repeat them.
-    is_context_explicit: bool,
+    flags: ConnectionFlags,
 }
 
 impl Summary {
-    pub(crate) fn new(sink: Sink, columns: usize, colored: bool, is_context_explicit: bool) -> Self {
-        Self { sink, columns, colored, is_context_explicit }
+    pub(crate) fn new(sink: Sink, columns: usize, colored: bool, flags: ConnectionFlags) -> Self {
+        Self { sink, columns, colored, flags }
     }
 
     fn text(&self, totals: &FleetTotals) -> String {
@@ -65,8 +65,7 @@ impl Summary {
         let reasons = totals.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = format!("{table}\n");
         for item in reasons.clone().take(MAX_REASONS) {
-            let context = item.member.context.as_deref().filter(|_| self.is_context_explicit);
-            let outcome = text::with_context(&outcome_text(&item.outcome), context);
+            let outcome = self.flags.for_member(item.member.context.as_deref()).add_to(&outcome_text(&item.outcome));
             let _ = writeln!(text, "{}: {outcome}", name(&item.member, is_multi_context));
         }
         let more = reasons.count().saturating_sub(MAX_REASONS);
@@ -81,7 +80,7 @@ impl Summary {
         for warning in fleet_warnings(totals.items.iter().filter(still_applies).map(|item| &item.member)) {
             let _ = writeln!(text, "Warning: {warning}");
         }
-        text + &self.totals_line(totals) + "\n" + &next_commands(totals, self.is_context_explicit)
+        text + &self.totals_line(totals) + "\n" + &next_commands(totals, &self.flags)
     }
 
     fn totals_line(&self, totals: &FleetTotals) -> String {
@@ -115,11 +114,10 @@ impl Summary {
 }
 
 /// Suggested next commands.
-fn next_commands(totals: &FleetTotals, is_context_explicit: bool) -> String {
+fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let find = |outcomes: &[&str]| totals.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
-    let with_context = |suggestion: &str, item: &FleetItem| {
-        text::with_context(suggestion, item.member.context.as_deref().filter(|_| is_context_explicit))
-    };
+    let with_flags =
+        |suggestion: &str, item: &FleetItem| flags.for_member(item.member.context.as_deref()).add_to(suggestion);
     let mut text = String::new();
     let mut add = |label: &str, suggestion: &str| {
         let _ = writeln!(text, "{label:<19}  {}", text::sanitize(suggestion));
@@ -132,18 +130,18 @@ fn next_commands(totals: &FleetTotals, is_context_explicit: bool) -> String {
             // Merge the commands that accept several workloads; print any other command on its own.
             match [verb, "commit"].into_iter().find(|verb| command(verb, workload) == next) {
                 Some(verb) => groups.entry((context, &workload.namespace, verb)).or_default().push(item),
-                None => add(label, &with_context(&next, item)),
+                None => add(label, &with_flags(&next, item)),
             }
         }
         for ((.., verb), items) in groups {
             let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
             let merged = command(verb, &items[0].member.workload).replacen(&names[0], &names.join(" "), 1);
-            add(label, &with_context(&merged, items[0]));
+            add(label, &with_flags(&merged, items[0]));
         }
     }
     let failure = find(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
     if let Some(item) = failure.filter(|item| item.outcome.exit_code != 0) {
-        add("to see why", &with_context(&command("history", &item.member.workload), item));
+        add("to see why", &with_flags(&command("history", &item.member.workload), item));
     }
     if find(&["not tried", "interrupted", "out of time"]).is_some() {
         let label = if find(&["paused"]).is_some() { "for later waves" } else { "to resume" };

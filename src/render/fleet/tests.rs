@@ -14,6 +14,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::rollout::types::event::Event as RunEvent;
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::event_fixtures::{EventScript, SharedBuffer};
 use crate::render::term::live::LiveView as _;
 use crate::render::term::sink::Sink;
@@ -121,14 +122,14 @@ fn five_hundred_workloads_fit_a_screen() {
 #[test]
 fn a_log_has_a_line_for_each_change_of_a_workload() {
     let buffer = SharedBuffer::default();
-    replay(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &fleet_events(6));
+    replay(&mut Plain::new(Sink::new(Box::new(buffer.clone())), ConnectionFlags::default()), &fleet_events(6));
     insta::assert_snapshot!(buffer.text());
 }
 
 #[test]
 fn the_summary_lists_failures_last() {
     let buffer = SharedBuffer::default();
-    replay(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false, false), &[total(5)]);
+    replay(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false, ConnectionFlags::default()), &[total(5)]);
     insta::assert_snapshot!(buffer.text());
 }
 
@@ -156,6 +157,6 @@ fn an_outage_is_logged_once_per_cluster() {
     let mut events = fleet_events(6);
     events.extend([3, 4].map(|member| (70, FleetEvent::Run { member, event: RunEvent::Waiting { on: on.clone() } })));
     let buffer = SharedBuffer::default();
-    replay(&mut Plain::new(Sink::new(Box::new(buffer.clone()))), &events);
+    replay(&mut Plain::new(Sink::new(Box::new(buffer.clone())), ConnectionFlags::default()), &events);
     assert_eq!(buffer.text().matches("waiting for the API server").count(), 1);
 }

@@ -23,8 +23,6 @@ use crate::core::startup::preflight::description;
 
 pub(crate) struct PlanView<'a> {
     pub context: Option<&'a str>,
-    /// The context that the user named, which suggested commands repeat.
-    pub explicit_context: Option<&'a str>,
     pub spec: &'a RunSpec,
     pub preflight: &'a PreflightReport,
 }
@@ -80,7 +78,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
 }
 
 fn header(view: &PlanView<'_>, page: &mut Page) {
-    let PlanView { context, explicit_context, spec, preflight } = view;
+    let PlanView { context, spec, preflight } = view;
     let (plan, workload, revision) = (&preflight.plan, &preflight.workload.reference, spec.revision());
     sanitized_fields(page, "context", context);
     page.field("namespace", &text::sanitize(&workload.namespace));
@@ -110,7 +108,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
             format!("a rollout is refused until you run: kubectl kapr allow {workload} {revision} -n {namespace}")
         };
         let message = format!("run {} by {} failed: {}; {next_step}", denial.run, denial.by, denial.cause);
-        page.field("denied", &text::with_context(&text::sanitize(&message), *explicit_context));
+        page.field("denied", &text::sanitize(&message));
     }
 }
 

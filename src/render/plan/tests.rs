@@ -30,7 +30,7 @@ fn render_plan(
     let pod = report.plan.pods[pods[0]].name.clone();
     report.dry_runs = vec![DryRunResult { pod, pods, response: ResizePatchResult::NodeCapacity { message } }];
     report.dry_runs.extend(refused.iter().cloned());
-    show(&PlanView { context: Some("kind-shop"), explicit_context: None, spec: &spec, preflight: &report })
+    show(&PlanView { context: Some("kind-shop"), spec: &spec, preflight: &report })
 }
 
 const ADDS_A_LIMIT: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];

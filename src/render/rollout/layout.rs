@@ -212,7 +212,8 @@ impl RunViewModel {
             if wording::is_late(waiting, now) {
                 // The time comes first, so that it is never truncated.
                 let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!("{left}, "));
-                lines.push(Line::new().with(TextStyle::Plain, format!("  {left}{}", wording::waiting_until(waiting))));
+                let condition = self.flags.add_to(&format!("  {left}{}", wording::waiting_until(waiting)));
+                lines.push(Line::new().with(TextStyle::Plain, condition));
             }
         } else {
             lines

@@ -13,6 +13,7 @@ use crate::core::model::steps::Share;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, ResumedStep, Started};
 use crate::core::rollout::types::wait_reason::WaitingOn;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text;
 
 /// The displayed state of a run.
@@ -20,6 +21,8 @@ use crate::render::term::text;
 pub(crate) struct RunViewModel {
     /// Another process drives the run.
     pub watching: bool,
+    /// The flags that suggested commands repeat.
+    pub(crate) flags: ConnectionFlags,
     pub(crate) header: Option<RunHeader>,
     pub(crate) steps: Vec<StepRow>,
     /// The minimum duration of a step.
@@ -115,6 +118,10 @@ pub(crate) struct RollbackBanner {
 const MAX_NOTICES: usize = 10;
 
 impl RunViewModel {
+    pub(crate) fn new(watching: bool, flags: ConnectionFlags) -> Self {
+        Self { watching, flags, ..Self::default() }
+    }
+
     pub(crate) fn apply(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.start(at, started),
@@ -137,7 +144,7 @@ impl RunViewModel {
             }
             Event::RollbackStarted { cause, pods } => self.start_rollback(cause, *pods),
             Event::Waiting { on } => self.waiting.clone_from(on),
-            Event::Notice { level, message } => self.add_notice(*level, text::sanitize(message).into_owned()),
+            Event::Notice { level, message } => self.add_notice(*level, self.flags.add_to(&text::sanitize(message))),
             Event::Result(_) => (self.waiting, self.is_finished) = (None, true),
         }
     }
@@ -145,7 +152,7 @@ impl RunViewModel {
     fn start(&mut self, at: Timestamp, started: &Started) {
         // Notices can precede the start of the first run.
         let notices = if self.header.is_none() { std::mem::take(&mut self.notices) } else { VecDeque::new() };
-        *self = Self { watching: self.watching, notices, ..Self::default() };
+        *self = Self { notices, ..Self::new(self.watching, self.flags.clone()) };
         self.not_started = started.eligible;
         self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
         let pending_row = |share: &Share| StepRow {

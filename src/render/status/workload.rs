@@ -30,17 +30,8 @@ use crate::render::term::text;
 /// The inputs for rendering a workload's status.
 pub(crate) struct StatusView<'a> {
     pub context: Option<&'a str>,
-    /// The context that the user named, which suggested commands repeat.
-    pub explicit_context: Option<&'a str>,
     pub status: &'a Status,
     pub now: Timestamp,
-}
-
-impl StatusView<'_> {
-    /// Sanitizes text that suggests a command, and adds the explicit context.
-    fn suggestion(&self, message: &str) -> String {
-        text::with_context(&text::sanitize(message), self.explicit_context)
-    }
 }
 
 /// Maximum pod rows without `-o wide`.
@@ -106,14 +97,14 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
         page.field("gone", &text::sanitize(gone));
     }
     if let Some(parent) = &status.parent {
-        page.field("note", &view.suggestion(&format!("controlled by {parent}: {}", command("status", parent))));
+        page.field("note", &text::sanitize(&format!("controlled by {parent}: {}", command("status", parent))));
     }
     if status.foreign_record {
         page.field("note", "ignoring the record of a deleted workload with the same name");
     }
     if let Some(count) = status.stale_hash {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
-        page.field("repair", &view.suggestion(&repair_command(&status.workload, count)));
+        page.field("repair", &text::sanitize(&repair_command(&status.workload, count)));
     }
     page.field("locked by", &holder(&status.holder, view.now));
 }
@@ -178,10 +169,10 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         page.fields("cause", wording::cause(result).as_slice());
     }
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
-        page.field("note", &view.suggestion(&format!("cannot be adopted now: {refusal}")));
+        page.field("note", &text::sanitize(&format!("cannot be adopted now: {refusal}")));
     }
     let next = verbs(status, run).into_iter().map(|verb| command(&verb, &status.workload));
-    let next = next.map(|command| format!("{}: {}", wording::command_label(&command), view.suggestion(&command)));
+    let next = next.map(|command| format!("{}: {}", wording::command_label(&command), text::sanitize(&command)));
     page.fields("next", &next.collect::<Vec<_>>());
 }
 

@@ -94,16 +94,10 @@ const ERASE_BELOW: &str = "\x1b[J";
 /// Erases the view and shows the cursor. Write it to stderr before exiting without unwinding.
 pub(crate) const RESTORE: &str = "\r\x1b[J\x1b[?2026l\x1b[?25h";
 
+#[cfg(test)]
 impl Live {
     pub(crate) fn new(sink: Sink, size: Size, colored: bool) -> Self {
         Self::of(RunViewModel::default(), sink, size, colored)
-    }
-
-    /// Sets watch mode, in which Ctrl-C stops only the view.
-    #[must_use]
-    pub(crate) fn watching(mut self, watching: bool) -> Self {
-        self.view.watching = watching;
-        self
     }
 }
 

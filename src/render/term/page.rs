@@ -1,5 +1,6 @@
 //! A page of text for stdout: labeled fields, tables and blank lines, word-wrapped to the terminal.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use super::table::Table;
@@ -30,7 +31,7 @@ impl Page {
     /// `name       value`. An empty name continues the previous field.
     pub(crate) fn field(&mut self, name: &str, value: &str) {
         let width = self.columns.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH);
-        for (at, line) in text::wrap(value, width, MAX_LINES).iter().enumerate() {
+        for (at, line) in wrap(value, width).iter().enumerate() {
             let label = text::pad(if at == 0 { name } else { "" }, LABEL_WIDTH);
             // Keep a gap after a label that fills its column.
             let gap = if label.ends_with(' ') || line.is_empty() { "" } else { " " };
@@ -46,7 +47,7 @@ impl Page {
     }
 
     pub(crate) fn line(&mut self, line: &str) {
-        for line in text::wrap(line, self.columns, MAX_LINES) {
+        for line in wrap(line, self.columns) {
             let _ = writeln!(self.text, "{line}");
         }
     }
@@ -69,9 +70,25 @@ impl Page {
     }
 }
 
+/// Word-wraps a value. A command is neither broken nor truncated, so that it can be pasted, and so that the connection
+/// flags can be added to the finished page.
+fn wrap(value: &str, columns: usize) -> Vec<String> {
+    if value.contains("kubectl ") {
+        return text::wrap_hanging(value, columns).split('\n').map(str::to_owned).collect();
+    }
+    text::wrap(value, columns, MAX_LINES).into_iter().map(Cow::into_owned).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_command_is_not_broken() {
+        let mut page = Page::new(40);
+        page.field("next", "to keep it: kubectl kapr adopt deployment/web -n shop");
+        assert_eq!(page.into_text(), "next       to keep it:\n           kubectl kapr adopt deployment/web -n shop\n");
+    }
 
     #[test]
     fn values_wrap_with_a_hanging_indent() {

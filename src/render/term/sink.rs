@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use super::text::with_context;
+use crate::render::connection_flags::ConnectionFlags;
 
 /// A reporter's output. Write errors must not interrupt a run that has resizes in flight.
 pub(crate) struct Sink {
@@ -10,17 +10,17 @@ pub(crate) struct Sink {
     /// Further writes are dropped.
     closed: bool,
     error: Option<io::Error>,
-    context: Option<String>,
+    flags: ConnectionFlags,
 }
 
 impl Sink {
     pub(crate) fn new(writer: Box<dyn Write + Send>) -> Self {
-        Self { writer, closed: false, error: None, context: None }
+        Self { writer, closed: false, error: None, flags: ConnectionFlags::default() }
     }
 
-    /// Adds `--context` to every command that is suggested in the output. Not for JSON, or text that is already wrapped.
-    pub(crate) fn with_context(self, context: Option<&str>) -> Self {
-        Self { context: context.map(str::to_owned), ..self }
+    /// Adds `flags` to every command that the output suggests. Not for JSON, or text that is already truncated.
+    pub(crate) fn with_flags(self, flags: &ConnectionFlags) -> Self {
+        Self { flags: flags.clone(), ..self }
     }
 
     /// Writes and flushes `text`, so that progress is visible immediately.
@@ -28,7 +28,7 @@ impl Sink {
         if self.closed || text.is_empty() {
             return;
         }
-        let text = with_context(text, self.context.as_deref());
+        let text = self.flags.add_to(text);
         if let Err(error) = self.writer.write_all(text.as_bytes()).and_then(|()| self.writer.flush()) {
             self.closed = true;
             if error.kind() != io::ErrorKind::BrokenPipe {

@@ -284,26 +284,6 @@ pub(crate) fn shell_quote(word: &str) -> String {
     if is_safe { word.to_owned() } else { quote(word).into_owned() }
 }
 
-/// Adds `--context` to the kubectl commands that `text` suggests, so that they do not act on the current context when
-/// pasted. The flag follows the subcommand, because kubectl accepts no flag before the name of a plugin.
-pub(crate) fn with_context(text: &str, context: Option<&str>) -> String {
-    const SUBCOMMANDS: [&str; 8] =
-        ["kapr", "argo rollouts", "cluster-info", "delete", "describe", "get", "patch", "rollout"];
-    let mut out = text.to_owned();
-    let Some(context) = context else { return out };
-    let flag = format!(" --context {}", sanitize(&shell_quote(context)));
-    // From the end, so that an insertion does not move the remaining matches.
-    for (start, kubectl) in text.rmatch_indices("kubectl ") {
-        let command = &text[start + kubectl.len()..];
-        let Some(rest) = SUBCOMMANDS.iter().find_map(|name| command.strip_prefix(name)) else { continue };
-        let is_longer_word = rest.starts_with(char::is_alphanumeric);
-        if !is_longer_word && !rest.starts_with(" --context ") && !rest.starts_with(" completion") {
-            out.insert_str(text.len() - rest.len(), &flag);
-        }
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -408,18 +388,6 @@ mod tests {
     #[case("a'; rm -r x", r#""a'; rm -r x""#)]
     fn words_are_quoted_for_the_shell(#[case] word: &str, #[case] expected: &str) {
         assert_eq!(shell_quote(word), expected);
-    }
-
-    #[rstest]
-    #[case("`kubectl kapr abort`, kubectl get pods", "`kubectl kapr --context a abort`, kubectl get --context a pods")]
-    #[case("kubectl argo rollouts promote", "kubectl argo rollouts --context a promote")]
-    #[case("`kubectl cluster-info`", "`kubectl cluster-info --context a`")]
-    #[case("kubectl delete --context b pod", "kubectl delete --context b pod")]
-    #[case("kubectl kapr completion install", "kubectl kapr completion install")]
-    #[case("kubectl gets what kubectl can", "kubectl gets what kubectl can")]
-    fn suggested_commands_get_the_context(#[case] text: &str, #[case] want: &str) {
-        assert_eq!(with_context(text, Some("a")), want);
-        assert_eq!(with_context(text, None), text);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::render::record_fixtures::{self, RecordBuilder};
 use crate::render::status::json as status_json;
 
 fn show(status: &Status, now: Timestamp, wide: bool, columns: usize) -> String {
-    table(&StatusView { context: Some("kind-shop"), explicit_context: None, status, now }, wide, columns)
+    table(&StatusView { context: Some("kind-shop"), status, now }, wide, columns)
 }
 
 #[rstest]
@@ -101,8 +101,7 @@ fn json_names_every_pod_with_its_values() {
     let (builder, pods) = record_fixtures::deferred(500, record_fixtures::ONE);
     let now = record_fixtures::at(builder.now);
     let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held(), now);
-    let json =
-        status_json::json(&StatusView { context: None, explicit_context: None, status: &status, now }).to_value();
+    let json = status_json::json(&StatusView { context: None, status: &status, now }).to_value();
     assert_eq!(json["pods"].as_array().unwrap().len(), 500);
     assert_eq!(json["run"]["waiting"]["reason"], "Deferred");
     assert_eq!(json["holder"]["atWork"], true);
