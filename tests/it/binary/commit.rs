@@ -22,6 +22,8 @@ const GIT: [(&str, &str); 6] = [
     ("GIT_COMMITTER_EMAIL", "ana@example.com"),
 ];
 
+const ADD_REMOTE: [&str; 4] = ["remote", "add", "origin", "../shop.git"];
+
 /// A work tree with one commit.
 struct Tree {
     root: PathBuf,
@@ -236,6 +238,7 @@ async fn unusual_paths_submodules_and_new_files() {
     let path = "the apps/[web] *.yaml";
     let tree = Tree::new(&workdir, "a b", &[(path, &old), (".gitignore", "built\n")]);
     tree.put("built/web.yaml", &manifest("web"));
+    tree.git(&ADD_REMOTE);
     tree.git(&["checkout", "--quiet", "--detach"]);
     let prompted = commit(&workdir, &tree.root, &["deploy", "web"]);
     assert_eq!(prompted.code, Some(2), "{prompted:?}");
@@ -300,6 +303,7 @@ async fn a_topic_branch_is_merged_through_adopt() {
     patch(json!([{"op": "add", "path": "/metadata/labels", "value": {"kustomize.toolkit.fluxcd.io/name": "apps"}}]))
         .await;
     let tree = Tree::new(&workdir, "topic", &[("web.yaml", &manifest("web"))]);
+    tree.git(&ADD_REMOTE);
     tree.git(&["switch", "--quiet", "--create", "resize"]);
 
     // Neither the cluster nor the repository has the Kustomization.
@@ -435,6 +439,7 @@ async fn an_argo_rollout_is_deployed_through_adopt() {
 
     let committed = commit(&workdir, &tree.root, &["rollout/web", "--yes"]);
     assert!(committed.stderr.contains("kubectl kapr adopt rollout/web -n shop -- kubectl apply -f "), "{committed:?}");
+    assert!(!committed.stderr.contains(" push"), "the repository has no remote: {committed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
