@@ -132,7 +132,8 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     committed?;
     let (default_branch, current_dir) = (git.default_branch().await, std::env::current_dir().unwrap_or_default());
     let (branches, flags) = (git.branches().await, session.connection_flags.clone());
-    let checkout = Checkout { root: git.root, current_dir, branch, default_branch, branches, flags };
+    let has_remote = !git.remotes().await.is_empty();
+    let checkout = Checkout { root: git.root, current_dir, branch, default_branch, branches, has_remote, flags };
     write_stderr(&checkout.next_steps(&items.iter().filter_map(Committed::of).collect::<Vec<_>>()));
     Ok(exit)
 }

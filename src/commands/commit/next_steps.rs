@@ -19,6 +19,7 @@ pub(super) struct Checkout {
     pub default_branch: Option<String>,
     /// All known branches. Any other synced revision may be a tag or a commit, which no push or merge changes.
     pub branches: Vec<String>,
+    pub has_remote: bool,
     /// The flags that the deploy commands repeat. `adopt` gets them on output, like any suggested command.
     pub flags: ConnectionFlags,
 }
@@ -50,6 +51,11 @@ enum Deploy {
 
 impl Checkout {
     pub(super) fn next_steps(&self, items: &[Committed<'_>]) -> String {
+        if !self.has_remote {
+            let mut steps = vec!["the repository has no remote, so the commits are only local".to_owned()];
+            steps.extend(self.direct_steps(items.iter().filter(|item| item.needs_adopt)));
+            return format_steps(&steps);
+        }
         let other_dir = (self.current_dir != self.root).then(|| self.path(""));
         let push = other_dir.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
         let mut synced = BTreeSet::new();
@@ -100,15 +106,23 @@ impl Checkout {
     /// that branch.
     fn deploy_steps(&self, items: &[Committed<'_>], publish: &str, branch: &str) -> Vec<String> {
         let is_published = |revision: &String| revision == branch || (revision == HEAD && self.is_default(branch));
-        let (mut published, mut by_deploy) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let (mut published, mut others) = (Vec::new(), Vec::new());
         for item in items.iter().filter(|item| item.needs_adopt) {
             match item.deploy {
                 DeployMethod::Sync(revisions) if revisions.iter().any(is_published) => published.push(item.workload),
-                _ => by_deploy.entry(self.deploy(item)).or_default().push(item.workload),
+                _ => others.push(item),
             }
         }
-        let others = by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy));
-        adopt_steps(&published, &Deploy::Command(publish.to_owned())).into_iter().chain(others).collect()
+        [adopt_steps(&published, &Deploy::Command(publish.to_owned())), self.direct_steps(others.into_iter())].concat()
+    }
+
+    /// The steps for workloads that no push or merge deploys.
+    fn direct_steps<'a>(&self, items: impl Iterator<Item = &'a Committed<'a>>) -> Vec<String> {
+        let mut by_deploy = BTreeMap::<_, Vec<_>>::new();
+        for item in items {
+            by_deploy.entry(self.deploy(item)).or_default().push(item.workload);
+        }
+        by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy)).collect()
     }
 
     fn deploy(&self, item: &Committed<'_>) -> Deploy {
@@ -196,6 +210,7 @@ mod tests {
             branch: branch.map(str::to_owned),
             default_branch: Some("main".to_owned()),
             branches: vec!["main".to_owned(), "prod".to_owned()],
+            has_remote: true,
             flags: ConnectionFlags::default(),
         }
     }
@@ -227,6 +242,17 @@ mod tests {
         #[case] want: &str,
     ) {
         assert_eq!(steps("/src/shop", branch, &sync(synced), &["shop"])[0], want);
+    }
+
+    #[rstest]
+    fn nothing_is_pushed_without_a_remote(#[values(Some("main"), Some("resize"), None)] branch: Option<&str>) {
+        let checkout = Checkout { has_remote: false, ..checkout("/src/shop", branch) };
+        let deploy = DeployMethod::KubectlApply { path: String::new(), is_kustomization: true, needs_namespace: false };
+        let want = [
+            "the repository has no remote, so the commits are only local",
+            "kubectl kapr adopt deployment/web -n shop -- kubectl apply -k .",
+        ];
+        assert_eq!(steps_in(&checkout, &deploy, &["shop"]), want);
     }
 
     #[test]
