@@ -19,6 +19,7 @@ pub enum ControlAction {
 #[derive(Clone, Copy, Debug)]
 pub struct ControlIntent {
     action: ControlAction,
+    /// The run number.
     run: u32,
     /// The step whose analysis is skipped.
     skipped_step: Option<usize>,
@@ -40,6 +41,7 @@ pub enum ControlError {
     Persisted {
         run: u32,
     },
+    /// `--skip-analysis` was given, but no analysis is in progress.
     NotAnalyzing {
         run: u32,
     },
@@ -47,6 +49,7 @@ pub enum ControlError {
     RunChanged {
         confirmed: u32,
         current: u32,
+        /// Who started the current run.
         by: String,
     },
     /// The run advanced to another step after the confirmation.
@@ -70,7 +73,7 @@ impl ControlAction {
         }
     }
 
-    /// The command to pass to the first reconcile, if any.
+    /// The command to pass to the first reconcile, if any. `by` is the `user@host` that requests it.
     pub fn command(self, by: &str) -> Option<Command> {
         match self {
             Self::Resume => None,
@@ -119,6 +122,7 @@ impl ControlAction {
         self == Self::Resume && !matches!(run.stage, Stage::RollingBack { .. } | Stage::Persisting { .. })
     }
 
+    /// The number of pods that the action affects: all eligible pods if the run goes forward, else the resized ones.
     pub(crate) fn affected_pods(self, run: &Run) -> usize {
         if self == Self::Resume && !self.restores(run) { run.started.eligible } else { resized_pods(run) }
     }
@@ -141,7 +145,7 @@ impl ControlIntent {
         match self.skipped_step.zip(rechecked.skipped_step) {
             Some((confirmed, step)) if confirmed == step => Ok(vec![Entry::Passed { step }]),
             Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
-            // The state machine only continues active runs, so a rollback reopens a finished one.
+            // Only a rollback selects a finished run. It must reopen it, because the state machine needs an active run.
             None if run.is_ended() => {
                 Ok(vec![Entry::RollbackStarted { cause: Cause::Requested { by: by.to_owned() }, is_abort: false }])
             }
@@ -157,7 +161,7 @@ impl ControlError {
     }
 }
 
-/// Pods that the run has patched and no other client has changed since.
+/// The number of pods that the run has patched and no other client has changed since.
 pub(crate) fn resized_pods(run: &Run) -> usize {
     run.pods.values().filter(|pod| pod.disposition != PodDisposition::Foreign).count()
 }

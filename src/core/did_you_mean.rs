@@ -3,8 +3,8 @@
 /// Longer words are unlikely to be typos, and edit distance is quadratic.
 const MAX_WORD_LEN: usize = 64;
 
-/// The closest of `known` to `input`, ignoring case, within an edit distance of a third of its length (at least 1). The
-/// first wins a tie.
+/// The word in `known` that is closest to `input`, ignoring case; the first wins a tie. The edit distance may be up to
+/// a third of the length of `input`, and 1 is always allowed.
 pub(crate) fn nearest<'a>(input: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     if input.is_empty() || input.chars().count() > MAX_WORD_LEN {
         return None;
@@ -35,7 +35,7 @@ mod tests {
     #[case("CPU", Some("cpu"))]
     #[case("x", None)]
     #[case("", None)]
-    fn resource_names(#[case] input: &str, #[case] want: Option<&str>) {
+    fn only_close_words_are_suggested(#[case] input: &str, #[case] want: Option<&str>) {
         assert_eq!(nearest(input, ["cpu", "memory"]), want);
     }
 

@@ -49,9 +49,10 @@ impl Exit {
         Self::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Self::Unexpected)
     }
 
-    /// The exit after SIGINT, or after any other termination signal.
+    /// `Interrupted` for SIGINT, and `Terminated` for any other signal.
     pub(crate) const fn from_signal(signal: i32) -> Self {
-        if signal == 2 { Self::Interrupted } else { Self::Terminated }
+        const SIGINT: i32 = 2;
+        if signal == SIGINT { Self::Interrupted } else { Self::Terminated }
     }
 
     pub(crate) const fn meaning(self) -> &'static str {

@@ -18,7 +18,7 @@ use crate::core::model::policy::duration_text;
 /// How the values of the canary pods become one verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Aggregation {
-    /// Fail if any pod is above its cutoff.
+    /// Fail if any pod is above its cutoff (see `compare.rs`).
     #[default]
     AnyPod,
     /// Fail if more than `percent` of the pods are above their cutoff.
@@ -55,6 +55,7 @@ pub enum OnInconclusive {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EvaluatorSpec {
     pub name: String,
+    /// In milliseconds for `latency`.
     pub threshold: Option<Decimal>,
 }
 
@@ -148,7 +149,7 @@ pub struct AnalysisPolicy {
     /// How far the canary may exceed the control group without failing. Defaults to 0.15 for `AnyPod`, otherwise 0.10.
     pub margin: Option<Decimal>,
     pub aggregation: Aggregation,
-    /// For `PercentageOfPods`.
+    /// With `PercentageOfPods`, the percentage of pods that may exceed their cutoff.
     pub percent: u8,
     pub control: ControlMode,
     /// Number of non-overlapping windows that must fail.
@@ -159,7 +160,7 @@ pub struct AnalysisPolicy {
     pub analysis_timeout: Duration,
     pub promql: Vec<PromqlCheck>,
     pub prometheus: PrometheusSource,
-    /// Set by preflight for `latency` and `errors`.
+    /// The request metrics that `latency` and `errors` read. Set by preflight.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_metrics: Option<HttpMetrics>,
 }
@@ -220,8 +221,8 @@ impl AnalysisPolicy {
         if self.lookback < Duration::from_secs(1) {
             return Some("lookback: must be at least 1s".to_owned());
         }
-        if let Some(diagnostic) = self.prometheus.label_names.validation_error() {
-            return Some(format!("labelNames: {diagnostic}"));
+        if let Some(error) = self.prometheus.label_names.validation_error() {
+            return Some(format!("labelNames: {error}"));
         }
         if self.control == ControlMode::None && spec(requests::LATENCY).is_some_and(|spec| spec.threshold.is_none()) {
             return Some("without a control group, latency requires a threshold, such as latency:250ms".to_owned());
@@ -232,13 +233,14 @@ impl AnalysisPolicy {
                 "the threshold of errors must be a share below 1, such as errors:0.05 or errors:5%".to_owned(),
             );
         }
-        let promql = spec(promql::NAME)?;
+        let promql_spec = spec(promql::NAME)?;
         if self.promql.is_empty() {
             return Some("the promql evaluator requires a query in analysis.promql".to_owned());
         }
         let lacks_threshold = |check: &&PromqlCheck| check.above.is_none() && check.below.is_none();
-        let check = self.promql.iter().find(lacks_threshold).filter(|_| promql.threshold.is_none())?;
-        Some(format!("query {:?} requires a threshold: set above or below", check.name))
+        let check = self.promql.iter().find(lacks_threshold)?;
+        let has_default_threshold = promql_spec.threshold.is_some();
+        (!has_default_threshold).then(|| format!("query {:?} requires a threshold: set above or below", check.name))
     }
 
     /// Warnings for ratios whose threshold is above 1, which is probably meant as a percentage.
@@ -255,8 +257,8 @@ impl AnalysisPolicy {
         })
     }
 
-    /// The margin above the control group. False failure rates measured on two unchanged pods with a 60 s window: with
-    /// `AnyPod`, 1.4 % at 0.10 and none at 0.15; with `Average`, 0.3 % at 0.10.
+    /// The margin above the control group. The defaults keep false failures rare. On two unchanged pods with a 60 s
+    /// window, `AnyPod` had 1.4 % false failures at a margin of 0.10 and none at 0.15; `Average` had 0.3 % at 0.10.
     pub fn margin(&self) -> Decimal {
         self.margin.unwrap_or(match self.aggregation {
             Aggregation::AnyPod => Decimal::percent(15),
@@ -265,7 +267,7 @@ impl AnalysisPolicy {
     }
 }
 
-/// Analysis settings from one source. Unset fields fall through to the next source.
+/// Analysis settings from one layer, such as flags or a file. Unset fields keep the value of the layer below.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct AnalysisPatch {
@@ -284,7 +286,7 @@ pub struct AnalysisPatch {
     #[serde(with = "duration_text::option")]
     pub analysis_timeout: Option<Duration>,
     pub promql: Option<Vec<PromqlCheck>>,
-    /// Replaced as a whole, because connection settings from two sources cannot be mixed.
+    /// Replaced as a whole, because connection settings from two layers cannot be mixed.
     pub prometheus: Option<PrometheusSource>,
 }
 
@@ -346,15 +348,16 @@ mod tests {
 
     #[test]
     fn a_threshold_that_no_ratio_can_exceed_is_reported() {
-        let with = |spec: &str| AnalysisPolicy { evaluators: vec![spec.parse().unwrap()], ..AnalysisPolicy::default() };
+        let policy_for =
+            |spec: &str| AnalysisPolicy { evaluators: vec![spec.parse().unwrap()], ..AnalysisPolicy::default() };
         for (spec, is_valid) in [("errors:5", false), ("errors:1", false), ("errors:5%", true), ("errors", true)] {
-            assert_eq!(with(spec).validation_error().is_none(), is_valid, "{spec}");
+            assert_eq!(policy_for(spec).validation_error().is_none(), is_valid, "{spec}");
         }
         assert_eq!(
-            with("cpu-throttling:25").threshold_warnings().collect::<Vec<_>>(),
+            policy_for("cpu-throttling:25").threshold_warnings().collect::<Vec<_>>(),
             ["cpu-throttling is a ratio from 0 to 1, so its threshold 25 has no effect; did you mean 25%?"]
         );
-        assert_eq!(with("memory-headroom:1").threshold_warnings().count(), 0);
+        assert_eq!(policy_for("memory-headroom:1").threshold_warnings().count(), 0);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Preflight checks of the metrics server: series for these pods, clock skew, and a window long enough for the scrape
-//! interval.
+//! Preflight checks of Prometheus: it has series for the workload's pods, its clock skew is small, and the lookback is
+//! long enough for its scrape interval.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -72,14 +72,16 @@ pub(crate) fn preflight(
     let mut interval = Duration::ZERO;
     let is_inapplicable = pods.is_empty() && !live_pods.is_empty();
     if is_inapplicable {
+        // The evaluator may apply after the resize, so the scrape interval is still needed.
         let series = result.series.iter().filter(|series| live_pods.contains(&*series.labels.pod));
         interval = median_interval(series).unwrap_or_default();
     }
-    for metric in evaluator.metrics().iter().filter(|_| !pods.is_empty()) {
+    let required_metrics: &[&str] = if pods.is_empty() { &[] } else { evaluator.metrics() };
+    for metric in required_metrics {
         let series = result.series.iter().filter(|series| &*series.labels.metric == *metric);
         let series = series.filter(|series| pods.contains(evaluator.pod_name(&series.labels))).collect::<Vec<_>>();
-        let with_series = series.iter().map(|series| evaluator.pod_name(&series.labels)).collect::<BTreeSet<_>>().len();
-        if with_series == 0 {
+        let covered = series.iter().map(|series| evaluator.pod_name(&series.labels)).collect::<BTreeSet<_>>().len();
+        if covered == 0 {
             let total = pods.len();
             let advice = if policy.selects(auto::NAME) {
                 ""
@@ -91,8 +93,8 @@ pub(crate) fn preflight(
                 "Prometheus has no {metric} series for any of the {total} pods, which {name} requires{advice}"
             ));
         }
-        if with_series < pods.len() {
-            let (total, missing) = (pods.len(), pods.len() - with_series);
+        if covered < pods.len() {
+            let (total, missing) = (pods.len(), pods.len() - covered);
             warnings.push(format!("Prometheus has no {metric} series for {missing} of {total} pods"));
         }
         let Some(median) = median_interval(series.into_iter()) else {
@@ -131,9 +133,9 @@ fn applicable_pods<'a>(
 
 /// The median sample interval of the series.
 fn median_interval<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Duration> {
-    let mut spacings = series.filter_map(|series| series.summary.spacing_ms()).collect::<Vec<_>>();
-    spacings.sort_unstable();
-    spacings.get(spacings.len() / 2).copied().map(Duration::from_millis)
+    let mut intervals_ms = series.filter_map(|series| series.summary.spacing_ms()).collect::<Vec<_>>();
+    intervals_ms.sort_unstable();
+    intervals_ms.get(intervals_ms.len() / 2).copied().map(Duration::from_millis)
 }
 
 /// The lookback must span four scrapes and four kubelet refreshes.

@@ -23,6 +23,7 @@ pub enum SampleState {
     NoNumerator,
     /// The newest sample is too old, or the counters do not advance although the container is busy.
     Stale {
+        /// How long there has been no update.
         seconds: u64,
     },
     /// The window has too few points, or they span too little of it.
@@ -67,6 +68,7 @@ pub struct SampleValue {
     /// The CPU limit in millicores, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limit: Option<u64>,
+    /// The number of points of the series in the window.
     pub samples: u32,
     /// The OOM kill counters of all of the pod's targeted containers, if queried.
     #[serde(default, skip_serializing_if = "OomCounters::is_empty")]
@@ -183,8 +185,8 @@ pub struct PodSample {
     pub container: Box<str>,
     #[serde(flatten)]
     pub state: SampleState,
-    /// A lower bound of the value: the confidence bound of an estimate, or for an unknown pod the highest value among
-    /// its measured containers.
+    /// A lower bound of the pod's value. For an estimate, it is the lower confidence bound. For a pod with an unknown
+    /// container, it is the highest value among the measured containers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at_least: Option<Decimal>,
 }
@@ -214,9 +216,9 @@ impl PodSample {
 mod tests {
     use super::*;
 
-    fn of(list: &[(&str, SampleState)]) -> PodSample {
+    fn pod_sample(states: &[(&str, SampleState)]) -> PodSample {
         let (uid, name, group) = (PodUid::new("u"), "web-0".into(), AnalysisGroup::Canary);
-        PodSample::of_containers(&ExpectedPod { uid, name, group, gone: false, containers: [].into() }, list)
+        PodSample::of_containers(&ExpectedPod { uid, name, group, gone: false, containers: [].into() }, states)
     }
 
     fn measured(hundredths: u32) -> SampleState {
@@ -225,26 +227,27 @@ mod tests {
 
     #[test]
     fn the_highest_container_value_decides() {
-        let sample = of(&[("app", measured(10)), ("proxy", measured(40)), ("log", SampleState::Idle)]);
+        let sample = pod_sample(&[("app", measured(10)), ("proxy", measured(40)), ("log", SampleState::Idle)]);
         assert_eq!((&*sample.container, sample.state), ("proxy", measured(40)));
     }
 
     #[test]
     fn an_unknown_container_leaves_the_pod_unknown_with_a_lower_bound() {
-        let sample = of(&[("app", measured(40)), ("proxy", SampleState::NoSeries)]);
+        let sample = pod_sample(&[("app", measured(40)), ("proxy", SampleState::NoSeries)]);
         assert_eq!((sample.state, sample.at_least), (SampleState::NoSeries, Some(Decimal::percent(40))));
     }
 
     #[test]
     fn inapplicable_containers_are_ignored() {
-        assert_eq!(of(&[("app", measured(10)), ("log", SampleState::NotApplicable)]).state, measured(10));
-        assert_eq!(of(&[("log", SampleState::NotApplicable)]).state, SampleState::NotApplicable);
-        assert_eq!(of(&[("log", SampleState::NotApplicable), ("app", SampleState::Idle)]).state, SampleState::Idle);
+        assert_eq!(pod_sample(&[("app", measured(10)), ("log", SampleState::NotApplicable)]).state, measured(10));
+        assert_eq!(pod_sample(&[("log", SampleState::NotApplicable)]).state, SampleState::NotApplicable);
+        let idle = pod_sample(&[("log", SampleState::NotApplicable), ("app", SampleState::Idle)]);
+        assert_eq!(idle.state, SampleState::Idle);
     }
 
     #[test]
     fn a_sample_round_trips() {
-        let sample = of(&[("app", measured(40))]);
+        let sample = pod_sample(&[("app", measured(40))]);
         let text = serde_json::to_string(&sample).unwrap();
         assert_eq!(serde_json::from_str::<PodSample>(&text).unwrap(), sample);
     }

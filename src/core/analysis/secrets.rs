@@ -1,5 +1,7 @@
-//! Redaction of inline passwords and tokens in the Prometheus settings. Only the current process uses the secrets.
-//! Stored and printed settings have [`REDACTED`] instead, which also tells `resume` what is missing.
+//! Redaction of inline passwords and tokens in the Prometheus settings, and how `resume` supplies them again.
+//!
+//! Only the current process uses the secrets. Stored and printed settings have [`REDACTED`] instead, which also tells
+//! `resume` what is missing.
 
 use super::source::PrometheusSource;
 
@@ -37,7 +39,8 @@ const NON_SECRET_NAMES: &[&str] = &[
 /// The parts of a URL. Anything that could be a password is treated as one.
 struct UrlParts<'a> {
     scheme: &'a str,
-    user: Option<&'a str>,
+    /// `USER` or `USER:PASSWORD`.
+    user_info: Option<&'a str>,
     /// Host, port and path; `None` if they cannot be parsed.
     host_and_path: Option<&'a str>,
     query: Option<&'a str>,
@@ -48,12 +51,13 @@ impl<'a> UrlParts<'a> {
         let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
         let (rest, _) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
-        // A password may contain a slash.
-        let (user, location) = rest.rsplit_once('@').map_or((None, rest), |(user, location)| (Some(user), location));
+        // A password may contain a slash, so split at the `@` before looking for the path.
+        let (user_info, location) = rest.rsplit_once('@').map_or((None, rest), |(user, tail)| (Some(user), tail));
         let authority = location.split('/').next().unwrap_or_default();
+        // Skip the colons of an IPv6 address. A non-numeric port may be the start of a password with a `?` or `#`.
         let port = authority.rsplit(']').next().and_then(|tail| tail.split_once(':')).map_or("", |(_, port)| port);
         let is_valid_port = port.bytes().all(|byte| byte.is_ascii_digit());
-        Self { scheme, user, host_and_path: is_valid_port.then_some(location), query }
+        Self { scheme, user_info, host_and_path: is_valid_port.then_some(location), query }
     }
 
     fn base_url(&self) -> String {
@@ -75,7 +79,7 @@ fn redact_url(url: &str) -> String {
         return REDACTED.to_owned();
     }
     let mut out = parts.base_url();
-    if parts.user.is_some() {
+    if parts.user_info.is_some() {
         out = out.replacen("://", &format!("://{REDACTED}@"), 1);
     }
     let pairs = parts.query.iter().flat_map(|query| query.split('&')).map(|pair| match pair.split_once('=') {
@@ -117,19 +121,20 @@ impl PrometheusSource {
             }
         }
         let parts = UrlParts::of(self.url.as_deref().unwrap_or_default());
-        let user =
-            parts.user.into_iter().flat_map(|user| [Some(user), user.split_once(':').map(|(_, password)| password)]);
-        secrets.extend(user.flatten().map(str::to_owned));
+        let password = parts.user_info.and_then(|user_info| user_info.split_once(':')).map(|(_, password)| password);
+        secrets.extend(parts.user_info.into_iter().chain(password).map(str::to_owned));
         let pairs = parts.query.into_iter().flat_map(|query| query.split('&'));
         let secret_pairs = pairs.filter(|pair| !is_non_secret(pair.split('=').next().unwrap_or_default()));
         secrets.extend(secret_pairs.map(|pair| pair.split_once('=').map_or(pair, |(_, value)| value).to_owned()));
+        // One or two characters would match unrelated output.
         secrets.retain(|text| text.len() > 2 && text != REDACTED);
         secrets
     }
 
     /// The warning for inline secrets, naming the flags that read them from files.
     pub(crate) fn inline_secret_warning(&self) -> Option<String> {
-        let flags = self.redacted().flags("--prometheus-header-file NAME=FILE if the server accepts it as a header");
+        let query_hint = "--prometheus-header-file NAME=FILE if the server accepts it as a header";
+        let flags = self.redacted().replacement_flags(query_hint);
         let has_inline_secrets = *self != self.redacted();
         has_inline_secrets.then(|| {
             let flags = flags.join(", ");
@@ -139,15 +144,15 @@ impl PrometheusSource {
 
     /// The flags that must supply the redacted secrets; empty if none is missing.
     pub(crate) fn missing_secret_flags(&self) -> Vec<String> {
-        self.flags("--prometheus-url with its full query string")
+        self.replacement_flags("--prometheus-url with its full query string")
     }
 
     /// The flags that replace each redacted value. `query_hint` is the hint for a secret in the URL's query, which no
     /// flag reads from a file.
-    fn flags(&self, query_hint: &str) -> Vec<String> {
+    fn replacement_flags(&self, query_hint: &str) -> Vec<String> {
         let mut flags = Vec::new();
         let parts = UrlParts::of(self.url.as_deref().unwrap_or_default());
-        if parts.user == Some(REDACTED) || self.url.as_deref() == Some(REDACTED) {
+        if parts.user_info == Some(REDACTED) || self.url.as_deref() == Some(REDACTED) {
             flags.push("--prometheus-user USER with --prometheus-password-file FILE".to_owned());
         }
         if parts.query.is_some_and(|query| query.contains(REDACTED)) {
@@ -162,7 +167,8 @@ impl PrometheusSource {
     /// settings; for a different server, it replaces them all. Labels and label names are always kept.
     #[must_use]
     pub(crate) fn merged_for_resume(&self, given: &Self) -> Self {
-        if given.is_configured() && given.to_string() != self.to_string() {
+        let is_other_server = given.is_configured() && given.to_string() != self.to_string();
+        if is_other_server {
             let (labels, label_names) = (self.labels.clone(), self.label_names.clone());
             return Self { labels, label_names, ..given.clone() };
         }
@@ -172,7 +178,7 @@ impl PrometheusSource {
         let has_new_credentials =
             given.basic_user.is_some() || given.bearer_token_file.is_some() || given_headers().any(is_authorization);
         if given.url.is_none() && has_new_credentials {
-            // Redacted query values remain missing.
+            // The new credentials replace the URL's user info, but not its redacted query values.
             url = url.map(|url| url.replacen(&format!("{REDACTED}@"), "", 1));
         }
         let is_given = |name: &str| given_headers().any(|other| other.eq_ignore_ascii_case(name));
@@ -183,7 +189,7 @@ impl PrometheusSource {
         let mut header_files = self.header_files.clone();
         header_files.retain(|name, _| !is_replaced(name));
         header_files.extend(given.header_files.clone());
-        let or = |given: &Option<String>, stored: &Option<String>| given.clone().or_else(|| stored.clone());
+        let prefer_given = |given: &Option<String>, stored: &Option<String>| given.clone().or_else(|| stored.clone());
         // New credentials replace the stored ones.
         let credentials = if has_new_credentials { given } else { self };
         let route = if given.service.is_some() { given } else { self };
@@ -195,9 +201,9 @@ impl PrometheusSource {
             bearer_token_file: credentials.bearer_token_file.clone(),
             basic_user: credentials.basic_user.clone(),
             basic_password_file: credentials.basic_password_file.clone(),
-            ca_file: or(&given.ca_file, &self.ca_file),
-            client_certificate_file: or(&given.client_certificate_file, &self.client_certificate_file),
-            client_key_file: or(&given.client_key_file, &self.client_key_file),
+            ca_file: prefer_given(&given.ca_file, &self.ca_file),
+            client_certificate_file: prefer_given(&given.client_certificate_file, &self.client_certificate_file),
+            client_key_file: prefer_given(&given.client_key_file, &self.client_key_file),
             insecure_skip_tls_verify: given.insecure_skip_tls_verify || self.insecure_skip_tls_verify,
             headers,
             header_files,
@@ -261,8 +267,7 @@ mod tests {
         let redacted =
             PrometheusSource { ca_file, headers, ..source("https://ana:s3cret@p.example/x?dedup=true") }.redacted();
         let header_files = BTreeMap::from([("x-api-key".to_owned(), "key".to_owned())]);
-        let file = Some("password".to_owned());
-        let (basic_user, basic_password_file) = (Some("ana".to_owned()), file);
+        let (basic_user, basic_password_file) = (Some("ana".to_owned()), Some("password.txt".to_owned()));
         let given = PrometheusSource { basic_user, basic_password_file, header_files, ..PrometheusSource::default() };
         let merged = redacted.merged_for_resume(&given);
         assert_eq!(merged.url.as_deref(), Some("https://p.example/x?dedup=true"));

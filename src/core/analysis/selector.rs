@@ -10,7 +10,7 @@ use crate::core::model::workload::WorkloadRef;
 #[derive(Clone, Copy, Debug)]
 pub struct SeriesSelector<'a> {
     pub scope: SelectorScope<'a>,
-    /// Supplies extra matchers, such as `cluster="prod-1"`, and label names.
+    /// Supplies the user's matchers, such as `cluster="prod-1"`, and label names.
     pub source: &'a PrometheusSource,
     pub lookback: Duration,
 }
@@ -50,11 +50,11 @@ impl SeriesSelector<'_> {
         self.pod_matchers(&names.namespace, &names.pod, Some(&format!("{}!=\"\"", names.container)))
     }
 
-    /// The namespace and pod matchers with these label names, followed by `extra` and the source's matchers.
-    pub(crate) fn pod_matchers(&self, namespace_label: &str, pod_label: &str, extra: Option<&str>) -> String {
+    /// The namespace and pod matchers with these label names, followed by `filter` and the user's matchers.
+    pub(crate) fn pod_matchers(&self, namespace_label: &str, pod_label: &str, filter: Option<&str>) -> String {
         let (namespace, pods) = (quoted(self.namespace()), quoted(&self.pod_regex()));
         let mut out = format!("{namespace_label}={namespace},{pod_label}=~{pods}");
-        out.extend(extra.into_iter().flat_map(|matcher| [",", matcher]));
+        out.extend(filter.into_iter().flat_map(|matcher| [",", matcher]));
         out + &extra_matchers(self.source)
     }
 
@@ -71,7 +71,7 @@ impl SeriesSelector<'_> {
     }
 }
 
-/// The source's own matchers, each with a leading comma.
+/// The user's matchers (`--prometheus-label`), each with a leading comma.
 pub(crate) fn extra_matchers(source: &PrometheusSource) -> String {
     source.labels.iter().map(|(name, value)| format!(",{name}={}", quoted(value))).collect::<Vec<_>>().concat()
 }

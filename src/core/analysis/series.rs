@@ -1,5 +1,5 @@
-//! Query results. Each series is reduced to a few numbers as it arrives, so their size does not depend on the scrape
-//! interval.
+//! Query results. Each series is reduced to a few numbers as it arrives, so the size of a result does not depend on
+//! the scrape interval.
 
 use std::cmp::Ordering;
 
@@ -22,7 +22,7 @@ pub struct SeriesSummary {
     pub last: Point,
     /// Points in the window.
     pub samples: u32,
-    /// Distinct consecutive values: how often the source was actually refreshed.
+    /// One plus the number of times the value changed. Scrapes repeat a value until the exporter refreshes it.
     pub refreshes: u32,
     /// Counter resets: how often the value decreased.
     pub resets: u32,
@@ -114,7 +114,7 @@ pub struct Labels {
     /// `__name__`.
     pub metric: Box<str>,
     pub namespace: Box<str>,
-    /// `WORKLOAD_LABEL`.
+    /// The value of `WORKLOAD_LABEL`; empty outside usage history queries.
     pub workload: Box<str>,
     pub pod: Box<str>,
     pub container: Box<str>,
@@ -133,8 +133,9 @@ pub struct Labels {
 }
 
 impl Labels {
-    /// Sets one label. `names` maps relabeled names.
+    /// Sets one label. `names` says which labels hold the namespace, pod and container.
     pub fn set(&mut self, names: &LabelNames, name: &str, value: &str) {
+        // With several status labels, an error wins: `None < Some(false) < Some(true)`.
         self.is_server_error = self.is_server_error.max(http::is_server_error(name, value));
         if http::is_pod_alias(name) {
             self.pod_alias = value.into();
@@ -194,30 +195,30 @@ impl QueryResult {
 mod tests {
     use super::*;
 
-    fn points(list: &[(i64, f64)]) -> Option<SeriesSummary> {
+    fn summarize(points: &[(i64, f64)]) -> Option<SeriesSummary> {
         SeriesSummary::of(
-            list.iter().map(|(second, value)| Point { at: Timestamp::from_second(*second).unwrap(), value: *value }),
+            points.iter().map(|(second, value)| Point { at: Timestamp::from_second(*second).unwrap(), value: *value }),
         )
     }
 
     #[test]
-    fn a_counter_is_folded() {
-        let summary = points(&[(0, 10.0), (15, 20.0), (30, 20.0), (45, 35.0)]).unwrap();
+    fn a_counter_is_summarized() {
+        let summary = summarize(&[(0, 10.0), (15, 20.0), (30, 20.0), (45, 35.0)]).unwrap();
         assert_eq!((summary.samples, summary.refreshes, summary.resets, summary.count()), (4, 3, 0, 25));
         assert_eq!((summary.span_ms(), summary.spacing_ms()), (45_000, Some(15_000)));
     }
 
     #[test]
     fn a_counter_reset_keeps_the_earlier_increase() {
-        let summary = points(&[(0, 100.0), (15, 150.0), (30, 20.0), (45, 40.0)]).unwrap();
+        let summary = summarize(&[(0, 100.0), (15, 150.0), (30, 20.0), (45, 40.0)]).unwrap();
         assert_eq!((summary.resets, summary.count()), (1, 90));
     }
 
     #[test]
     fn non_finite_and_out_of_order_points_are_ignored() {
-        let summary = points(&[(0, f64::NAN), (15, 1.0), (15, 2.0), (10, 7.0), (30, f64::INFINITY)]).unwrap();
+        let summary = summarize(&[(0, f64::NAN), (15, 1.0), (15, 2.0), (10, 7.0), (30, f64::INFINITY)]).unwrap();
         assert_eq!((summary.samples, summary.count()), (1, 0));
-        assert_eq!(points(&[(0, f64::NAN)]), None);
+        assert_eq!(summarize(&[(0, f64::NAN)]), None);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Connection settings and label names of the metrics server. Credentials are stored as file paths; `secrets.rs`
-//! redacts inline ones.
+//! Connection settings and label names of Prometheus. Credentials are stored as file paths; `secrets.rs` redacts inline
+//! ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -31,7 +31,7 @@ pub struct PrometheusSource {
     pub basic_password_file: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<String>,
-    /// Certificate and key in PEM.
+    /// In PEM, like `client_key_file`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_certificate_file: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -141,7 +141,7 @@ pub struct ServiceRef {
     pub port: Option<String>,
 }
 
-/// Omits the input, which may be a URL with a password.
+/// The message omits the input, which may be a URL with a password.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("invalid service: expected NAMESPACE/NAME:PORT, prefixed with https: for TLS")]
 pub struct ServiceRefError;

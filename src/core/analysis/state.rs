@@ -26,23 +26,23 @@ pub(crate) const MAX_ERRORS: u32 = 4;
 /// Needs no maximum, because `MAX_ERRORS` limits the retries.
 const QUERY_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::MAX };
 
-/// Minimum interval after an inconclusive measurement.
-const MIN_REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// Minimum interval before remeasuring after an inconclusive result or an error.
+const MIN_REMEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The analysis state of one step. Rebuilt by replaying the recorded measurements and resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AnalysisState {
-    /// When the step's pause ended.
+    /// When the step's pause ended, or the run was last resumed.
     pub began: Timestamp,
     /// Measurements that changed the state, oldest first.
     #[serde(rename = "looks")]
     pub measurements: Vec<Measurement>,
-    /// By evaluator.
+    /// The state of each evaluator, by name.
     pub progress: BTreeMap<String, EvaluatorState>,
-    /// Time of the first measurement, from which the timeout counts.
+    /// Time of the first measurement since the start or the last resume. The timeout counts from it.
     pub open_since: Option<Timestamp>,
-    /// Consecutive errors.
+    /// Consecutive rounds with a query error.
     pub errors: u32,
     /// Time of the last measurement, whatever its result.
     pub last_at: Option<Timestamp>,
@@ -111,7 +111,7 @@ pub enum AnalysisWait {
     /// A second window that does not overlap the failed one.
     #[serde(rename = "SecondLook")]
     Confirmation { evaluator: String },
-    /// The interval after an inconclusive measurement.
+    /// The interval before measuring again after an inconclusive result or an error.
     #[serde(rename = "AnotherLook")]
     Remeasure { evaluator: String, why: String },
     /// The backoff after an error.
@@ -229,7 +229,8 @@ impl AnalysisState {
         self.next_while_open(policy, server, &pending, now)
     }
 
-    /// The next action while the gate is closed: wait, or time out if the pods never settle.
+    /// The next action while the gate is closed: wait, or time out if the pods never settle. `pending` has the index
+    /// and name of each evaluator without a final result.
     fn next_while_closed(
         &self,
         policy: &AnalysisPolicy,
@@ -250,6 +251,7 @@ impl AnalysisState {
         AnalysisAction::Wait { until, why: AnalysisWait::Gate { pod } }
     }
 
+    /// The next action while the gate is open: time out, query the evaluators that are due, or wait for the first.
     fn next_while_open(
         &self,
         policy: &AnalysisPolicy,
@@ -260,7 +262,7 @@ impl AnalysisState {
         let mut due = Vec::new();
         let mut earliest: Option<(Timestamp, AnalysisWait)> = None;
         for (index, name) in pending {
-            let (at, why) = self.due(policy, server, name);
+            let (at, why) = self.next_due(policy, server, name);
             if now >= at {
                 due.push(*index);
             } else if earliest.as_ref().is_none_or(|(first, _)| at < *first) {
@@ -281,30 +283,30 @@ impl AnalysisState {
         }
     }
 
-    /// When this evaluator's next measurement is due.
-    fn due(&self, policy: &AnalysisPolicy, server: &ServerTiming, name: &str) -> (Timestamp, AnalysisWait) {
+    /// When this evaluator's next measurement is due, and the wait reason until then.
+    fn next_due(&self, policy: &AnalysisPolicy, server: &ServerTiming, name: &str) -> (Timestamp, AnalysisWait) {
         let progress = self.progress.get(name);
         let confirmation =
             progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
         let reason = progress.and_then(|progress| progress.undecided.as_ref());
         // Wait a full window after a value above the threshold that cannot be compared. Frequent retries would
         // eventually pass on noise.
-        let retry_interval = match reason {
+        let remeasure_interval = match reason {
             Some(UndecidedReason::Inconclusive(
                 InconclusiveReason::NoControl { .. }
                 | InconclusiveReason::ControlAlsoRose
                 | InconclusiveReason::NotSignificant { .. },
             )) => policy.lookback,
-            Some(_) | None => server.interval.max(MIN_REPEAT_INTERVAL),
+            Some(_) | None => server.interval.max(MIN_REMEASURE_INTERVAL),
         };
-        let repeat = self.last_at.map(|last| after(last, retry_interval));
-        match (confirmation, repeat.filter(|_| reason.is_some())) {
-            (Some(confirmation), repeat) if repeat.is_none_or(|repeat| repeat <= confirmation) => {
+        let remeasure = self.last_at.map(|last| after(last, remeasure_interval));
+        match (confirmation, remeasure.filter(|_| reason.is_some())) {
+            (Some(confirmation), remeasure) if remeasure.is_none_or(|remeasure| remeasure <= confirmation) => {
                 (confirmation, AnalysisWait::Confirmation { evaluator: name.to_owned() })
             }
-            (_, Some(repeat)) => {
+            (_, Some(remeasure)) => {
                 let why = reason.map(UndecidedReason::to_string).unwrap_or_default();
-                (repeat, AnalysisWait::Remeasure { evaluator: name.to_owned(), why })
+                (remeasure, AnalysisWait::Remeasure { evaluator: name.to_owned(), why })
             }
             // Due at once, so the wait reason is never shown.
             (_, None) => (Timestamp::MIN, AnalysisWait::Gate { pod: None }),
@@ -373,7 +375,7 @@ impl EvaluatorState {
     }
 }
 
-/// The queries of one round: a current set per selected evaluator, and a baseline set if it needs one.
+/// The queries of one round: for each evaluator in `indices`, a set at `now`, and one at `baseline_at` if it needs one.
 /// Evaluators that read only pod status get an empty set.
 pub fn build_queries(
     evaluators: &[Box<dyn Evaluator>],

@@ -69,13 +69,13 @@ impl fmt::Display for InconclusiveReason {
                 write!(f, "only {known} of {expected} canary pods have data; 80 % are required")
             }
             Self::NoLoad { idle, expected, busy_control } => {
-                write!(f, "{idle} of {expected} canary pods were idle{}", uneven_load(*busy_control))
+                write!(f, "{idle} of {expected} canary pods were idle{}", uneven_load_hint(*busy_control))
             }
             Self::TooFewRequests { pods, expected, busy_control } => {
                 write!(
                     f,
                     "{pods} of {expected} canary pods served fewer than {MIN_REQUESTS} requests{}",
-                    uneven_load(*busy_control)
+                    uneven_load_hint(*busy_control)
                 )
             }
             Self::NotSignificant { pods } => {
@@ -100,7 +100,7 @@ fn canary_pods_are(count: usize) -> String {
 }
 
 /// How to continue if only the control group has load, as with a leader or long-lived connections.
-fn uneven_load(busy_control: usize) -> String {
+fn uneven_load_hint(busy_control: usize) -> String {
     if busy_control == 0 {
         return String::new();
     }
@@ -115,7 +115,7 @@ fn uneven_load(busy_control: usize) -> String {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct AggregationRule {
     pub aggregation: Aggregation,
-    /// Whole percents.
+    /// With `PercentageOfPods`, the percentage of pods that may exceed their cutoff.
     pub percent: u8,
 }
 
@@ -135,8 +135,8 @@ pub(crate) fn judge(
     }
     let fails = match rule.aggregation {
         _ if judged.iter().any(|pod| pod.oom_kills.is_some()) => Fails::Yes,
-        Aggregation::AnyPod => judge_counts(judged, 0),
-        Aggregation::PercentageOfPods => judge_counts(judged, usize::from(rule.percent)),
+        Aggregation::AnyPod => more_than_percent_fail(judged, 0),
+        Aggregation::PercentageOfPods => more_than_percent_fail(judged, usize::from(rule.percent)),
         Aggregation::Average => judge_average(comparison),
     };
     match fails {
@@ -150,13 +150,13 @@ pub(crate) fn judge(
 }
 
 /// Whether more than `percent` of the pods fail. Uses integer arithmetic, so that 1 of 3 pods is more than 33 %.
-fn judge_counts(judged: &[JudgedPod<'_>], percent: usize) -> Fails {
-    let allowed = judged.len() * percent;
+fn more_than_percent_fail(judged: &[JudgedPod<'_>], percent: usize) -> Fails {
+    let allowed_times_100 = judged.len() * percent;
     let certain = judged.iter().filter(|pod| pod.fails == Fails::Yes).count();
     let possible = judged.iter().filter(|pod| pod.fails != Fails::No).count();
-    if certain * 100 > allowed {
+    if certain * 100 > allowed_times_100 {
         Fails::Yes
-    } else if possible * 100 > allowed {
+    } else if possible * 100 > allowed_times_100 {
         Fails::Perhaps
     } else {
         Fails::No
@@ -182,16 +182,13 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
     let count = i128::try_from(measured.len() + unknown.len()).unwrap_or(i128::MAX);
     let cutoff_sum = i128::from(cutoff.get_millionths()) * count;
     let sum = measured.iter().map(|value| i128::from(value.get_millionths())).sum::<i128>();
-    let sum_with_unknown = |bound: Option<Decimal>, is_lower: bool| {
-        unknown.iter().try_fold(sum, |sum, pod| {
-            let value = if is_lower { pod.sample.at_least.or(bound) } else { bound }?;
-            Some(sum + i128::from(value.get_millionths()))
-        })
-    };
+    // An estimate may be too high by its distance to its lower confidence bound.
     let sampling_error = judged.iter().filter_map(|pod| Some(pod.sample.state.value()?.minus(pod.sample.at_least?)));
     let sampling_error = sampling_error.map(|error| i128::from(error.get_millionths())).sum::<i128>();
-    let min_sum = sum_with_unknown(comparison.rules.lower_bound, true);
-    let max_sum = sum_with_unknown(comparison.rules.upper_bound, false);
+    let add_bound = |sum: i128, bound: Option<Decimal>| Some(sum + i128::from(bound?.get_millionths()));
+    let mut lower_bounds = unknown.iter().map(|pod| pod.sample.at_least.or(comparison.rules.lower_bound));
+    let min_sum = lower_bounds.try_fold(sum, add_bound);
+    let max_sum = unknown.iter().map(|_| comparison.rules.upper_bound).try_fold(sum, add_bound);
     if min_sum.is_some_and(|min_sum| min_sum - sampling_error > cutoff_sum) {
         comparison.result_above_cutoff()
     } else if max_sum.is_some_and(|max_sum| max_sum <= cutoff_sum) {
@@ -201,7 +198,7 @@ fn judge_average(comparison: &Comparison<'_>) -> Fails {
     }
 }
 
-/// Judges a saturated group by its total CPU usage. An unknown pod's usage is unbounded.
+/// Judges a saturated group by its total CPU usage. Usage has no bounds, so one unknown pod makes the result uncertain.
 fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
     let measured = || comparison.judged.iter().filter_map(|pod| pod.sample.state.measured());
     let limit = measured().map(|value| value.limit).sum::<Option<u64>>();
@@ -222,9 +219,11 @@ fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> In
         pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.cutoff))
     };
     let undecided = comparison.judged.iter().filter(is_undecided).count();
-    if unknown == 0 || (undecided > 0 && rule.aggregation != Aggregation::Average) {
+    let has_undecided_pod = undecided > 0 && rule.aggregation != Aggregation::Average;
+    if unknown == 0 || has_undecided_pod {
         let tests_significance =
             comparison.rules.relative_margin.is_some() && comparison.result_above_cutoff() == Fails::Yes;
+        // A mean can be undecided although no single pod is.
         let pods = undecided.max(1);
         if tests_significance {
             InconclusiveReason::NotSignificant { pods }
@@ -271,6 +270,6 @@ fn reason_to_withhold_pass(
         return Some(InconclusiveReason::NodeContended);
     }
     let threshold = comparison.rules.threshold;
-    let above = comparison.judged.iter().any(|pod| pod.sample.state.value() > Some(threshold));
-    (above && comparison.control_crossed_threshold()).then_some(InconclusiveReason::ControlAlsoRose)
+    let any_above = comparison.judged.iter().any(|pod| pod.sample.state.value() > Some(threshold));
+    (any_above && comparison.control_crossed_threshold()).then_some(InconclusiveReason::ControlAlsoRose)
 }

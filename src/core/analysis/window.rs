@@ -1,5 +1,6 @@
-//! Data quality rules that turn raw series into a state for each expected container. They apply to every evaluator that
-//! reads raw series, and were calibrated on a real kubelet and Prometheus (docs/internals/analysis.md).
+//! The measurement window, an index of its series by pod and container, and the data quality rules that give each
+//! expected container a state. The rules apply to every evaluator that reads raw series, and were calibrated on a real
+//! kubelet and Prometheus (docs/internals/analysis.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -89,6 +90,7 @@ impl<'a> SeriesIndex<'a> {
 
     /// The series for this pod, whatever their container.
     pub(crate) fn of_pod<'s>(&'s self, pod: &'s str) -> impl Iterator<Item = &'s Series> {
+        // Shortens the lifetime of the keys, so that `pod` can be a range bound.
         let by_container: &'s BTreeMap<(&'s str, &'s str), Vec<&'s Series>> = &self.by_container;
         let containers = by_container.range((pod, "")..).take_while(move |((name, _), _)| *name == pod);
         containers.flat_map(|(_, series)| series.iter().copied())
@@ -115,14 +117,15 @@ impl<'a> SeriesIndex<'a> {
 }
 
 /// Whether a cgroup path has this pod's UID (with dashes, or underscores under systemd) or no UID at all.
-fn cgroup_matches_pod(id: &str, uid: &str) -> bool {
-    uid_in(id).is_none_or(|path_uid| path_uid == uid)
+fn cgroup_matches_pod(path: &str, uid: &str) -> bool {
+    pod_uid_in(path).is_none_or(|path_uid| path_uid == uid)
 }
 
 /// The first pod UID after `pod` in a cgroup path, normalized to dashes.
-fn uid_in(id: &str) -> Option<String> {
-    id.match_indices("pod").find_map(|(at, prefix)| {
-        let uid = id.get(at + prefix.len()..at + prefix.len() + 36)?;
+fn pod_uid_in(path: &str) -> Option<String> {
+    const UID_LEN: usize = 36;
+    path.match_indices("pod").find_map(|(at, prefix)| {
+        let uid = path.get(at + prefix.len()..at + prefix.len() + UID_LEN)?;
         let is_uid = uid.bytes().enumerate().all(|(i, b)| match i {
             8 | 13 | 18 | 23 => b == b'-' || b == b'_',
             _ => b.is_ascii_hexdigit(),
@@ -132,19 +135,19 @@ fn uid_in(id: &str) -> Option<String> {
 }
 
 impl<'a> ContainerSeries<'a> {
-    /// The series of this metric, with duplicates from replicated servers or scrape jobs.
-    fn of_metric(&self, name: &str) -> impl Iterator<Item = &'a Series> {
+    /// Every series of this metric, including duplicates from replicated servers or scrape jobs.
+    fn all_of_metric(&self, name: &str) -> impl Iterator<Item = &'a Series> {
         self.series.iter().copied().filter(move |series| &*series.labels.metric == name)
     }
 
-    /// The series of this metric. Among duplicates, the first with the largest increase, which has the fewest gaps.
+    /// One series of this metric. Among duplicates, the first with the largest increase, which has the fewest gaps.
     pub(crate) fn metric(&self, name: &str) -> Option<&'a Series> {
-        self.of_metric(name).min_by(|left, right| right.summary.increase.total_cmp(&left.summary.increase))
+        self.all_of_metric(name).min_by(|left, right| right.summary.increase.total_cmp(&left.summary.increase))
     }
 
     /// Like [`Self::metric`], but prefers the series from the same scraper as `other`.
     pub(crate) fn paired_metric(&self, name: &str, other: &Series) -> Option<&'a Series> {
-        let paired = self.of_metric(name).find(|series| series.labels.fingerprint == other.labels.fingerprint);
+        let paired = self.all_of_metric(name).find(|series| series.labels.fingerprint == other.labels.fingerprint);
         paired.or_else(|| self.metric(name))
     }
 
@@ -186,11 +189,11 @@ impl<'a> ContainerSeries<'a> {
         if !container.running || container.started.is_some_and(|started| started > window.latest_valid_start()) {
             return Err(SampleState::Restarted);
         }
-        let clusters = self.of_metric(metric).map(|series| &series.labels.cluster).collect::<BTreeSet<_>>();
+        let clusters = self.all_of_metric(metric).map(|series| &series.labels.cluster).collect::<BTreeSet<_>>();
         if clusters.len() > 1 {
             return Err(SampleState::ambiguous(clusters.len()));
         }
-        let instances = self.of_metric(metric).map(|series| &series.labels.id).filter(|id| !id.is_empty());
+        let instances = self.all_of_metric(metric).map(|series| &series.labels.id).filter(|id| !id.is_empty());
         if instances.collect::<BTreeSet<_>>().len() > 1 {
             return Err(SampleState::Restarted);
         }

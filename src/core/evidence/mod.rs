@@ -38,18 +38,20 @@ impl Checks {
         Self::of_steps(run, run.validated_at().is_some())
     }
 
-    /// A run that awaits approval shows the results of its steps so far, because the approver decides on them.
+    /// Like [`Self::of`], for a run that may be unfinished. A run that awaits approval shows the results of its steps
+    /// so far, because the approver decides on them.
     pub(crate) fn of_current(run: &Run) -> Self {
+        // The summary calls an unfinished run superseded, which has no effect on the checks.
         let summary = run.summary(run.started.run, run.last_entry_at);
         Self::of_steps(&summary, summary.validated_at().is_some() || run.awaited_approval().is_some())
     }
 
-    fn of_steps(run: &RunSummary, is_complete: bool) -> Self {
+    fn of_steps(run: &RunSummary, steps_passed: bool) -> Self {
         let passed_if = |passed: bool| if passed { CheckResult::Passed } else { CheckResult::NotChecked };
         let mut checks = Self {
-            resize_applied: passed_if(is_complete),
-            readiness: passed_if(is_complete),
-            metrics: passed_if(is_complete && metrics_passed(&run.steps)),
+            resize_applied: passed_if(steps_passed),
+            readiness: passed_if(steps_passed),
+            metrics: passed_if(steps_passed && metrics_passed(&run.steps)),
             startup: passed_if(run.startup == Some(StartupCheck::Passed)),
         };
         match run.outcome.cause() {
@@ -91,15 +93,16 @@ fn metrics_passed(steps: &[StepRecord]) -> bool {
     // A step passes if each evaluator's last measurement passed or was skipped, and at least one passed.
     let has_passed = |step: &StepRecord| {
         let outcomes = step.measurements.iter().map(|measurement| (&measurement.evaluator, &measurement.outcome));
+        // Later measurements overwrite earlier ones.
         let last = outcomes.collect::<BTreeMap<_, _>>();
         last.values().all(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped)))
             && last.values().any(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass)))
     };
     // `step.pods` is cumulative, so a step added pods if it has more than the previous step.
     let mut previous_pods = 0;
-    let mut measured = steps
+    let mut relevant = steps
         .iter()
         .filter(|step| std::mem::replace(&mut previous_pods, step.pods) < step.pods || !step.measurements.is_empty())
         .peekable();
-    measured.peek().is_some() && measured.all(has_passed)
+    relevant.peek().is_some() && relevant.all(has_passed)
 }

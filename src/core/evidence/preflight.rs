@@ -23,20 +23,21 @@ impl SafetyChecks {
     pub fn errors(&self, record: &Record, spec: &RunSpec) -> impl Iterator<Item = PreflightError> {
         let policy = &spec.policy;
         let lacks_adopt = policy.verify_startup == Some(StartupMode::Replace) && policy.persist != Persist::Adopt;
-        let unhealthy = recheck::refusal(&spec.recommendation.workload, record, &self.unhealthy);
-        let unhealthy = unhealthy.filter(|_| !policy.persist.is_none() && !policy.allow_unhealthy);
+        let requires_healthy_pods = !policy.persist.is_none() && !policy.allow_unhealthy;
+        let health_error =
+            recheck::refusal(&spec.recommendation.workload, record, &self.unhealthy).filter(|_| requires_healthy_pods);
         let adopt_error = lacks_adopt.then_some(PreflightError::StartupCheck(StartupCheckError::ReplaceRequiresAdopt));
-        [adopt_error, self.startup_refusal.clone(), unhealthy].into_iter().flatten()
+        [adopt_error, self.startup_refusal.clone(), health_error].into_iter().flatten()
     }
 
     pub fn notes(&self, spec: &RunSpec) -> impl Iterator<Item = String> {
-        let unhealthy = recheck::describe(&self.unhealthy).filter(|_| spec.policy.allow_unhealthy);
-        self.startup_warning.clone().into_iter().chain(unhealthy)
+        let health_note = recheck::describe(&self.unhealthy).filter(|_| spec.policy.allow_unhealthy);
+        self.startup_warning.clone().into_iter().chain(health_note)
     }
 }
 
-/// Whether a startup check is requested and the last run has not passed one for this revision. The check runs even if
-/// no pod needs a resize.
+/// Whether a startup check is requested and the last run has not passed one for this revision. If so, the check runs
+/// even if no pod needs a resize.
 pub(crate) fn needs_startup_check(record: &Record, spec: &RunSpec) -> bool {
     spec.policy.verify_startup.is_some() && !has_passed_startup(record, &spec.revision())
 }

@@ -32,11 +32,11 @@ pub(crate) fn unhealthy_pods<'a>(
     pods: impl Iterator<Item = &'a PodView>,
     now: Timestamp,
 ) -> Vec<UnhealthyPod> {
-    let periods = values.iter().map(|(name, values)| (name, values, Period::of(runs, name))).collect::<Vec<_>>();
+    let targets = values.iter().map(|(name, target)| (name, target, Period::of(runs, name))).collect::<Vec<_>>();
     let recheck = |pod: &PodView| {
-        periods.iter().find_map(|(name, values, period)| {
+        targets.iter().find_map(|(name, target, period)| {
             let container = pod.containers.get(name.as_str())?;
-            let has_values = values.changes_from(&container.desired).is_empty();
+            let has_values = target.changes_from(&container.desired).is_empty();
             let reason = crash_reason(container, period, now).filter(|_| has_values)?;
             Some(UnhealthyPod { pod: pod.name.clone(), container: (*name).clone(), reason })
         })
@@ -69,6 +69,7 @@ pub(crate) fn of_current_run<'a>(
     }
 }
 
+/// Why the container is unhealthy, if it is. A termination outside `period` happened at other values and is ignored.
 fn crash_reason(container: &ContainerView, period: &Period, now: Timestamp) -> Option<&'static str> {
     let last_exit =
         container.last_termination().filter(|exit| exit.finished_at.is_none_or(|at| period.contains(at)))?;
@@ -101,15 +102,17 @@ impl Period {
             };
             keys.iter().any(is_changed)
         };
-        let kept = || runs.iter().filter(|run| run.outcome.cause().is_none());
+        let not_rolled_back = || runs.iter().filter(|run| run.outcome.cause().is_none());
         // The period begins with the last run that changed the container and was not rolled back. Prefer one that
         // changed the memory limit: a later run that leaves it alone does not clear an OOM kill at that limit.
-        let origin = kept().rfind(|run| changes_any(run, &[ResourceKey::LimitsMemory]));
-        let origin = origin.or_else(|| kept().rfind(|run| changes_any(run, &ResourceKey::ALL))).or(runs.first());
+        let opening_run = not_rolled_back()
+            .rfind(|run| changes_any(run, &[ResourceKey::LimitsMemory]))
+            .or_else(|| not_rolled_back().rfind(|run| changes_any(run, &ResourceKey::ALL)))
+            .or(runs.first());
         let rolled_back =
             runs.iter().filter(|run| run.outcome.cause().is_some() && changes_any(run, &ResourceKey::ALL));
         Self {
-            since: origin.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
+            since: opening_run.map_or(i64::MIN, |run| run.validated_at().unwrap_or(run.ended).as_second()),
             except: rolled_back.map(|run| run.at.as_second()..=run.ended.as_second()).collect(),
         }
     }
@@ -121,7 +124,7 @@ impl Period {
 
 /// `2 pods have crashed at the validated values: web-1 (OOMKilled), web-2 (OOMKilled)`; `None` if there are none.
 pub(crate) fn describe(pods: &[UnhealthyPod]) -> Option<String> {
-    let count = match pods.len() {
+    let subject = match pods.len() {
         0 => return None,
         1 => "1 pod has".to_owned(),
         count => format!("{count} pods have"),
@@ -129,7 +132,7 @@ pub(crate) fn describe(pods: &[UnhealthyPod]) -> Option<String> {
     let mut names =
         pods.iter().take(MAX_LISTED_PODS).map(|pod| format!("{} ({})", pod.pod, pod.reason)).collect::<Vec<_>>();
     names.extend((pods.len() > MAX_LISTED_PODS).then(|| format!("and {} more", pods.len() - MAX_LISTED_PODS)));
-    Some(format!("{count} crashed at the validated values: {}", names.join(", ")))
+    Some(format!("{subject} crashed at the validated values: {}", names.join(", ")))
 }
 
 /// The error that refuses to persist the values, if any pod is unhealthy.

@@ -13,13 +13,16 @@ use crate::core::startup::StartupCheck;
 /// Why resuming a workload's run, if it has one, cannot complete its rollout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Incomplete {
+    /// The last run, if any, is not for the file's values, and some pods lack them.
     NotStarted,
     /// The active run has values that differ from the file.
     OtherValues,
     RollingBack,
+    /// The run ended before every step passed.
     NotValidated,
     /// The requested persistence or startup check did not succeed.
     NotPersisted,
+    /// The run is validated, but this many pods lack its values, more than its last step leaves unchanged.
     PodsLackValues(usize),
 }
 
@@ -50,8 +53,9 @@ pub(crate) fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &
         return Some(Incomplete::NotValidated);
     }
     let policy = &run.started.policy;
-    let is_persisted = policy.persist.is_none() || *outcome != RunOutcome::ValidatedWithoutPersistence;
-    if !is_persisted || run.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed) {
+    let lacks_persistence = !policy.persist.is_none() && *outcome == RunOutcome::ValidatedWithoutPersistence;
+    let lacks_startup_pass = run.startup.as_ref().is_some_and(|check| *check != StartupCheck::Passed);
+    if lacks_persistence || lacks_startup_pass {
         return Some(Incomplete::NotPersisted);
     }
     // A last step below 100% leaves the remaining pods unchanged on purpose.
@@ -88,7 +92,7 @@ mod tests {
     }
 
     /// A record with an active run for [`NEW`], after applying `change`.
-    fn run(change: impl FnOnce(&mut Run)) -> Record {
+    fn with_run(change: impl FnOnce(&mut Run)) -> Record {
         let mut record = record(Vec::new());
         let run = record.run.as_mut().unwrap();
         run.started.revision = Revision::of(&file(NEW));
@@ -97,7 +101,7 @@ mod tests {
     }
 
     fn ended(outcome: RunOutcome, persist: Persist) -> Record {
-        run(|run| {
+        with_run(|run| {
             run.started.policy.persist = persist;
             run.stage = Stage::Ended { outcome, at: Timestamp::UNIX_EPOCH, not_restored: Vec::new() };
         })
@@ -115,9 +119,9 @@ mod tests {
     #[case::unchanged(Record::default(), Some(NEW), NEW, None)]
     #[case::later_wave(Record::default(), Some(NEW), OLD, Some(Incomplete::NotStarted))]
     #[case::no_run_and_no_file(Record::default(), None, OLD, None)]
-    #[case::active(run(|_| {}), Some(NEW), OLD, None)]
+    #[case::active(with_run(|_| {}), Some(NEW), OLD, None)]
     #[case::file_has_another_key(
-        run(|_| {}),
+        with_run(|_| {}),
         Some("requests.cpu=250m,limits.cpu=1"),
         OLD,
         Some(Incomplete::OtherValues)
@@ -129,10 +133,10 @@ mod tests {
     #[case::rolled_back(rolled_back(), None, OLD, Some(Incomplete::NotValidated))]
     fn a_workload_is_judged_by_its_run_and_its_pods(
         #[case] record: Record,
-        #[case] values: Option<&str>,
+        #[case] in_file: Option<&str>,
         #[case] on_pod: &str,
         #[case] expected: Option<Incomplete>,
     ) {
-        assert_eq!(incomplete(&record, values.map(file).as_ref(), &[pod(&[("app", on_pod)])]), expected);
+        assert_eq!(incomplete(&record, in_file.map(file).as_ref(), &[pod(&[("app", on_pod)])]), expected);
     }
 }

@@ -1,4 +1,5 @@
-//! Fleet events and results. Events of a single run are wrapped with the index of their workload.
+//! The members of a fleet, their total change in requests, and the fleet's events and results. Events refer to a
+//! member by its index in `FleetStarted::members`.
 
 use jiff::Timestamp;
 use serde::Serialize;
@@ -32,7 +33,7 @@ pub(crate) struct FleetMember {
     /// Usage history of its containers, if requested.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<UsageHistory>,
-    /// A predicted problem with the rollout.
+    /// A predicted problem with the rollout: pods that would be too large, or else a capacity shortage.
     #[serde(skip)]
     pub warning: Option<String>,
     /// A warning that startup at the new values is untested, or that `--verify-startup=replace` causes downtime.
@@ -155,8 +156,9 @@ impl RequestsDelta {
             return Self::for_rollback(run);
         }
         let mut baselines = run.baselines();
-        if let Some((_, pods)) = baselines.first_mut() {
-            *pods = pods.saturating_add(run.started.eligible.saturating_sub(run.pods.len()));
+        if let Some((_, most_common_count)) = baselines.first_mut() {
+            let unselected = run.started.eligible.saturating_sub(run.pods.len());
+            *most_common_count = most_common_count.saturating_add(unselected);
         }
         let rollback = Self::to_baselines(run, baselines);
         Self { millicores: rollback.millicores.saturating_neg(), bytes: rollback.bytes.saturating_neg() }
@@ -195,6 +197,7 @@ impl RequestsDelta {
     }
 }
 
+/// A quantity as a signed number; 0 if it is unset or too large.
 fn amount(value: Option<u64>) -> i64 {
     value.and_then(|value| i64::try_from(value).ok()).unwrap_or(0)
 }
@@ -249,14 +252,14 @@ impl WorkloadOutcome {
     pub(crate) fn of(result: &RunResult) -> Self {
         let excluded =
             result.pods.iter().filter(|pod| matches!(pod.state, PodState::Skipped | PodState::Foreign)).count();
-        let except = if excluded == 0 { String::new() } else { format!("except for {excluded} of its pods") };
+        let exclusions = if excluded == 0 { String::new() } else { format!("except for {excluded} of its pods") };
         let (outcome, reason) = match &result.conclusion {
             Conclusion::Ended(outcome) => match outcome {
                 RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence => {
-                    ("validated", except)
+                    ("validated", exclusions)
                 }
-                RunOutcome::Persisted => ("persisted", except),
-                RunOutcome::RolledBack { cause: Cause::Requested { .. } } => ("rolled back", except),
+                RunOutcome::Persisted => ("persisted", exclusions),
+                RunOutcome::RolledBack { cause: Cause::Requested { .. } } => ("rolled back", exclusions),
                 RunOutcome::RolledBack { cause } => ("rolled back", cause.to_string()),
                 RunOutcome::RollbackIncomplete { cause } => ("rollback incomplete", cause.to_string()),
                 RunOutcome::Aborted { by } => ("aborted", format!("by {by}")),

@@ -26,7 +26,8 @@ pub enum Parallel {
 }
 
 impl Parallel {
-    /// `Auto` is a tenth of the fleet (4 to 32), so that a mistake common to all workloads is caught early.
+    /// The concurrency for a fleet of this size. `Auto` is only a tenth of it (4 to 32), so that a mistake common to
+    /// all workloads is caught before most of them start.
     pub fn of(self, workloads: usize) -> usize {
         match self {
             Self::Auto => workloads.div_ceil(10).clamp(4, 32),
@@ -61,6 +62,7 @@ impl Default for MaxFailed {
 }
 
 impl MaxFailed {
+    /// The number of failures that a fleet of this size tolerates. A percentage is rounded down.
     pub fn of(self, workloads: usize) -> usize {
         match self {
             Self::Count(count) => count,
@@ -122,21 +124,21 @@ impl FleetScheduler {
         Self { members, parallel, max_failed, stopped: None }
     }
 
-    /// Starts the next workload, if one may start. A wave starts once the previous one has finished. A workload that
-    /// awaits approval counts as unfinished.
+    /// Starts the next workload, if one may start, and returns its index. A wave starts once the previous one has
+    /// finished. A workload that awaits approval counts as unfinished.
     pub fn start_next(&mut self) -> Option<usize> {
         if self.stopped.is_some() || self.is_budget_exceeded() {
             return None;
         }
         let is_finished = |state: &MemberState| matches!(state, MemberState::Finished(exit) if *exit != Exit::Paused);
         let wave = self.members.iter().filter(|(_, state)| !is_finished(state)).map(|(slot, _)| slot.wave).min()?;
-        let mut running = BTreeMap::<usize, usize>::new();
+        let mut running_by_cluster = BTreeMap::<usize, usize>::new();
         for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
-            *running.entry(slot.cluster).or_default() += 1;
+            *running_by_cluster.entry(slot.cluster).or_default() += 1;
         }
         let may_start = |(slot, state): &(ScheduleSlot, MemberState)| {
-            let busy = running.get(&slot.cluster).copied().unwrap_or_default();
-            slot.wave == wave && *state == MemberState::Pending && busy < self.parallel
+            let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
+            slot.wave == wave && *state == MemberState::Pending && running < self.parallel
         };
         let next = self.members.iter().position(may_start)?;
         self.members[next].1 = MemberState::Running;
@@ -232,7 +234,8 @@ mod tests {
     #[test]
     fn a_wave_starts_after_the_previous_one_finishes() {
         let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
-        let mut fleet = FleetScheduler::new(slots, 2, 0);
+        let (parallel, max_failed) = (2, 0);
+        let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
         assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(0), Some(1), None]);
         fleet.ended(1, Exit::Done);
         assert_eq!(fleet.start_next(), None);
@@ -244,7 +247,9 @@ mod tests {
 
     #[test]
     fn a_workload_that_awaits_approval_blocks_only_later_waves() {
-        let mut fleet = FleetScheduler::new([0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 }), 1, 0);
+        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
+        let (parallel, max_failed) = (1, 0);
+        let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
         for (member, exit) in [(0, Exit::Paused), (1, Exit::Done)] {
             assert_eq!(fleet.start_next(), Some(member));
             fleet.ended(member, exit);
@@ -259,7 +264,8 @@ mod tests {
     #[case::rollback_incomplete(&[Exit::RollbackIncomplete, Exit::Done], Exit::RollbackIncomplete)]
     #[case::timed_out(&[Exit::Done, Exit::TimedOut], Exit::TimedOut)]
     fn exit_codes_are_aggregated(#[case] exits: &[Exit], #[case] want: Exit) {
-        let mut fleet = FleetScheduler::new(vec![ScheduleSlot::default(); exits.len()], 9, 1);
+        let (parallel, max_failed) = (9, 1);
+        let mut fleet = FleetScheduler::new(vec![ScheduleSlot::default(); exits.len()], parallel, max_failed);
         for (member, exit) in exits.iter().enumerate() {
             fleet.ended(member, *exit);
         }
@@ -271,26 +277,27 @@ mod tests {
     #[test]
     fn an_unresponsive_cluster_does_not_block_others() {
         let slots = [0, 0, 0, 1, 1].map(|cluster| ScheduleSlot { wave: 0, cluster });
-        let mut fleet = FleetScheduler::new(slots, 2, 0);
+        let (parallel, max_failed) = (2, 0);
+        let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
         let started = std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>();
         assert_eq!(started, [0, 1, 3, 4]);
     }
 
     proptest! {
         /// In any completion order: concurrency stays within the limit, nothing starts once the budget is exceeded,
-        /// every started workload ends, and all workloads start while the budget holds.
+        /// only one wave runs at a time, and all workloads start while the budget holds.
         #[test]
         fn scheduling_invariants_hold(
             waves in prop::collection::vec(0_usize..3, 1..30),
             parallel in 1_usize..6,
             max_failed in 0_usize..4,
-            ends in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.2)), 30),
+            completions in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.2)), 30),
         ) {
             let slots = waves.iter().map(|wave| ScheduleSlot { wave: *wave, cluster: 0 });
             let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
             let (mut running, mut failed) = (Vec::new(), 0);
             let mut started = Vec::new();
-            for (which, fails) in ends {
+            for (which, fails) in completions {
                 while let Some(member) = fleet.start_next() {
                     prop_assert!(failed <= max_failed);
                     prop_assert!(!started.contains(&member));

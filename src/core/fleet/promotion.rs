@@ -5,8 +5,8 @@ use super::{FleetMember, WorkloadOutcome, counts_as_failure};
 use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 
-/// The refusal for `later`, if the same values did not pass in an earlier wave. Namespaces may differ between
-/// contexts.
+/// The refusal for `later`, if the same values did not pass in an earlier wave. Workloads are matched by kind
+/// and name only, because namespaces may differ between contexts.
 pub(crate) fn blocker(
     later: &Recommendation,
     earlier: &Recommendation,
@@ -16,7 +16,7 @@ pub(crate) fn blocker(
     let is_same = later.workload.kind == earlier.workload.kind
         && later.workload.name == earlier.workload.name
         && later.containers() == earlier.containers();
-    // Other refusals, such as a workload without pods, say nothing about the values.
+    // A denial is the only refusal that counts. Others, such as a workload without pods, say nothing about the values.
     let is_unvalidated = earlier_member.is_denied
         || counts_as_failure(earlier_exit)
         || matches!(earlier_exit, Exit::TimedOut | Exit::LeaseHeld);

@@ -6,7 +6,9 @@ use crate::core::model::steps::{Share, Steps};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Waves {
+    /// One wave per kubeconfig context, in this order.
     Contexts(Vec<String>),
+    /// Cumulative counts or percentages of the workloads.
     Shares(Steps),
 }
 
@@ -14,19 +16,20 @@ impl FromStr for Waves {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let names = text.split(',').map(str::trim).collect::<Vec<_>>();
-        if names.iter().any(|name| name.is_empty()) {
+        let items = text.split(',').map(str::trim).collect::<Vec<_>>();
+        if items.iter().any(|item| item.is_empty()) {
             return Err("expected contexts such as staging,eu, or percentages such as 10%,100%".to_owned());
         }
-        if names.iter().any(|name| name.parse::<Share>().is_err()) {
-            return Ok(Self::Contexts(names.into_iter().map(str::to_owned).collect()));
+        if items.iter().any(|item| item.parse::<Share>().is_err()) {
+            return Ok(Self::Contexts(items.into_iter().map(str::to_owned).collect()));
         }
         text.parse().map(Self::Shares).map_err(|error: crate::core::model::steps::ShareError| error.to_string())
     }
 }
 
 impl Waves {
-    /// The wave of each workload, given its context. Workloads in no wave come last.
+    /// The wave index of each workload. `contexts` has each workload's context, in start order. Workloads in no wave
+    /// come last.
     pub fn of(&self, contexts: &[Option<&str>]) -> Vec<usize> {
         match self {
             Self::Contexts(order) => {

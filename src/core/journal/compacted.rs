@@ -22,7 +22,9 @@ use crate::core::startup::StartupCheck;
 #[serde(rename_all = "camelCase")]
 pub struct RunSummary {
     pub started: RunStarted,
+    /// When the run started.
     pub at: Timestamp,
+    /// Who started it.
     pub by: String,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub takeovers: Vec<Takeover>,
@@ -32,6 +34,7 @@ pub struct RunSummary {
     pub first_ended: Option<Timestamp>,
     #[serde(rename = "ending")]
     pub outcome: RunOutcome,
+    /// The names of pods that a rollback did not restore.
     pub not_restored: Vec<Box<str>>,
     pub steps: Vec<StepRecord>,
     /// Distinct baselines and how many pods had each.
@@ -47,8 +50,8 @@ pub struct RunSummary {
 impl RunSummary {
     /// When the last step passed, if it did.
     pub(crate) fn validated_at(&self) -> Option<Timestamp> {
-        let steps = self.started.policy.steps.shares().len();
-        self.steps.iter().find(|step| step.step + 1 == steps)?.passed
+        let step_count = self.started.policy.steps.shares().len();
+        self.steps.iter().find(|step| step.step + 1 == step_count)?.passed
     }
 }
 
@@ -67,7 +70,9 @@ pub struct Denial {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CompactedHistory {
+    /// Oldest first.
     pub runs: Vec<RunSummary>,
+    /// By full revision hash.
     pub denied: BTreeMap<String, Denial>,
     /// The run whose values admission policies persist.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -76,7 +81,8 @@ pub struct CompactedHistory {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(rename = "displaced")]
     pub removed_persistence: Option<Persistence>,
-    /// A snapshot of a run whose entries are no longer in the record. Set only in stored form: replay starts from it.
+    /// A snapshot of the last run, finished or not, whose entries were compacted. Set only in stored form: replay takes
+    /// it and starts from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfinished: Option<Box<RunSnapshot>>,
 }
@@ -95,6 +101,7 @@ pub struct Persistence {
 }
 
 impl CompactedHistory {
+    /// Drops the oldest runs beyond `RETAINED_RUNS`.
     pub(super) fn trim(&mut self) {
         let surplus = self.runs.len().saturating_sub(RETAINED_RUNS);
         self.runs.drain(..surplus);

@@ -1,4 +1,5 @@
-//! Record entries, as they are serialized. `run.rs` defines their effect on a run.
+//! Record entries, as they are serialized, and the record format that each requires. `run.rs` defines their effect on a
+//! run.
 
 use std::collections::BTreeMap;
 
@@ -109,9 +110,9 @@ pub enum Entry {
     Persisted {
         revision: Revision,
     },
-    /// Observed: none of kapr's admission policies applies to the workload any more.
+    /// None of kapr's admission policies was found to apply to the workload any more.
     PersistenceCleared,
-    /// Observed: the policy that the rolled-back run had removed is active again.
+    /// The admission policy that the rolled-back run had removed was found to be active again.
     PersistenceRestored,
     RollbackStarted {
         cause: Cause,
@@ -126,15 +127,18 @@ pub enum Entry {
     Stopped(StopReason),
     Ended {
         ending: RunOutcome,
+        /// The names of pods that a rollback did not restore.
         not_restored: Vec<Box<str>>,
         /// Pods preempted for this run.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         preempted: Vec<String>,
     },
+    /// The revision is added to the workload's deny-list.
     Denied {
         revision: Revision,
         cause: Cause,
     },
+    /// `allow` removed the revision from the deny-list.
     Allowed {
         revision: Revision,
     },
@@ -157,13 +161,15 @@ pub struct RunStarted {
     pub policy: Policy,
     /// The number of eligible pods at the start.
     pub eligible: usize,
+    /// The text of `--reason`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
     /// Where the recommendation came from: a file name, `--set`, a URL.
     pub origin: String,
+    /// The number of the run that this one supersedes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub supersedes: Option<u32>,
-    /// Prometheus properties measured before the run, if it has an analysis.
+    /// The scrape interval and clock skew of Prometheus, measured before the run if it has an analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<ServerTiming>,
     /// The containers' usage history, if the run required it.
@@ -185,6 +191,7 @@ pub struct SelectedPod {
     pub name: Box<str>,
     /// Index into the entry's list of baselines.
     pub baseline: usize,
+    /// Container restart counts when the pod was selected.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarts: Restarts,
 }
@@ -224,7 +231,7 @@ impl Generations {
 pub enum ExclusionReason {
     /// Another client changed its resources.
     Foreign,
-    /// It stayed Deferred, and the policy is to skip it.
+    /// Its resize stayed Deferred, and the policy is to skip it.
     Skipped,
     /// It does not fit on its node, and the policy is to evict it.
     Evicted,

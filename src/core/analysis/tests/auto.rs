@@ -1,4 +1,4 @@
-//! What `--analyze auto` selects.
+//! What `--analyze auto` selects, and the margin of its low throttling threshold.
 
 use rstest::rstest;
 
@@ -7,8 +7,9 @@ use crate::core::analysis::auto::{Availability, Selection, candidates, select};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::model::resources::ResourceKey::{self, LimitsCpu, LimitsMemory, RequestsCpu};
 
-fn selection(named: &str, lowered: &[ResourceKey], missing: &[&str]) -> Result<Selection, String> {
-    let policy = policy(&named.split(',').collect::<Vec<_>>());
+/// What the `--analyze` value selects if the run lowers `lowered` and the `missing` evaluators have no series.
+fn selection(analyze: &str, lowered: &[ResourceKey], missing: &[&str]) -> Result<Selection, String> {
+    let policy = policy(&analyze.split(',').collect::<Vec<_>>());
     let results = candidates(&policy, &lowered.iter().copied().collect()).into_iter().map(|candidate| {
         let is_missing = missing.contains(&&*candidate.spec.name);
         (
@@ -19,28 +20,28 @@ fn selection(named: &str, lowered: &[ResourceKey], missing: &[&str]) -> Result<S
     select(&policy, results.collect())
 }
 
-const REQUESTS: &[&str] = &["latency", "errors"];
+const HTTP_EVALUATORS: &[&str] = &["latency", "errors"];
 
 #[rstest]
 #[case("auto", &[LimitsCpu], &[], "cpu-throttling:0.04 memory-headroom:1 latency errors restarts")]
-#[case("auto", &[LimitsMemory], REQUESTS, "memory-headroom restarts")]
-#[case("auto", &[RequestsCpu], REQUESTS, "cpu-pressure memory-headroom:1 restarts")]
+#[case("auto", &[LimitsMemory], HTTP_EVALUATORS, "memory-headroom restarts")]
+#[case("auto", &[RequestsCpu], HTTP_EVALUATORS, "cpu-pressure memory-headroom:1 restarts")]
 #[case("auto", &[LimitsCpu], &["cpu-throttling", "memory-headroom"], "latency errors restarts")]
 #[case("auto,latency:1s,restarts:2", &[], &[], "latency:1000ms restarts:2 memory-headroom:1 errors")]
 fn evaluators_follow_the_change_and_the_series(
-    #[case] named: &str,
+    #[case] analyze: &str,
     #[case] lowered: &[ResourceKey],
     #[case] missing: &[&str],
     #[case] expected: &str,
 ) {
-    let selected = selection(named, lowered, missing).unwrap().evaluators;
+    let selected = selection(analyze, lowered, missing).unwrap().evaluators;
     assert_eq!(selected.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "), expected);
 }
 
 #[test]
 fn unavailable_checks_are_reported() {
     assert_eq!(
-        selection("auto", &[LimitsMemory], REQUESTS).unwrap().warnings,
+        selection("auto", &[LimitsMemory], HTTP_EVALUATORS).unwrap().warnings,
         ["cannot check latency or errors: no series"]
     );
 }
@@ -59,11 +60,14 @@ fn a_change_without_usable_metrics_is_refused(#[case] lowered: &[ResourceKey], #
 #[case::noise_of_a_throttled_workload(130.0, 70.0, false)]
 #[case::noise_of_a_heavily_throttled_workload(440.0, 300.0, false)]
 fn the_margin_of_a_low_throttling_threshold_grows_with_the_control_group(
-    #[case] canary: f64,
-    #[case] control: f64,
+    #[case] canary_throttled: f64,
+    #[case] control_throttled: f64,
     #[case] fails: bool,
 ) {
-    let current = query_result([cfs_counters("canary", canary, 1000.0), cfs_counters("control", control, 1000.0)]);
+    let current = query_result([
+        cfs_counters("canary", canary_throttled, 1000.0),
+        cfs_counters("control", control_throttled, 1000.0),
+    ]);
     let measurement = measure(&policy(&["cpu-throttling:0.04"]), &pair(), &current, None);
     assert_eq!(measurement.verdict(), Some(if fails { &Verdict::Fail } else { &Verdict::Pass }));
 }

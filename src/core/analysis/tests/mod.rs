@@ -31,6 +31,9 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 /// The end of the window in most tests, in seconds.
 const END: i64 = 10_000;
 
+/// The first of the window's 20 scrapes, which are 15 s apart and end at `END`.
+const FIRST_SCRAPE: i64 = END - 285;
+
 fn at(second: i64) -> Timestamp {
     Timestamp::from_second(second).unwrap()
 }
@@ -84,13 +87,11 @@ fn float(n: i64) -> f64 {
 
 /// A series of `pod`/app every 15 s over the window, rising evenly by `increase`.
 fn rising(metric: &str, pod: &str, increase: f64) -> Series {
-    scraped(
-        metric,
-        pod,
-        (END - 285..=END).step_by(15).map(|second| (second, float(second - END + 285) / 285.0 * increase)),
-    )
+    let value_at = |second: i64| float(second - FIRST_SCRAPE) / float(END - FIRST_SCRAPE) * increase;
+    scraped(metric, pod, (FIRST_SCRAPE..=END).step_by(15).map(|second| (second, value_at(second))))
 }
 
+/// A series of `pod`/app from `(second, value)` points. Values are rounded to integers.
 fn scraped(metric: &str, pod: &str, points: impl Iterator<Item = (i64, f64)>) -> Series {
     let summary = SeriesSummary::of(points.map(|(second, value)| Point { at: at(second), value: value.round() }));
     let labels = Labels { metric: metric.into(), pod: pod.into(), container: "app".into(), ..Labels::default() };
@@ -109,7 +110,7 @@ fn query_result(series: impl IntoIterator<Item = Vec<Series>>) -> QueryResult {
     QueryResult { series: series.into_iter().flatten().collect(), ..QueryResult::default() }
 }
 
-/// The state of the one pod `web-0`.
+/// The `cpu-throttling` sample state of the canary pod `web-0`, after applying `change` to the pod.
 fn state_of(result: &QueryResult, change: impl Fn(&mut ExpectedPod)) -> SampleState {
     let mut pod = pod("web-0", AnalysisGroup::Canary);
     change(&mut pod);
@@ -130,8 +131,9 @@ fn measure(
     Measurement::new(policy, &*evaluator, &query_set, expected, results, &server)
 }
 
-fn verdict(rule: AggregationRule, rules: &EvaluatorRules, samples: ComparisonSamples<'_>, partial: bool) -> Verdict {
-    judge(rule, &Comparison::new(rules, samples), samples, partial)
+fn verdict(rule: AggregationRule, rules: &EvaluatorRules, samples: ComparisonSamples<'_>) -> Verdict {
+    let is_partial = false;
+    judge(rule, &Comparison::new(rules, samples), samples, is_partial)
 }
 
 /// The pods `canary` and `control`.
@@ -143,6 +145,7 @@ fn sample(name: &str, group: AnalysisGroup, state: SampleState) -> PodSample {
     PodSample { uid: PodUid::new(name), name: name.into(), group, container: "app".into(), state, at_least: None }
 }
 
+/// A measured ratio: `value(25)` is 0.25.
 fn value(hundredths: u32) -> SampleState {
     SampleState::Measured(SampleValue::plain(Decimal::percent(hundredths), 20))
 }
@@ -165,6 +168,7 @@ fn group(group: AnalysisGroup, prefix: &str, states: &[SampleState]) -> Vec<PodS
     states.iter().enumerate().map(|(i, state)| sample(&format!("{prefix}-{i}"), group, state.clone())).collect()
 }
 
+/// The default rules of `cpu-throttling`: a threshold of 0.25 and a margin of 0.15.
 fn rules() -> EvaluatorRules {
     throttling().rules()
 }

@@ -1,16 +1,13 @@
-//! Preflight checks of the metrics server.
+//! Preflight checks of Prometheus.
 
 use rstest::rstest;
 
 use super::*;
-use crate::core::analysis::preflight::{check_lookback, preflight};
+use crate::core::analysis::preflight::{MetricsPreflight, check_lookback, preflight};
 
-fn check_two_pods(
-    result: &QueryResult,
-    skew: u64,
-) -> Result<crate::core::analysis::preflight::MetricsPreflight, String> {
+fn check_two_pods(result: &QueryResult, skew_seconds: u64) -> Result<MetricsPreflight, String> {
     let expected = expected(vec![pod("web-0", AnalysisGroup::Canary), pod("web-1", AnalysisGroup::Canary)]);
-    preflight(&policy(&["cpu-throttling"]), &*throttling(), &expected, result, Duration::from_secs(skew))
+    preflight(&policy(&["cpu-throttling"]), &*throttling(), &expected, result, Duration::from_secs(skew_seconds))
 }
 
 #[test]
@@ -31,6 +28,7 @@ fn a_server_without_series_for_the_pods_is_refused() {
     );
     let error = check_two_pods(&query_result([vec![rising(PERIODS, "web-0", 100.0)]]), 0).unwrap_err();
     assert!(error.contains(THROTTLED), "{error}");
+    // Series for only some of the pods give a warning.
     let partial = check_two_pods(&query_result([cfs_counters("web-0", 0.0, 100.0)]), 0).unwrap();
     assert!(partial.warnings[0].contains("1 of 2 pods"), "{:?}", partial.warnings);
 }
@@ -79,7 +77,7 @@ fn large_clock_skew_is_refused() {
         "a lookback of 1m is too short: the counters lag up to 30s behind (--collection-lag), and the window must be four times that; use --lookback 2m or more"
     )
 )]
-#[case(
+#[case::scrape_interval(
     200,
     60,
     30,
@@ -87,9 +85,9 @@ fn large_clock_skew_is_refused() {
         "a lookback of 3m 20s is too short: Prometheus scrapes these pods every 1m, and the window must be four times that; use --lookback 4m or more"
     )
 )]
-#[case(120, 30, 30, None)]
-#[case(119, 30, 30, Some("use --lookback 2m or more"))]
-#[case(30, 1, 3, None)]
+#[case::exactly_enough(120, 30, 30, None)]
+#[case::one_second_short(119, 30, 30, Some("use --lookback 2m or more"))]
+#[case::short_interval_and_lag(30, 1, 3, None)]
 fn the_lookback_must_span_four_scrapes_and_refreshes(
     #[case] lookback: u64,
     #[case] interval: u64,

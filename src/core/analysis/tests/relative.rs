@@ -7,11 +7,11 @@ use crate::core::analysis::verdict::InconclusiveReason;
 const ANY: AggregationRule = AggregationRule { aggregation: Aggregation::AnyPod, percent: 0 };
 const AVERAGE: AggregationRule = AggregationRule { aggregation: Aggregation::Average, percent: 0 };
 
-/// Judges canary and control states, with an optional baseline.
+/// The `cpu-throttling` verdict. `current` and `baseline` are each `[canary states, control states]`.
 fn judge(rule: AggregationRule, current: [&[SampleState]; 2], baseline: Option<[&[SampleState]; 2]>) -> Verdict {
-    let both = |[a, b]: [&[SampleState]; 2]| [canary(a), control(b)].concat();
-    let (current, baseline) = (both(current), baseline.map(both).unwrap_or_default());
-    verdict(rule, &rules(), ComparisonSamples { current: &current, baseline: &baseline }, false)
+    let samples = |[canaries, controls]: [&[SampleState]; 2]| [canary(canaries), control(controls)].concat();
+    let (current, baseline) = (samples(current), baseline.map(samples).unwrap_or_default());
+    verdict(rule, &rules(), ComparisonSamples { current: &current, baseline: &baseline })
 }
 
 fn why(verdict: Verdict) -> InconclusiveReason {
@@ -22,13 +22,13 @@ fn why(verdict: Verdict) -> InconclusiveReason {
 }
 
 #[test]
-fn above_the_threshold_and_above_the_control_group() {
+fn a_pod_fails_only_above_both_the_threshold_and_the_control_group() {
     assert_eq!(judge(ANY, [&[value(60)], &[value(20), value(22)]], None), Verdict::Fail);
     // 0.35 is above the threshold of 0.25, but only 0.14 above the control group.
     assert_eq!(judge(ANY, [&[value(35)], &[value(20), value(22)]], None), Verdict::Pass);
     // 0.20 is far above the control group, but below the threshold.
     assert_eq!(judge(ANY, [&[value(20)], &[value(0), value(0)]], None), Verdict::Pass);
-    // These rules use the AnyPod margin; an Average policy would use 0.10.
+    // The mean is compared in the same way. `judge` keeps the margin at 0.15 for every aggregation.
     assert_eq!(judge(AVERAGE, [&[value(60), value(50)], &[value(20)]], None), Verdict::Fail);
 }
 
@@ -94,10 +94,11 @@ fn control_none_is_the_threshold_alone() {
     let policy = AnalysisPolicy { control: ControlMode::None, ..policy(&["cpu-throttling"]) };
     let rules = evaluators(&policy).remove(0).rules();
     let current = [canary(&[value(26)]), control(&[value(90)])].concat();
-    assert_eq!(verdict(ANY, &rules, ComparisonSamples { current: &current, baseline: &[] }, false), Verdict::Fail);
+    assert_eq!(verdict(ANY, &rules, ComparisonSamples { current: &current, baseline: &[] }), Verdict::Fail);
 }
 
-/// A busy loop cut from 60m to 30m: the ratio moved by -0.10, +0.18 and -0.07, while usage halved each time.
+/// In three experiments that cut a busy loop from 60m to 30m, the throttling ratio moved by -0.10, +0.18 and -0.07,
+/// while usage halved each time.
 #[test]
 fn a_saturated_pod_is_judged_by_cpu_usage() {
     let baseline: [&[SampleState]; 2] = [&[used(87, 60, 60)], &[used(97, 60, 60), used(95, 58, 60)]];
@@ -143,29 +144,30 @@ fn the_cutoff_is_the_highest_of_threshold_control_and_baseline() {
     assert_eq!(comparison.judged[0].cutoff, Decimal::percent(55));
 }
 
-/// False failures on unchanged pods with ratios near 0.20 and the measured spread (0.037 between pods in a 60 s
+/// False failures on unchanged pods with ratios near 0.22 and the measured spread (0.037 between pods in a 60 s
 /// window). The threshold alone fails them; the control group comparison does not.
 #[test]
 fn unchanged_pods_do_not_fail_with_a_control_group() {
-    let mut state = 1u64;
-    let mut noise = move || {
-        // The sum of twelve uniform numbers approximates a normal distribution.
+    let mut rng_state = 1u64;
+    let mut random_ratio = move || {
+        // Twelve uniform numbers from a linear congruential generator, minus 6, are about standard normal.
         let mut sum = -6.0;
         for _ in 0..12 {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            sum += float(i64::try_from(state >> 33).unwrap()) / float(1 << 31);
+            rng_state = rng_state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            sum += float(i64::try_from(rng_state >> 33).unwrap()) / float(1 << 31);
         }
         Decimal::from_f64((0.22 + 0.037 * sum).max(0.0)).unwrap()
     };
     let (mut threshold_failures, mut control_failures) = (0, 0);
     for _ in 0..2000 {
-        let mut pods =
-            |n: usize| (0..n).map(|_| SampleState::Measured(SampleValue::plain(noise(), 20))).collect::<Vec<_>>();
+        let mut pods = |n: usize| {
+            (0..n).map(|_| SampleState::Measured(SampleValue::plain(random_ratio(), 20))).collect::<Vec<_>>()
+        };
         let (canaries, controls) = (pods(2), pods(8));
         let current = [canary(&canaries), control(&controls)].concat();
         let samples = ComparisonSamples { current: &current, baseline: &[] };
-        threshold_failures += usize::from(verdict(ANY, &absolute(), samples, false) == Verdict::Fail);
-        control_failures += usize::from(verdict(ANY, &rules(), samples, false) == Verdict::Fail);
+        threshold_failures += usize::from(verdict(ANY, &absolute(), samples) == Verdict::Fail);
+        control_failures += usize::from(verdict(ANY, &rules(), samples) == Verdict::Fail);
     }
     assert!(threshold_failures * 100 > 2000 * 25, "{threshold_failures} of 2000 failed with the threshold alone");
     assert!(control_failures * 1000 < 2000, "{control_failures} of 2000 failed with a control group");

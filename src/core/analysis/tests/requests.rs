@@ -1,4 +1,4 @@
-//! The `latency` and `errors` evaluators.
+//! The `latency` and `errors` evaluators, their labels and queries, and the hint for canary pods without traffic.
 
 use rstest::rstest;
 
@@ -9,6 +9,7 @@ use crate::core::analysis::source::{LabelNames, PrometheusSource};
 use crate::core::analysis::verdict::{InconclusiveReason, Verdict};
 
 const COUNTER: &str = "http_request_duration_seconds_count";
+/// Histogram bucket bounds in seconds.
 const BOUNDS: [f64; 10] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, f64::INFINITY];
 
 fn policy_for(evaluator: &str) -> AnalysisPolicy {
@@ -21,23 +22,25 @@ fn with_status(mut series: Series, status: &str) -> Series {
     series
 }
 
-/// The series of a pod that served `(milliseconds, count)` requests.
+/// The counter, sum and buckets of a pod that served `(milliseconds, count)` requests. As in the results of the
+/// aggregating queries, the sum and the buckets have no metric name, and the sum has no `le`.
 fn latency_series(pod: &str, requests: &[(f64, f64)]) -> Vec<Series> {
     let aggregate = |le: String, value: f64| Series {
         labels: Labels { pod: pod.into(), le: le.into(), ..Labels::default() },
         summary: SeriesSummary::new(Point { at: at(END), value }),
     };
-    let below = |bound: f64| requests.iter().filter(|(ms, _)| ms / 1e3 <= bound).map(|(_, count)| count).sum::<f64>();
+    let count_up_to =
+        |bound: f64| requests.iter().filter(|(ms, _)| ms / 1e3 <= bound).map(|(_, count)| count).sum::<f64>();
     let sum = aggregate(String::new(), requests.iter().map(|(ms, count)| ms / 1e3 * count).sum());
-    let buckets = BOUNDS.map(|bound| aggregate(bound.to_string(), below(bound)));
-    [with_status(rising(COUNTER, pod, below(f64::INFINITY)), "200"), sum].into_iter().chain(buckets).collect()
+    let buckets = BOUNDS.map(|bound| aggregate(bound.to_string(), count_up_to(bound)));
+    [with_status(rising(COUNTER, pod, count_up_to(f64::INFINITY)), "200"), sum].into_iter().chain(buckets).collect()
 }
 
 fn status_counters(pod: &str, (failed, total): (f64, f64)) -> Vec<Series> {
     vec![with_status(rising(COUNTER, pod, total - failed), "200"), with_status(rising(COUNTER, pod, failed), "503")]
 }
 
-fn verdict(evaluator: &str, canary: Vec<Series>, control: Vec<Series>) -> Verdict {
+fn judge_pair(evaluator: &str, canary: Vec<Series>, control: Vec<Series>) -> Verdict {
     measure(&policy_for(evaluator), &pair(), &query_result([canary, control]), None).verdict().unwrap().clone()
 }
 
@@ -65,7 +68,7 @@ fn latency_must_be_materially_and_significantly_higher(
     #[case] expected: Verdict,
 ) {
     assert_eq!(
-        verdict("latency", latency_series("canary", canary), latency_series("control", &[(control_ms, 1000.0)])),
+        judge_pair("latency", latency_series("canary", canary), latency_series("control", &[(control_ms, 1000.0)])),
         expected
     );
 }
@@ -83,7 +86,7 @@ fn errors_must_be_materially_and_significantly_higher(
     #[case] expected: Verdict,
 ) {
     assert_eq!(
-        verdict("errors", status_counters("canary", canary), status_counters("control", (control_errors, 1000.0))),
+        judge_pair("errors", status_counters("canary", canary), status_counters("control", (control_errors, 1000.0))),
         expected
     );
 }
@@ -93,7 +96,7 @@ fn a_burst_of_errors_counts_although_its_series_never_increases() {
     let burst =
         with_status(scraped(COUNTER, "canary", (END - 90..=END).step_by(15).map(|second| (second, 80.0))), "500");
     let canary = vec![with_status(rising(COUNTER, "canary", 1000.0), "200"), burst];
-    assert_eq!(verdict("errors", canary, status_counters("control", (0.0, 1000.0))), Verdict::Fail);
+    assert_eq!(judge_pair("errors", canary, status_counters("control", (0.0, 1000.0))), Verdict::Fail);
 }
 
 #[rstest]
@@ -104,27 +107,28 @@ fn a_burst_of_errors_counts_although_its_series_never_increases() {
 fn an_incomplete_histogram_never_passes(#[case] keep: fn(&Labels) -> bool) {
     let mut canary = latency_series("canary", &[(8.0, 1000.0)]);
     canary.retain(|series| keep(&series.labels));
-    assert_eq!(verdict("latency", canary, latency_series("control", &[(8.0, 1000.0)])), NO_DATA);
+    assert_eq!(judge_pair("latency", canary, latency_series("control", &[(8.0, 1000.0)])), NO_DATA);
 }
 
 #[test]
 fn a_counter_without_a_status_never_passes() {
     assert_eq!(
-        verdict("errors", vec![rising(COUNTER, "canary", 1000.0)], status_counters("control", (0.0, 1000.0))),
+        judge_pair("errors", vec![rising(COUNTER, "canary", 1000.0)], status_counters("control", (0.0, 1000.0))),
         NO_DATA
     );
 }
 
 #[rstest]
 #[case::within_twice_the_margin(450.0, Verdict::Pass)]
-#[case::beyond(2000.0, inconclusive(InconclusiveReason::NoControl { pods: 1 }))]
+#[case::beyond_twice_the_margin(2000.0, inconclusive(InconclusiveReason::NoControl { pods: 1 }))]
 fn without_a_control_group_a_new_pod_is_compared_with_the_baseline_of_the_others(
-    #[case] ms: f64,
+    #[case] new_pod_ms: f64,
     #[case] verdict: Verdict,
 ) {
     let pods = expected(vec![pod("old", AnalysisGroup::Canary), pod("new", AnalysisGroup::Canary)]);
     let baseline = query_result([latency_series("old", &[(300.0, 1000.0)])]);
-    let current = query_result([latency_series("old", &[(300.0, 1000.0)]), latency_series("new", &[(ms, 1000.0)])]);
+    let current =
+        query_result([latency_series("old", &[(300.0, 1000.0)]), latency_series("new", &[(new_pod_ms, 1000.0)])]);
     assert_eq!(measure(&policy_for("latency"), &pods, &current, Some(&baseline)).verdict(), Some(&verdict));
 }
 
@@ -163,6 +167,7 @@ fn mesh_queries_select_inbound_requests_with_either_pod_label() {
         (WorkloadRef { kind: WorkloadKind::StatefulSet, ..workload() }, PrometheusSource::default());
     let selector =
         SeriesSelector { scope: SelectorScope::Workload(&workload), source: &source, lookback: window().lookback };
+    // The first two sources are Istio's, one for each pair of label names.
     let queries = HttpSource::all().take(2).map(|source| source.histogram_queries(&selector)[0].clone());
     let expected = [("namespace", "pod"), ("kubernetes_namespace", "kubernetes_pod_name")].map(|(namespace, pod)| {
         let matchers = format!(r#"{namespace}="shop",{pod}=~"{}",reporter="destination""#, selector.pod_regex());

@@ -13,7 +13,10 @@ use crate::core::analysis::state::{
 use crate::core::analysis::verdict::{InconclusiveReason, Verdict};
 
 const GATE_OPENS: i64 = 400;
+/// The default lookback, in seconds.
 const WINDOW: i64 = 300;
+/// The default `analysis_timeout`, in seconds.
+const TIMEOUT: i64 = 600;
 
 struct AnalysisHarness {
     policy: AnalysisPolicy,
@@ -106,7 +109,7 @@ fn a_failure_is_confirmed_one_window_later() {
 }
 
 #[test]
-fn an_unconfirmed_failure_passes() {
+fn a_pass_in_the_next_window_overrides_a_failure() {
     let mut harness = harness();
     harness.round(GATE_OPENS, &judged(Verdict::Fail));
     harness.round(GATE_OPENS + WINDOW, &judged(Verdict::Pass));
@@ -171,7 +174,7 @@ fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclu
         harness.round(second, &inconclusive());
         second += 15;
     }
-    assert_eq!(second, GATE_OPENS + 600);
+    assert_eq!(second, GATE_OPENS + TIMEOUT);
     let why = "1 of 2 canary pods have no data, which could change the result".to_owned();
     assert_eq!(
         harness.decides(second),
@@ -181,12 +184,13 @@ fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclu
 }
 
 #[test]
-fn a_gate_that_never_opens_is_inconclusive_in_the_end() {
+fn a_gate_that_never_opens_is_inconclusive_at_the_timeout() {
     let mut harness = harness();
     harness.gate.opens = None;
-    let settle_seconds = 300 + 30 + 15;
-    assert_eq!(harness.waits_until(10).0, settle_seconds + 600);
-    assert!(matches!(harness.decides(settle_seconds + 600), AnalysisDecision::Inconclusive { .. }));
+    let (collection_lag, scrape_interval) = (30, 15);
+    let settle_seconds = WINDOW + collection_lag + scrape_interval;
+    assert_eq!(harness.waits_until(10).0, settle_seconds + TIMEOUT);
+    assert!(matches!(harness.decides(settle_seconds + TIMEOUT), AnalysisDecision::Inconclusive { .. }));
 }
 
 #[test]
@@ -203,7 +207,7 @@ fn the_timeout_restarts_for_a_confirming_measurement() {
 }
 
 #[test]
-fn evaluators_are_settled_one_by_one() {
+fn evaluators_with_a_final_result_are_not_queried_again() {
     let mut harness = AnalysisHarness::new(policy(&["cpu-throttling", "memory-headroom", "restarts"]));
     let AnalysisAction::Query(queried) = harness.next(GATE_OPENS) else { panic!("no query is due") };
     assert_eq!(queried, [0, 1, 2]);
@@ -277,11 +281,10 @@ fn the_baseline_is_queried_only_for_evaluators_that_use_it() {
     let source = &harness.policy.prometheus;
     let selector =
         SeriesSelector { scope: SelectorScope::Workload(&workload), source, lookback: harness.policy.lookback };
-    let queried = build_queries(&harness.evaluators, &[0, 1, 2], &selector, at(1000), Some(at(100)));
-    let reported =
-        queried.iter().map(|q| (q.evaluator.as_str(), q.is_baseline, q.queries.is_empty())).collect::<Vec<_>>();
+    let (now, baseline_at) = (at(1000), at(100));
+    let sets = build_queries(&harness.evaluators, &[0, 1, 2], &selector, now, Some(baseline_at));
     assert_eq!(
-        reported,
+        sets.iter().map(|set| (set.evaluator.as_str(), set.is_baseline, set.queries.is_empty())).collect::<Vec<_>>(),
         [
             ("cpu-throttling", true, false),
             ("cpu-throttling", false, false),
@@ -290,7 +293,7 @@ fn the_baseline_is_queried_only_for_evaluators_that_use_it() {
             ("restarts", false, true)
         ]
     );
-    assert_eq!(queried[0].at, at(100));
+    assert_eq!(sets[0].at, baseline_at);
 }
 
 #[test]

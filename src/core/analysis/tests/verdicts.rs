@@ -1,4 +1,5 @@
-//! Verdicts checked against brute force: no value of the unknown pods may change a Pass or Fail.
+//! Verdicts by threshold alone, for each aggregation and sample state. A property test checks that no value of the
+//! unknown pods can change a Pass or Fail.
 
 use proptest::prelude::*;
 
@@ -7,7 +8,7 @@ use crate::core::analysis::policy::Aggregation;
 use crate::core::analysis::verdict::InconclusiveReason;
 
 fn verdict_of(rule: AggregationRule, rules: &EvaluatorRules, current: &[PodSample]) -> Verdict {
-    verdict(rule, rules, ComparisonSamples { current, baseline: &[] }, false)
+    verdict(rule, rules, ComparisonSamples { current, baseline: &[] })
 }
 
 const ANY: AggregationRule = AggregationRule { aggregation: Aggregation::AnyPod, percent: 0 };
@@ -59,8 +60,8 @@ proptest! {
             Verdict::Inconclusive { why: InconclusiveReason::Unknown { .. } } => {
                 prop_assert!(known.is_empty() || fails.contains(&true) && fails.contains(&false));
             }
-            Verdict::Inconclusive { why: InconclusiveReason::TooFewKnown { known: k, expected } } => {
-                prop_assert!(k * 100 < expected * 80 && fails.iter().all(|fails| !fails));
+            Verdict::Inconclusive { why: InconclusiveReason::TooFewKnown { known: known_count, expected } } => {
+                prop_assert!(known_count * 100 < expected * 80 && fails.iter().all(|fails| !fails));
             }
             Verdict::Inconclusive { why: InconclusiveReason::NoLoad { .. } } => prop_assert!(known.len() * 2 < states.len() || known.is_empty()),
             Verdict::Inconclusive { .. } | Verdict::Skipped => prop_assert!(false, "{:?}", got),
@@ -84,7 +85,7 @@ fn percentages_are_not_rounded() {
 }
 
 #[test]
-fn a_percentage_of_one_pod_equals_any_pod() {
+fn a_single_canary_pod_above_the_threshold_exceeds_the_percentage() {
     assert_eq!(verdict_of(percentage(20), &absolute(), &canary(&[value(90)])), Verdict::Fail);
 }
 
@@ -114,10 +115,10 @@ fn verdicts_for_mixed_pod_states() {
         InconclusiveReason::TooFewKnown { known: 1, expected: 2 }
     );
 
-    let three = canary(&[value(0), value(51), SampleState::NoSeries]);
-    assert_eq!(verdict_of(ANY, &absolute(), &three), Verdict::Fail);
-    assert!(matches!(verdict_of(percentage(50), &absolute(), &three), Verdict::Inconclusive { .. }));
-    assert!(matches!(verdict_of(AVERAGE, &absolute(), &three), Verdict::Inconclusive { .. }));
+    let with_unknown = canary(&[value(0), value(51), SampleState::NoSeries]);
+    assert_eq!(verdict_of(ANY, &absolute(), &with_unknown), Verdict::Fail);
+    assert!(matches!(verdict_of(percentage(50), &absolute(), &with_unknown), Verdict::Inconclusive { .. }));
+    assert!(matches!(verdict_of(AVERAGE, &absolute(), &with_unknown), Verdict::Inconclusive { .. }));
 }
 
 #[test]
@@ -158,8 +159,11 @@ fn one_measured_container_can_fail_an_unknown_pod() {
 
 #[test]
 fn a_partial_result_can_fail_but_not_pass() {
-    let partial =
-        |samples: &[PodSample]| verdict(ANY, &absolute(), ComparisonSamples { current: samples, baseline: &[] }, true);
+    let (rules, is_partial) = (absolute(), true);
+    let partial = |current: &[PodSample]| {
+        let samples = ComparisonSamples { current, baseline: &[] };
+        judge(ANY, &Comparison::new(&rules, samples), samples, is_partial)
+    };
     assert_eq!(partial(&canary(&[value(0)])), Verdict::Inconclusive { why: InconclusiveReason::PartialResult });
     assert_eq!(partial(&canary(&[value(90)])), Verdict::Fail);
 }
