@@ -16,14 +16,14 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::rollout::health;
 
-/// The inputs besides the pod and the target. Unknown values are `None` and never make a pod ineligible.
+/// The inputs besides the pod and the target.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EligibilityContext<'a> {
     /// The minor version of the API server: 33 for 1.33.
     pub server_minor: u32,
     /// `--only-current`: refuse pods of older templates.
     pub only_current: bool,
-    /// The hash of the workload's current template.
+    /// The hash of the workload's current template, if known.
     pub template_hash: Option<&'a str>,
     /// The pod-level resources in the workload's template.
     pub pod_level: Resources,
@@ -77,7 +77,7 @@ struct ContainerChange<'a> {
     /// The target's keys that differ from the current values.
     patch: Resources,
     /// The container is in an OOM crash loop, and the target raises its memory limit.
-    recovers: bool,
+    addresses_oom_loop: bool,
 }
 
 impl ContainerChange<'_> {
@@ -96,10 +96,10 @@ pub(crate) fn check_eligibility(
     context: &EligibilityContext<'_>,
 ) -> Result<Eligible, IneligibleReason> {
     check_pod(pod, context)?;
-    let changes = target.iter().map(|(name, desired)| container_change(pod, name, desired));
+    let changes = target.iter().map(|(name, values)| container_change(pod, name, values));
     let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
     changes.retain(|change| !change.patch.is_empty());
-    changes.iter().try_for_each(check_values)?;
+    changes.iter().try_for_each(check_limits)?;
     let pod_level = pod_level::after(pod, &context.pod_level, resized(&changes));
     if !changes.is_empty() {
         pod_level::check_containers_fit(pod, &pod_level, resized(&changes))?;
@@ -128,8 +128,8 @@ fn is_recoverable(pod: &PodView, changes: &[ContainerChange<'_>]) -> bool {
         .containers
         .iter()
         .filter(|(_, view)| view.role != ContainerRole::Init && !matches!(view.state, ContainerState::Running { .. }));
-    changes.iter().any(|change| change.recovers)
-        && stopped.all(|(name, _)| changes.iter().any(|change| change.recovers && change.name == &**name))
+    changes.iter().any(|change| change.addresses_oom_loop)
+        && stopped.all(|(name, _)| changes.iter().any(|change| change.addresses_oom_loop && change.name == &**name))
 }
 
 /// Checks that do not depend on the target: pod state and conflicting controllers.
@@ -146,20 +146,20 @@ fn check_pod(pod: &PodView, context: &EligibilityContext<'_>) -> Result<(), Inel
     if pod.terminating {
         return Err(IneligibleReason::Terminating);
     }
-    let phase = match pod.phase {
+    let not_running_phase = match pod.phase {
         PodPhase::Running => None,
         PodPhase::Pending => Some("Pending"),
         PodPhase::Succeeded => Some("Succeeded"),
         PodPhase::Failed => Some("Failed"),
         PodPhase::Unknown => Some("Unknown"),
     };
-    if let Some(phase) = phase {
+    if let Some(phase) = not_running_phase {
         return Err(IneligibleReason::NotRunning { phase });
     }
     if context.only_current && has_older_template(pod, context.template_hash) {
         return Err(IneligibleReason::OlderTemplate);
     }
-    // With `--only-current`, a missing permission must not cause old pods to be resized.
+    // The current hash is unknown if the user may not read it. Any pod with a hash may then be from an older template.
     if context.only_current && context.template_hash.is_none() && pod.template_hash.is_some() {
         return Err(IneligibleReason::TemplateUnknown);
     }
@@ -186,7 +186,7 @@ pub(crate) fn has_older_template(pod: &PodView, current: Option<&str>) -> bool {
 fn container_change<'a>(
     pod: &'a PodView,
     name: &'a str,
-    desired: &Resources,
+    target: &Resources,
 ) -> Result<ContainerChange<'a>, IneligibleReason> {
     let container = || name.to_owned();
     let Some(view) = pod.containers.get(name) else {
@@ -202,7 +202,7 @@ fn container_change<'a>(
         ContainerRole::Regular | ContainerRole::Sidecar => {}
         ContainerRole::Init => return Err(IneligibleReason::InitContainer { container: container() }),
     }
-    let state = match &view.state {
+    let not_running_state = match &view.state {
         ContainerState::Running { .. } => None,
         ContainerState::Waiting { reason } if reason.is_empty() => Some("waiting".to_owned()),
         ContainerState::Waiting { reason } => Some(reason.to_string()),
@@ -210,15 +210,15 @@ fn container_change<'a>(
         ContainerState::Terminated(end) => Some(format!("terminated: {}", end.reason)),
         ContainerState::Unknown => Some("no status yet".to_owned()),
     };
-    let recovers = health::is_oom_looping(view) && raises_memory_limit(&view.desired, desired);
-    if let Some(state) = state.filter(|_| !recovers) {
+    let addresses_oom_loop = health::is_oom_looping(view) && raises_memory_limit(&view.desired, target);
+    if let Some(state) = not_running_state.filter(|_| !addresses_oom_loop) {
         return Err(IneligibleReason::ContainerNotRunning { container: container(), state });
     }
     if view.is_boosted {
         return Err(IneligibleReason::StartupBoost { container: container() });
     }
-    let after = view.desired.overlaid(desired).with_implied_requests();
-    Ok(ContainerChange { name, view, after, patch: desired.changes_from(&view.desired), recovers })
+    let after = view.desired.overlaid(target).with_implied_requests();
+    Ok(ContainerChange { name, view, after, patch: target.changes_from(&view.desired), addresses_oom_loop })
 }
 
 /// Rejects a pod that would keep a memory value with fractional bytes, such as `0.1Gi`. The kubelet reports it rounded,
@@ -228,6 +228,7 @@ fn check_fractional_bytes(pod: &PodView, changes: &[ContainerChange<'_>]) -> Res
     for (name, view) in pod.containers.iter().filter(|(_, view)| view.role != ContainerRole::Init) {
         let patch = changes.iter().find(|change| change.name == &**name).map(|change| change.patch).unwrap_or_default();
         let fractional = view.desired.present().filter(|(key, _)| view.fractions.of(*key) && patch.get(*key).is_none());
+        // `desired` was rounded down, so adding one byte rounds up.
         for (key, value) in fractional {
             rounded.entry(name.to_string()).or_default().set(key, Some(value.saturating_add(1)));
         }
@@ -235,11 +236,12 @@ fn check_fractional_bytes(pod: &PodView, changes: &[ContainerChange<'_>]) -> Res
     if rounded.is_empty() { Ok(()) } else { Err(IneligibleReason::FractionOfByte { whole: rounded }) }
 }
 
-fn check_values(change: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
-    let removed = |(key, value): &(ResourceKey, u64)| {
+/// Rejects the removal of a limit, and a request above its limit.
+fn check_limits(change: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
+    let removes_limit = |(key, value): &(ResourceKey, u64)| {
         *value == 0 && key.is_limit() && change.view.desired.get(*key).is_some_and(|limit| limit > 0)
     };
-    if let Some((key, _)) = change.patch.present().find(removed) {
+    if let Some((key, _)) = change.patch.present().find(removes_limit) {
         return Err(IneligibleReason::LimitRemoved { container: change.name.to_owned(), key });
     }
     let Some((request, limit)) = change.after.request_above_limit() else { return Ok(()) };
@@ -253,7 +255,7 @@ fn check_values(change: &ContainerChange<'_>) -> Result<(), IneligibleReason> {
     })
 }
 
-/// A container's resources after the resize.
+/// A function that returns any container's resources after the resize.
 fn resized<'a>(changes: &'a [ContainerChange<'a>]) -> impl Fn(&str, &ContainerView) -> Resources + 'a {
     |name, view| changes.iter().find(|change| change.name == name).map_or(view.desired, |change| change.after)
 }
@@ -306,12 +308,12 @@ fn pod_warnings(
         warnings.push(PodWarning::OlderTemplate);
     }
     for change in changes {
-        if change.recovers {
+        if change.addresses_oom_loop {
             let may_need_replacement = may_keep_pod_memory_limit(pod, context.server_minor);
             warnings.push(PodWarning::OomCrashLoop { container: change.name.to_owned(), may_need_replacement });
         }
-        let patched = change.view.desired.overlaid(&change.patch);
-        for (key, value) in change.after.present().filter(|(key, _)| patched.get(*key).is_none()) {
+        let without_defaults = change.view.desired.overlaid(&change.patch);
+        for (key, value) in change.after.present().filter(|(key, _)| without_defaults.get(*key).is_none()) {
             warnings.push(PodWarning::ServerAddsRequest { container: change.name.to_owned(), key, value });
         }
     }

@@ -27,7 +27,7 @@ pub enum PreflightError {
     ResizeForbidden(String),
     /// The revision failed on this workload before, and `allow` has not lifted the denial.
     Denied { workload: WorkloadRef, revision: Revision, denial: Box<Denial> },
-    /// Every pod is ineligible. `reasons` has the first pod and the number of pods for each distinct reason.
+    /// Every pod is ineligible. `reasons` has one (first pod, number of pods, reason) for each distinct reason.
     NoEligiblePods { workload: WorkloadRef, reasons: Vec<(Box<str>, usize, IneligibleReason)> },
     /// A change cannot be rolled back in place, and `--allow-one-way` is not set.
     Irreversible(IrreversibleChange),
@@ -43,8 +43,8 @@ pub enum PreflightError {
     HeapExceedsLimit { workload: WorkloadRef, runtime: Box<runtime::HeapCheck> },
     /// `--require-history` found usage above the memory limit, or too little data.
     HistoryRisk { workload: WorkloadRef, container: String, finding: String, exceeds_memory_limit: bool },
-    /// No Prometheus is configured, and discovery found none to use, for `reason`. `candidates` has the flags for each
-    /// Service.
+    /// The feature `needed_by` requires Prometheus, but none is configured, and `reason` says why discovery chose none.
+    /// `candidates` has, for each discovered Service, the flags that would select it.
     PrometheusNotConfigured { needed_by: String, reason: String, candidates: Vec<String> },
     /// Prometheus cannot be reached or queried, for this reason.
     MetricsUnavailable(String),
@@ -70,7 +70,7 @@ pub enum PreflightError {
     OperatorManagedType { kind: &'static str, name: String, source: ResourceSource },
     /// The stable pods of an Argo Rollout are about to be replaced.
     ArgoUpdateInProgress(WorkloadRef),
-    /// The mode uses admission policies, which match only built-in kinds.
+    /// The `--persist` mode uses admission policies, which match only built-in kinds.
     ArgoPersistUnsupported { workload: WorkloadRef, mode: Persist },
 
     /// From `adopt` or `--persist=adopt`.
@@ -90,7 +90,7 @@ pub enum AdoptionError {
     RunUnfinished { workload: WorkloadRef, run: u32 },
     /// The run ended with `outcome` instead of passing every step.
     RunNotValidated { workload: WorkloadRef, run: u32, outcome: &'static str },
-    /// A rollback restored the values of this earlier, aborted run.
+    /// The pods' values, which a rollback restored, come from this earlier run, which was aborted.
     RestoredValuesNotValidated { workload: WorkloadRef, run: u32, values: ContainerResources },
     /// `count` pods lack the values. `pod` is the first, with its reason if it is ineligible.
     PodsLackValues {

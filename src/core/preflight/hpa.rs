@@ -17,7 +17,7 @@ pub struct Hpa {
     pub scaled_object: Option<String>,
     #[serde(rename = "shares")]
     pub targets: Vec<UtilizationTarget>,
-    /// Current, minimum and maximum replicas.
+    /// The current number of replicas.
     #[serde(rename = "pods")]
     pub replicas: u64,
     #[serde(rename = "least")]
@@ -40,7 +40,8 @@ pub struct UtilizationTarget {
     pub current_percent: Option<u64>,
 }
 
-/// A target's absolute value per pod before and after the change, in millicores or bytes.
+/// How a changed request moves a utilization target. `before` and `after` are `percent` of the pod's total request, in
+/// millicores or bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetShift {
@@ -113,8 +114,8 @@ impl Hpa {
         })
     }
 
-    /// The desired replicas for this target alone, by the controller's formula. `before` and `after` are the pod's
-    /// total requests.
+    /// The desired replicas for this target alone, by the HPA controller's formula, if the pod's total request changes
+    /// from `before` to `after`.
     fn desired_replicas(&self, target_percent: u64, used_percent: u64, before: u64, after: u64) -> u64 {
         let usage = u128::from(used_percent) * u128::from(before);
         let target = (u128::from(target_percent) * u128::from(after)).max(1);
@@ -178,7 +179,7 @@ mod tests {
         }
     }
 
-    /// `app` goes from 100m to `cpu`; `log` stays at 100m.
+    /// `app` goes from 100m to `cpu`; `log` stays at 100m. `want` starts with the 80% target before and after.
     #[rstest]
     #[case::all_containers_count(None, "300m", None, "160m 320m the same load scales to fewer pods")]
     #[case::only_this_one(Some("app"), "250m", None, "80m 200m the same load scales to fewer pods")]
@@ -241,7 +242,11 @@ mod tests {
         "app=requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi",
         "log=requests.cpu=50m"
     )]
-    fn autoscaled_requests_are_excluded(#[case] container: Option<&str>, #[case] remaining: &str, #[case] want: &str) {
+    fn autoscaled_requests_are_excluded(
+        #[case] container: Option<&str>,
+        #[case] want_remaining: &str,
+        #[case] want_excluded: &str,
+    ) {
         let app = "requests.cpu=1,limits.cpu=2,requests.memory=1Gi,limits.memory=2Gi";
         let mut recommended = containers(&[("app", app), ("log", "requests.cpu=50m")]);
         let hpas = [hpa_with_target(ResourceKey::RequestsCpu, container, None)];
@@ -249,7 +254,7 @@ mod tests {
         let display = |values: &ContainerResources| {
             values.iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(display(&excluded.values), want);
-        assert_eq!(display(&recommended), remaining);
+        assert_eq!(display(&excluded.values), want_excluded);
+        assert_eq!(display(&recommended), want_remaining);
     }
 }

@@ -21,7 +21,7 @@ pub enum IneligibleReason {
     Terminating,
     /// A pod that is already unready cannot validate the change.
     NotReady,
-    /// Only with `--only-current`.
+    /// Only with `--only-current`: the pod was created from an older template.
     OlderTemplate,
     /// Only with `--only-current`: the current template is unknown.
     TemplateUnknown,
@@ -29,7 +29,7 @@ pub enum IneligibleReason {
     MirrorPod,
     /// The API server rejects a resize of a Windows pod.
     Windows,
-    /// Before Kubernetes 1.35.
+    /// The pod has `spec.resources`, and Kubernetes cannot resize such pods before 1.35.
     PodLevelResources,
     /// `known` has the pod's containers, and `nearest` the one with a similar name.
     ContainerMissing { container: String, nearest: Option<String>, known: Vec<String> },
@@ -42,7 +42,7 @@ pub enum IneligibleReason {
     StartupBoost { container: String },
     /// The API server rejects a resize that changes the quality of service class.
     QosWouldChange { from: &'static str, to: &'static str },
-    /// The target conflicts with one of the container's unchanged values.
+    /// The target, combined with the container's unchanged values, would put a request above its limit.
     RequestAboveLimit {
         container: String,
         request: ResourceKey,
@@ -69,7 +69,7 @@ pub enum IneligibleReason {
     /// The kubelet never completes a resize while the pod has fractional bytes of memory. `whole` has the rounded-up
     /// values.
     FractionOfByte { whole: ContainerResources },
-    /// A limit of 0 means no limit, and the kubelet keeps the existing one.
+    /// The target sets a limit to 0, which means no limit, but the kubelet would keep the existing limit.
     LimitRemoved { container: String, key: ResourceKey },
     /// A VerticalPodAutoscaler would revert the resize.
     ManagedByVpa { name: String, mode: String },
@@ -104,7 +104,7 @@ impl IneligibleReason {
     /// cause.
     pub(crate) fn from_admission_message(message: &str) -> Self {
         const QUOTA: [&str; 2] = ["exceeded quota", "failed quota"];
-        const RANGE: [&str; 5] = [
+        const LIMIT_RANGE: [&str; 5] = [
             "maximum cpu usage per",
             "maximum memory usage per",
             "minimum cpu usage per",
@@ -115,7 +115,7 @@ impl IneligibleReason {
         let words = message.to_owned();
         if matches_any(&QUOTA) {
             Self::ResourceQuota { words }
-        } else if matches_any(&RANGE) {
+        } else if matches_any(&LIMIT_RANGE) {
             Self::LimitRange { words }
         } else {
             Self::ServerRejected { words }
@@ -299,7 +299,8 @@ pub enum PodWarning {
     /// The scheduler counts the pod-level request, which exceeds the containers' sum.
     #[serde(rename = "pod-counts")]
     PodLevelRequest { key: ResourceKey, value: u64 },
-    /// The scheduler counts an init container's request, so the decrease frees less capacity (`gives_back`) or none.
+    /// The scheduler counts an init container's larger request, so the decrease frees less capacity than expected if
+    /// `gives_back` is true, and none otherwise.
     #[serde(rename = "init-container-counts")]
     InitContainerRequest { key: ResourceKey, value: u64, gives_back: bool },
     /// The pod is not ready, and is eligible because the change raises the memory limit of its OOM-killed container.
@@ -331,11 +332,11 @@ impl fmt::Display for PodWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Hpa { by, key, container, shift, .. } => {
-                let of = container.as_ref().map(|name| format!(" of container {name:?}")).unwrap_or_default();
+                let scope = container.as_ref().map(|name| format!(" of container {name:?}")).unwrap_or_default();
                 let (before, after) = key.display_pair(shift.before, shift.after);
                 write!(
                     f,
-                    "{by} targets {}% of {key}{of}: {before} per pod now, {after} after the resize; {shift}",
+                    "{by} targets {}% of {key}{scope}: {before} per pod now, {after} after the resize; {shift}",
                     shift.percent
                 )
             }

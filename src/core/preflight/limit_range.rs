@@ -1,5 +1,5 @@
-//! Capping of recommended requests to a namespace's `LimitRange`, by the VerticalPodAutoscaler's rules. VPA
-//! recommendations assume this capping, and the API server may reject uncapped values.
+//! A namespace's `LimitRange`s: validation of resources against them, and capping of recommended requests by the
+//! VerticalPodAutoscaler's rules. VPA recommendations assume this capping; the API server may reject uncapped values.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -59,10 +59,14 @@ impl LimitRange {
         (self.min.get(limit), self.max.get(limit))
     }
 
+    fn max_ratio_of(&self, key: ResourceKey) -> Option<u64> {
+        let [cpu, memory] = self.max_ratio;
+        if key.is_cpu() { cpu } else { memory }
+    }
+
     /// The lowest request that the maximum ratio allows for this limit.
-    pub(crate) fn min_request(&self, limit: ResourceKey, value: u64) -> Option<u64> {
-        let ratio = self.max_ratio[usize::from(!limit.is_cpu())]?;
-        Some(value.saturating_mul(1000).div_ceil(ratio.max(1)))
+    pub(crate) fn min_request(&self, limit_key: ResourceKey, limit: u64) -> Option<u64> {
+        Some(limit.saturating_mul(1000).div_ceil(self.max_ratio_of(limit_key)?.max(1)))
     }
 
     /// The first key that admission would reject or default.
@@ -70,7 +74,7 @@ impl LimitRange {
         ResourceKey::PAIRS.into_iter().find_map(|(request_key, limit_key)| {
             let (request, limit, (min, max)) =
                 (resources.get(request_key), resources.get(limit_key), self.bounds(limit_key));
-            let has_max_ratio = self.min_request(limit_key, 0).is_some();
+            let has_max_ratio = self.max_ratio_of(limit_key).is_some();
             let is_limit_valid = match limit {
                 Some(limit) => max.is_none_or(|max| limit <= max),
                 None => max.is_none() && self.default.get(limit_key).is_none() && !has_max_ratio,
@@ -118,6 +122,7 @@ impl LimitRange {
         let (min, max) = self.bounds(limit);
         let old_limit = current.get(limit).filter(|value| *value > 0);
         let old_request = current.get(request).filter(|value| *value > 0).or(old_limit);
+        // Without a limit, the bounds apply to the request itself.
         let (old_request, old_limit) = old_request.zip(old_limit).unwrap_or((1, 1));
         let scaled = |bound: u64| u128::from(bound) * u128::from(old_request);
         let to_u64 = |value: u128| u64::try_from(value).unwrap_or(u64::MAX);
@@ -155,14 +160,14 @@ mod tests {
     #[case("", true, "requests.memory=1Gi", "requests.memory=1Gi")]
     fn requests_are_capped_like_the_vpa(
         #[case] template: &str,
-        #[case] follow: bool,
+        #[case] is_proportional: bool,
         #[case] recommended: &str,
         #[case] want: &str,
     ) {
         let range = range("limits.cpu=10m", "limits.cpu=1", "limits.cpu=200m");
         let current = range.with_defaults(&containers(&[("app", template)]));
-        let follow = follow.then(|| "app".to_owned()).into_iter().collect();
-        let (capped, changed) = range.cap(&containers(&[("app", recommended)]), &current, &follow);
+        let proportional = is_proportional.then(|| "app".to_owned()).into_iter().collect();
+        let (capped, changed) = range.cap(&containers(&[("app", recommended)]), &current, &proportional);
         assert_eq!(capped, containers(&[("app", want)]));
         assert_eq!(changed.len(), usize::from(recommended != want), "{changed:?}");
     }

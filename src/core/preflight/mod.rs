@@ -44,7 +44,7 @@ use super::usage::{UsageHistory, UsageRisk};
 pub struct RunSpec {
     pub recommendation: Recommendation,
     pub policy: Policy,
-    /// The file, URL or object that it came from.
+    /// The file, URL or object that the recommendation came from.
     pub origin: String,
 }
 
@@ -82,7 +82,7 @@ pub struct PreflightReport {
     pub warnings: Vec<String>,
 }
 
-/// The server-side dry run of one pod's resize, which stands for all pods of the same shape.
+/// The server-side dry run of one pod's resize, which stands for all pods with the same resources and changes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DryRunResult {
     pub pod: Box<str>,
@@ -186,7 +186,8 @@ impl PreflightReport {
         match self.start_decision(spec) {
             // A resumed run passed preflight when it started.
             StartDecision::Resume(run) => {
-                if spec.policy.verify_startup.is_some() && run.startup.is_none() && !run.is_rolling_back() {
+                let adds_startup_check = spec.policy.verify_startup.is_some() && run.startup.is_none();
+                if adds_startup_check && !run.is_rolling_back() {
                     errors.push(PreflightError::StartupCheck(StartupCheckError::StartupCheckNotRecorded {
                         workload: reference.clone(),
                         run: run.started.run,
@@ -194,7 +195,7 @@ impl PreflightReport {
                 }
             }
             StartDecision::Denied(denial) => {
-                errors.push(denied(denial, reference, &spec.revision(), spec.recommendation.containers()));
+                errors.push(denied_error(denial, reference, &spec.revision(), spec.recommendation.containers()));
             }
             StartDecision::Start | StartDecision::Supersede(_) => {
                 errors.extend(self.safety.errors(&self.record, spec));
@@ -239,7 +240,7 @@ impl PreflightReport {
         is_incomplete.then_some(PreflightError::LastStepIncomplete { selected, eligible })
     }
 
-    /// Conflicts with operators, Argo Rollouts, runtimes and usage history. A resumed run is not checked again.
+    /// Conflicts with operators, Argo Rollouts, heap settings and usage history. A resumed run is not checked again.
     pub(crate) fn conflict_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let is_no_op = !self.has_work(spec) && !self.plan.pods.is_empty();
         if self.is_resumed(spec) || is_no_op {
@@ -366,11 +367,11 @@ impl PreflightReport {
                 pods_by_message.entry(message).or_default().push(&pod.name);
             }
         }
-        let reported = pods_by_message.into_iter().map(|(message, pods)| match pods.as_slice() {
+        let warnings = pods_by_message.into_iter().map(|(message, pods)| match pods.as_slice() {
             [pod] => format!("pod {pod}: {message}"),
             pods => format!("{} pods: {message}", pods.len()),
         });
-        reported.collect()
+        warnings.collect()
     }
 
     /// An evicted pod is recreated from the template, so eviction only helps if the template has the values.
@@ -391,7 +392,7 @@ impl PreflightReport {
         }
     }
 
-    /// The run's first entry, without the fields that are only known under the lease.
+    /// The run's first entry. [`first_entries`] sets `run` and `supersedes`, which are only known under the lease.
     pub fn start(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
         RunStarted {
             run: 0,
@@ -419,14 +420,19 @@ pub fn first_entries(
 ) -> Result<Vec<Entry>, PreflightError> {
     let supersedes = match decide_start(record, &start.revision) {
         StartDecision::Resume(_) => return Ok(Vec::new()),
-        StartDecision::Denied(denial) => return Err(denied(denial, workload, &start.revision, &start.target)),
+        StartDecision::Denied(denial) => return Err(denied_error(denial, workload, &start.revision, &start.target)),
         StartDecision::Supersede(run) => Some(run.started.run),
         StartDecision::Start => None,
     };
     Ok(vec![Entry::RunStarted(Box::new(RunStarted { run: record.next_run_number(), supersedes, ..start.clone() }))])
 }
 
-fn denied(denial: &Denial, workload: &WorkloadRef, revision: &Revision, target: &ContainerResources) -> PreflightError {
+fn denied_error(
+    denial: &Denial,
+    workload: &WorkloadRef,
+    revision: &Revision,
+    target: &ContainerResources,
+) -> PreflightError {
     let denial = Box::new(Denial { target: target.clone(), ..denial.clone() });
     PreflightError::Denied { workload: workload.clone(), revision: revision.clone(), denial }
 }
@@ -472,7 +478,8 @@ pub(crate) fn restart_blocked(pod: Box<str>, budget: &DisruptionBudget) -> Optio
     budget.permanent_block().map(|reason| PreflightError::RestartBlocked { pod, reason })
 }
 
-/// Whether persisting through admission policies with these settings needs permissions on `resource`.
+/// Whether persisting through admission policies with these settings needs permissions on `resource`. Of the workload
+/// resources, only that of `kind` is needed.
 pub(crate) fn persistence_uses(policy: &Policy, kind: WorkloadKind, resource: &str, is_namespaced: bool) -> bool {
     match resource {
         "pods" => policy.persist == Persist::Pods,

@@ -6,17 +6,18 @@ use crate::core::journal::{Denial, Record};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::rollout::types::cause::Cause;
 
-/// One warning per container, for the highest limit at which it was OOM-killed.
+/// One warning per container, for the highest limit at which it was OOM-killed. A denial of `target` itself is skipped,
+/// because it is reported as an error.
 pub(crate) fn warnings(record: &Record, target: &ContainerResources) -> Vec<String> {
     let warning = |container: &String| {
         let limit = target.get(container)?.get(ResourceKey::LimitsMemory)?;
         let denials = record.compacted.denied.values().filter(|denial| denial.target != *target);
-        let (denied, run) = highest_killed_limit(denials, container)?;
-        let (shown, denied_shown) = ResourceKey::LimitsMemory.display_pair(limit, denied);
-        (limit <= denied).then(|| {
+        let (killed_limit, run) = highest_killed_limit(denials, container)?;
+        let (new_text, killed_text) = ResourceKey::LimitsMemory.display_pair(limit, killed_limit);
+        (limit <= killed_limit).then(|| {
             format!(
-                "container {container} was OOM-killed at limits.memory {denied_shown} in run {run}, whose revision is \
-                 denied; {shown} is likely to fail too"
+                "container {container} was OOM-killed at limits.memory {killed_text} in run {run}, whose revision is \
+                 denied; {new_text} is likely to fail too"
             )
         })
     };
@@ -58,7 +59,7 @@ mod tests {
         Cause::Unhealthy { pod: "web-0".into(), container: container.into(), message: message.into() }
     }
 
-    fn at_startup() -> Cause {
+    fn oom_killed_at_startup() -> Cause {
         Cause::StartupFailed(StartupFailure {
             pod: "web-0".into(),
             container: "app".into(),
@@ -69,7 +70,7 @@ mod tests {
     #[rstest]
     #[case::lower(crashed("app", "OOMKilled"), "limits.memory=31Mi", true)]
     #[case::same_limit_in_another_revision(crashed("app", "OOMKilled"), "limits.memory=32Mi,requests.cpu=1", true)]
-    #[case::startup_check(at_startup(), "limits.memory=31Mi", true)]
+    #[case::startup_check(oom_killed_at_startup(), "limits.memory=31Mi", true)]
     #[case::higher(crashed("app", "OOMKilled"), "limits.memory=33Mi", false)]
     #[case::the_denied_revision_is_refused_instead(crashed("app", "OOMKilled"), "limits.memory=32Mi", false)]
     #[case::other_container(crashed("log", "OOMKilled"), "limits.memory=31Mi", false)]

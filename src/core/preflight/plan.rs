@@ -101,9 +101,9 @@ pub fn plan<'a>(
             ineligible.push(planned);
         }
     }
-    let steps = policy.steps.with_safe_first_step(eligible.len());
-    let steps = steps.shares().iter();
-    let steps = steps.map(|share| PlannedStep { share: *share, pods: share.of(eligible.len()) }).collect::<Vec<_>>();
+    let safe_steps = policy.steps.with_safe_first_step(eligible.len());
+    let shares = safe_steps.shares().iter();
+    let steps = shares.map(|share| PlannedStep { share: *share, pods: share.of(eligible.len()) }).collect::<Vec<_>>();
     eligible.sort_by_cached_key(|pod| stable_hash::stable_hash_key(&workload.uid, &pod.uid));
     for (index, pod) in eligible.iter_mut().enumerate() {
         pod.step = steps.iter().position(|step| index < step.pods);
@@ -187,24 +187,24 @@ impl Plan {
         self.pods.iter().filter_map(|pod| pod.eligibility.as_ref().err().map(|reason| (pod, reason)))
     }
 
-    /// The resource changes of the selected pods.
+    /// The effective resources of each selected pod before and after the resize, for the capacity checks.
     pub fn changes(&self) -> Vec<PodResize> {
-        let changing = self.eligible().map(|(pod, _)| pod).filter(|pod| pod.step.is_some());
+        let selected = self.eligible().map(|(pod, _)| pod).filter(|pod| pod.step.is_some());
         let change = |pod: &PodPlan| PodResize {
             uid: pod.uid.clone(),
             node: pod.node.clone(),
             effective: pod.effective,
             preempts_below: pod.preempts_below,
         };
-        changing.map(change).collect()
+        selected.map(change).collect()
     }
 
-    /// Selected pods whose spec does not have the target yet.
+    /// The number of selected pods whose spec does not have the target yet.
     pub(crate) fn to_change(&self) -> usize {
         self.pods.iter().filter_map(PodPlan::to_resize).count()
     }
 
-    /// Selected pods that have the target in their spec but not in their status.
+    /// The number of selected pods that have the target in their spec but not in their status.
     pub fn pending(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| eligible.is_pending && pod.step.is_some()).count()
     }
@@ -214,12 +214,12 @@ impl Plan {
         self.to_change() + self.pending() > 0
     }
 
-    /// Eligible pods that need no change.
+    /// The number of eligible pods that need no change.
     pub(crate) fn at_target(&self) -> usize {
         self.eligible().count() - self.to_change() - self.pending() - self.unselected()
     }
 
-    /// Eligible pods that are not at target and that no step selects.
+    /// The number of eligible pods that are not at target and that no step selects.
     pub(crate) fn unselected(&self) -> usize {
         self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_none()).count()
     }
@@ -238,11 +238,11 @@ impl Plan {
 
     /// The nodes with the most pods to resize. One full node is enough to stall a run.
     pub(crate) fn busiest_nodes(&self, limit: usize) -> Vec<Arc<str>> {
-        let mut nodes = BTreeMap::<_, usize>::new();
+        let mut pods_per_node = BTreeMap::<_, usize>::new();
         for pod in self.pods.iter().filter(|pod| pod.to_resize().is_some()) {
-            *nodes.entry(pod.node.clone()).or_default() += 1;
+            *pods_per_node.entry(pod.node.clone()).or_default() += 1;
         }
-        let mut nodes = nodes.into_iter().filter_map(|(name, pods)| Some((pods, name?))).collect::<Vec<_>>();
+        let mut nodes = pods_per_node.into_iter().filter_map(|(name, pods)| Some((pods, name?))).collect::<Vec<_>>();
         nodes.sort_by(|a, b| b.cmp(a));
         nodes.into_iter().take(limit).map(|(_, name)| name).collect()
     }
@@ -266,6 +266,7 @@ mod tests {
     use super::*;
     use crate::core::testing;
 
+    /// In seconds. Each step takes `min_ready` (10), plus the longer of the pause and any analysis window (330).
     #[rstest]
     #[case::pauses_alone("", 60, 140)]
     #[case::the_window_is_longer("cpu-throttling", 60, 680)]
@@ -277,7 +278,8 @@ mod tests {
         let pods =
             ["a", "b"].map(|uid| PodView { uid: PodUid::new(uid), ..testing::pod(&[("app", "requests.cpu=20m")]) });
         let target = testing::containers(&[("app", "requests.cpu=25m")]);
-        let plan = plan(&testing::workload(""), &pods, &target, &policy, 37);
+        let server_minor = 37;
+        let plan = plan(&testing::workload(""), &pods, &target, &policy, server_minor);
         assert_eq!(plan.min_duration(&policy), Duration::from_secs(want));
     }
 }

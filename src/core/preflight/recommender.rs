@@ -17,12 +17,12 @@ pub struct RecommenderOptions {
 }
 
 impl RecommenderOptions {
-    /// The values for the containers that the template has.
+    /// Drops the containers that the template lacks, and adds scaled limits for those in `proportional_limits`.
     pub(crate) fn adapt(&self, recommended: &ContainerResources, template: &ContainerResources) -> ContainerResources {
         let present = recommended.iter().filter_map(|(name, values)| Some((name, values, template.get(name)?)));
-        let adapted = present.map(|(name, values, current)| {
+        let adapted = present.map(|(name, values, in_template)| {
             let limits = if self.proportional_limits.contains(name) {
-                scaled_limits(values, current)
+                scaled_limits(values, in_template)
             } else {
                 Resources::default()
             };
@@ -47,13 +47,13 @@ pub(crate) fn injected<'a>(
 }
 
 /// The template's limits, scaled with the requests. No limit is added, and a missing request defaults to the limit.
-fn scaled_limits(values: &Resources, current: &Resources) -> Resources {
+fn scaled_limits(recommended: &Resources, template: &Resources) -> Resources {
     let mut out = Resources::default();
     for (request, limit) in ResourceKey::PAIRS {
         // A limit of 0 means no limit.
-        let old_limit = current.get(limit).filter(|limit| *limit > 0);
-        let (Some(new_request), Some(old_limit)) = (values.get(request), old_limit) else { continue };
-        let old_request = current.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
+        let old_limit = template.get(limit).filter(|limit| *limit > 0);
+        let (Some(new_request), Some(old_limit)) = (recommended.get(request), old_limit) else { continue };
+        let old_request = template.get(request).filter(|old| *old > 0).unwrap_or(old_limit).max(1);
         let scaled = u128::from(old_limit) * u128::from(new_request) / u128::from(old_request);
         // Saturate at 2^63-1, the largest quantity.
         let max = u64::MAX >> 1;

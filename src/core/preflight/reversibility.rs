@@ -10,11 +10,12 @@ use crate::core::model::resources::{ResourceKey, Resources};
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase", tag = "code")]
 pub enum IrreversibleChange {
-    /// 422 `resource requests/limits cannot be removed`.
+    /// Adds a request or limit. Its rollback fails with 422 `resource requests/limits cannot be removed`.
     AddsKey { container: String, key: ResourceKey, value: u64 },
     /// The recommendation adds a limit where there is no request either: the API server adds the request itself.
     ServerAddsRequest { container: String, key: ResourceKey, value: u64 },
-    /// 1.33 only: 422 `memory limits cannot be decreased unless resizePolicy is RestartContainer`.
+    /// On Kubernetes 1.33, its rollback fails with 422
+    /// `memory limits cannot be decreased unless resizePolicy is RestartContainer`.
     RaisesMemoryLimit { container: String, from: u64, to: u64 },
 }
 
@@ -41,21 +42,21 @@ impl fmt::Display for IrreversibleChange {
     }
 }
 
-/// The irreversible parts of one container's change from `before` to `desired`, which may be partial.
+/// The irreversible parts of one container's change from `before` to `target`, which may be partial.
 pub(super) fn irreversible_in_container(
     name: &str,
     before: &Resources,
-    desired: &Resources,
+    target: &Resources,
     can_lower_memory_limit: bool,
 ) -> Vec<IrreversibleChange> {
     let container = || name.to_owned();
     let mut changes = Vec::new();
-    let after = before.overlaid(desired).with_implied_requests();
+    let after = before.overlaid(target).with_implied_requests();
     // A limit of 0 means no limit, and the kubelet ignores a resize back to it.
     let is_set =
         |resources: &Resources, key: ResourceKey| resources.get(key).is_some_and(|value| value > 0 || !key.is_limit());
     for (key, value) in after.present().filter(|(key, _)| is_set(&after, *key) && !is_set(before, *key)) {
-        changes.push(if desired.get(key).is_some() {
+        changes.push(if target.get(key).is_some() {
             IrreversibleChange::AddsKey { container: container(), key, value }
         } else {
             IrreversibleChange::ServerAddsRequest { container: container(), key, value }
@@ -125,14 +126,14 @@ mod tests {
         #[test]
         fn changing_existing_keys_is_reversible(before in any_resources(), change in any_resources()) {
             let before = before.with_implied_requests();
-            let mut kept = change;
+            let mut existing_keys = change;
             for key in ResourceKey::ALL {
                 if before.get(key).is_none_or(|value| value == 0 && key.is_limit()) {
-                    kept.set(key, None);
+                    existing_keys.set(key, None);
                 }
             }
             let as_app = |resources: Resources| ContainerResources::from([("app".to_owned(), resources)]);
-            prop_assert_eq!(irreversible(&as_app(before), &as_app(kept), 37), vec![]);
+            prop_assert_eq!(irreversible(&as_app(before), &as_app(existing_keys), 37), vec![]);
         }
 
         #[test]

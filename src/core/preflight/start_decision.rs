@@ -1,4 +1,4 @@
-//! The decision to start, resume or supersede a run, made from the record alone.
+//! Decisions made from the record alone: whether to start, resume or supersede a run, and whether it can roll back.
 
 use crate::core::journal::{Denial, Record, Run, Stage};
 use crate::core::model::revision::Revision;
@@ -41,7 +41,7 @@ pub(crate) fn can_roll_back(run: &Run) -> bool {
             | RunOutcome::ValidatedAwaitingPersistence
             | RunOutcome::RollbackIncomplete { .. }
             | RunOutcome::Aborted { .. } => true,
-            // If something other than `adopt` changed the template, new pods would get the values again.
+            // Only an adoption can be reverted. If anything else changed the template, new pods would keep the values.
             RunOutcome::Persisted => run.adoption.is_some(),
             RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => false,
         },

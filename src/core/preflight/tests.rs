@@ -9,17 +9,18 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::rollout::types::cause::Cause;
 use crate::core::testing::{self, containers, parse_resources};
 
+/// The preflight of a workload with two pods, whose container `app` goes from `before` to `target`.
 fn fixture(
     kind: WorkloadKind,
     before: &str,
     target: &str,
-    change: impl Fn(&mut RunSpec),
+    configure: impl Fn(&mut RunSpec),
 ) -> (PreflightReport, RunSpec) {
     let mut workload = testing::workload(before);
     workload.reference.kind = kind;
     let pods = ["a", "b"].map(|uid| PodView { uid: PodUid::new(uid), ..testing::pod(&[("app", before)]) });
     let mut spec = testing::run_spec(&workload.reference, &containers(&[("app", target)]));
-    change(&mut spec);
+    configure(&mut spec);
     (testing::preflight_report(workload, &pods, &spec), spec)
 }
 
@@ -84,18 +85,18 @@ fn unpersisted_values_need_a_run(#[case] persist: Persist, #[case] template: &st
     assert_eq!(preflight.has_work(&spec), want);
 }
 
-/// Pods with a raised priority, on nodes that cannot be read.
+/// The pod has a raised priority and its node is unknown, so preemption cannot be ruled out.
 #[rstest]
 #[case::before_1_38(37, false, 0)]
 #[case::on_1_38(38, false, 1)]
 #[case::allowed(38, true, 0)]
-fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[case] errors: usize) {
+fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[case] want_errors: usize) {
     let (_, mut spec) = fixture(WorkloadKind::Deployment, "requests.cpu=20m", "requests.cpu=40m", |_| {});
     spec.policy.allow_preemption = allowed;
     let pod = PodView { preempts_below: Some(10), ..testing::pod(&[("app", "requests.cpu=20m")]) };
     let preflight =
         PreflightReport { server_minor: minor, ..testing::preflight_report(testing::workload(""), &[pod], &spec) };
-    assert_eq!(preflight.errors(&spec).len(), errors);
+    assert_eq!(preflight.errors(&spec).len(), want_errors);
     assert_eq!(preflight.notes(&spec).len(), usize::from(allowed));
 }
 

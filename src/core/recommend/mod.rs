@@ -134,11 +134,12 @@ impl Candidate {
         self.pods.first().is_some_and(|pod| pod.qos == QosClass::Guaranteed)
     }
 
-    fn containers<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a PodView, &'a ContainerView)> {
+    /// The container `name` in each pod that has it.
+    fn container_instances<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a PodView, &'a ContainerView)> {
         self.pods.iter().filter_map(move |pod| Some((pod, pod.containers.get(name)?)))
     }
 
-    /// The highest values of the pods' containers and sidecars. Zero means unset.
+    /// The highest values of the pods' containers and sidecars. A value of zero is treated as unset.
     fn current(&self) -> ContainerResources {
         let mut current = ContainerResources::new();
         let containers = self.pods.iter().flat_map(|pod| &pod.containers);
@@ -151,7 +152,7 @@ impl Candidate {
         current
     }
 
-    /// The draft that [`WorkloadRecommendation::verified`] checks.
+    /// Drafts a recommendation, which [`WorkloadRecommendation::verified`] then checks against preflight.
     pub fn recommend(&self, usage: &WorkloadUsage, constraints: &Constraints<'_>) -> WorkloadRecommendation {
         let summaries = self.workload.template.keys().map(|name| (name.clone(), self.summary(name, usage)));
         let mut draft = self.recommend_from(&summaries.collect(), usage.period.span, constraints);
@@ -167,12 +168,12 @@ impl Candidate {
         if usage.cpu_covered(name) < MIN_HISTORY {
             (summary.cpu_p95, summary.cpu_peak) = (None, None);
         }
-        for (pod, view) in self.containers(name) {
+        for (pod, view) in self.container_instances(name) {
             let oom_kill = view.last_termination().filter(|termination| termination.is_oom_kill());
             if oom_kill.is_some_and(|termination| termination.finished_at >= Some(usage.period.start())) {
                 kills += 1;
                 summary.oom_kills = summary.oom_kills.max(Some(kills));
-                // A resized pod may have had another limit.
+                // If the pod was resized, its current limit may not be the one at which it was killed.
                 let limit = view.desired.get(ResourceKey::LimitsMemory).filter(|_| pod.resized_by.is_none());
                 summary.oom_limit = summary.oom_limit.max(limit);
             }
@@ -199,7 +200,8 @@ impl Candidate {
                     draft.notes.push(format!("container {name} is injected, so its injector sets its values"));
                 }
                 Some(usage) if usage.covered < MIN_HISTORY => {
-                    let reason = usage.memory_peak.map_or(SkipReason::NoHistory(span), |_| SkipReason::ShortHistory);
+                    let has_data = usage.memory_peak.is_some();
+                    let reason = if has_data { SkipReason::ShortHistory } else { SkipReason::NoHistory(span) };
                     draft.notes.push(format!("container {name} is not changed: {reason}"));
                     no_data_reason = Some(reason);
                 }
@@ -239,7 +241,7 @@ impl Candidate {
             heap_follows_limit: heaps.any(HeapCheck::follows_limit),
             denied_limit: oom_denials::highest_killed_limit(constraints.record.compacted.denied.values(), &name),
             is_memory_limit_fixed: forbids_memory_limit_decrease(constraints.server_minor)
-                && self.containers(&name).any(|(_, view)| !view.restarts_on.memory),
+                && self.container_instances(&name).any(|(_, view)| !view.restarts_on.memory),
         };
         let (mut values, mut reasons) = (Resources::default(), BTreeMap::new());
         for (key, proposal) in sizing.proposals() {
@@ -261,7 +263,7 @@ impl Candidate {
                 );
             }
         }
-        let changes = self.containers(&name).map(|(_, view)| values.changes_from(&view.desired));
+        let changes = self.container_instances(&name).map(|(_, view)| values.changes_from(&view.desired));
         let recommended = changes.fold(Resources::default(), |merged, changes| merged.overlaid(&changes));
         ContainerRecommendation { risks: sizing.risks(), name, usage, current, recommended, reasons }
     }
@@ -338,7 +340,7 @@ impl WorkloadRecommendation {
         self.containers.iter().map(|container| usage.history(&container.name, &container.recommended)).collect()
     }
 
-    /// The sort key: largest saving first.
+    /// The change in cost, in bytes of memory. Sorting by it puts the largest saving first.
     pub(crate) fn cost_delta(&self) -> i128 {
         i128::from(self.requests_delta.millicores) * BYTES_PER_CORE / 1000 + i128::from(self.requests_delta.bytes)
     }

@@ -18,7 +18,7 @@ impl Proposal {
     /// `base` plus `margin` percent, rounded up, with a reason such as `peak usage 100Mi + 25%`.
     pub(super) fn with_margin(key: ResourceKey, label: &str, base: u64, margin: u32) -> Self {
         let value = base.saturating_add(base.saturating_mul(margin.into()).div_ceil(100).max(1));
-        // Measured memory is rarely a whole number of any unit.
+        // Show memory in whole Mi, because a measured value is rarely a whole number of any unit.
         let shown = if key.is_cpu() { base } else { base.div_ceil(MIB).saturating_mul(MIB) };
         Self::new(round_up(key, value), format!("{label} {} + {margin}%", key.display(shown)))
     }
@@ -37,7 +37,8 @@ impl Proposal {
     }
 }
 
-/// Rounds up to a value that a person would write, such as `120m` or `384Mi`.
+/// Rounds up to a value that a person would write, such as `120m` or `384Mi`. The step for memory is 1/16 of the power
+/// of two below the value, and at least 4Mi.
 pub(super) fn round_up(key: ResourceKey, value: u64) -> u64 {
     let step = match value {
         _ if !key.is_cpu() => ((1 << value.max(1).ilog2()) / 16).max(4 * MIB),

@@ -1,5 +1,5 @@
 //! The rules for one container's requests and limits (docs/guides/recommend.md). No value is added or removed, because
-//! that could not be rolled back in place.
+//! a running pod's requests and limits cannot be removed, not even by a rollback.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub(super) struct Sizing {
     pub limit_range: LimitRange,
     /// The largest heap that a runtime may use.
     pub heap: Option<u64>,
-    /// A lower memory limit would shrink the heap of new containers, and the history says nothing about that.
+    /// A lower memory limit would shrink the heap of new containers, and the history cannot show whether that is safe.
     pub heap_follows_limit: bool,
     /// The highest denied memory limit that caused an OOM kill, and its run.
     pub denied_limit: Option<(u64, u32)>,
@@ -55,6 +55,7 @@ pub(super) struct Sizing {
 struct Demand {
     request_key: ResourceKey,
     limit_key: ResourceKey,
+    /// The usage that the request must cover.
     steady: u64,
     steady_label: &'static str,
     /// The usage that the limit must cover.
@@ -77,8 +78,8 @@ impl Demand {
         self.starvation.map(|starvation| Proposal::new(current, format!("not lowered: it was {}", starvation.label)))
     }
 
-    /// The smallest step between a request and its limit.
-    const fn unit(&self) -> u64 {
+    /// The smallest difference between a request and a limit that it must not equal.
+    const fn min_gap(&self) -> u64 {
         if self.limit_key.is_cpu() { 1 } else { MIB }
     }
 }
@@ -95,10 +96,11 @@ fn floor(key: ResourceKey) -> Proposal {
     Proposal::new(value, format!("not lowered below {}", key.display(value)))
 }
 
-/// Keeps `current` instead of a small change, unless it is an increase and `current` is below `required`.
+/// Keeps `current` if the proposal is close to it. A small increase still applies if `current` is below `required`.
 fn drop_small_change(key: ResourceKey, proposal: Proposal, current: u64, required: u64) -> Proposal {
     let is_small = proposal.value.abs_diff(current).saturating_mul(100) < current.saturating_mul(MIN_CHANGE_PERCENT);
-    if !is_small || proposal.value == current || (proposal.value > current && current < required) {
+    let is_needed_increase = proposal.value > current && current < required;
+    if !is_small || proposal.value == current || is_needed_increase {
         return proposal;
     }
     Proposal::new(
@@ -115,8 +117,8 @@ impl Sizing {
             let (request, limit) = (self.current.get(demand.request_key), self.current.get(demand.limit_key));
             let new_limit = limit.map(|limit| self.limit(&demand, limit));
             let new_request = request.map(|current| match &new_limit {
-                // Keep the request equal to the limit: for Guaranteed pods, and for memory, where this is a deliberate
-                // choice against overcommitment.
+                // A request that equals its limit stays equal in a Guaranteed pod, to keep the QoS class, and for
+                // memory in any pod, because its owner chose not to overcommit.
                 Some(new_limit) if request == limit && (self.is_guaranteed || !demand.limit_key.is_cpu()) => {
                     Proposal::new(new_limit.value, "stays equal to the limit")
                 }
@@ -133,7 +135,7 @@ impl Sizing {
         let requests =
             [(ResourceKey::RequestsCpu, self.cpu_demand()), (ResourceKey::RequestsMemory, self.memory_demand())];
         let requests = requests.into_iter().filter_map(|(key, demand)| match (self.current.get(key), demand) {
-            (None, _) => Some((key, "it is not set, and adding it could not be rolled back")),
+            (None, _) => Some((key, "it is not set, and a request that is added cannot be removed in place")),
             (_, None) => Some((key, "Prometheus has less than 1d of its usage")),
             _ => None,
         });
@@ -170,6 +172,7 @@ impl Sizing {
         })
     }
 
+    /// The proposed limit.
     fn limit(&self, demand: &Demand, current: u64) -> Proposal {
         let key = demand.limit_key;
         if self.is_memory_limit_fixed && !key.is_cpu() {
@@ -181,8 +184,8 @@ impl Sizing {
             .at_least(starved_at.map(|(label, limit)| with_margin(&format!("{label} at"), limit)))
             .at_least(demand.starvation_floor(current));
         let equals_request = self.current.get(demand.request_key) == Some(current);
-        // A lower limit frees no capacity, unless the request has to equal it.
         let lower_bounds = if key.is_cpu() {
+            // A lower CPU limit frees no capacity, so only lower it in a Guaranteed pod, where the request follows.
             let peak = self.usage.cpu_peak.filter(|_| self.is_guaranteed).map(|peak| with_margin("peak usage", peak));
             vec![peak.or_else(|| Some(Proposal::new(current, "a CPU limit is not lowered")))]
         } else {
@@ -190,6 +193,7 @@ impl Sizing {
                 Proposal::new(round_up(key, safe_limit(heap)), format!("the heap may grow to {}", key.display(heap)))
             };
             let denied = |(limit, run)| with_margin(&format!("run {run} was denied for an OOM kill at"), limit);
+            // A limit that equals the request is exempt, because lowering it frees capacity.
             let is_history_short = self.usage.covered < MIN_HISTORY_TO_LOWER_LIMIT && !equals_request;
             let reason = format!("not lowered with less than {} of data", short_duration(MIN_HISTORY_TO_LOWER_LIMIT));
             vec![
@@ -201,12 +205,13 @@ impl Sizing {
         };
         let (min, max) = self.limit_range.bounds(key);
         // A request at the minimum must still fit below the limit.
-        let gap = if equals_request { 0 } else { demand.unit() };
+        let gap = if equals_request { 0 } else { demand.min_gap() };
         let min = min.map(|min| Proposal::new(round_up(key, min.saturating_add(gap)), "the LimitRange's minimum"));
         for bound in lower_bounds.into_iter().chain([Some(floor(key)), min]) {
             proposal = proposal.not_lowered_below(bound, current);
         }
         let proposal = proposal.at_most(max.map(|max| Proposal::new(max.max(current), "the LimitRange's maximum")));
+        // A limit at which the container was throttled or OOM-killed is too low.
         let required = demand.highest.max(starved_at.map_or(0, |(_, limit)| limit.saturating_add(1)));
         drop_small_change(key, proposal, current, required)
     }
@@ -216,16 +221,19 @@ impl Sizing {
         let key = demand.request_key;
         // A request that reaches its limit could make the pod Guaranteed.
         let ceiling = limit.map(|limit| {
-            let may_keep_current = current < limit || self.current.get(demand.limit_key) == Some(current);
-            limit.saturating_sub(demand.unit()).max(if may_keep_current { current.min(limit) } else { 1 })
+            let already_equals_limit = self.current.get(demand.limit_key) == Some(current);
+            let may_keep_current = current < limit || already_equals_limit;
+            limit.saturating_sub(demand.min_gap()).max(if may_keep_current { current.min(limit) } else { 1 })
         });
         let ratio_min = limit.and_then(|limit| self.limit_range.min_request(demand.limit_key, limit));
-        let min = self.limit_range.bounds(demand.limit_key).0.max(ratio_min);
+        let (range_min, _) = self.limit_range.bounds(demand.limit_key);
+        let min = range_min.max(ratio_min);
         let proposal = Proposal::with_margin(key, demand.steady_label, demand.steady, self.margins.request)
             .not_lowered_below(floor(key), current)
             .at_least(demand.starvation_floor(current))
             .at_least(min.map(|min| Proposal::new(round_up(key, min), "the lowest that the LimitRange allows")))
             .at_most(ceiling.map(|ceiling| Proposal::new(ceiling, "kept below the limit")));
+        // The current request does not fit below the new limit, so even a small change applies.
         if ceiling.is_some_and(|ceiling| current > ceiling) {
             return proposal;
         }

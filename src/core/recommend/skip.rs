@@ -20,9 +20,11 @@ pub enum SkipReason {
     NoHistory(Duration),
     /// The history is shorter than [`MIN_HISTORY`].
     ShortHistory,
+    /// The run with this number is still active.
     RunUnfinished(u32),
-    /// Without its record, the deny-list is unknown.
+    /// The record cannot be read, for this reason, so the denied revisions are unknown.
     UnreadableRecord(String),
+    /// A `LimitRange` would reject or default this key.
     LimitRange(ResourceKey),
     /// A rollout of the recommendation would be refused.
     Preflight(PreflightError),

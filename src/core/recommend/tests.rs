@@ -17,6 +17,8 @@ use crate::core::testing::{self, parse_resources};
 use crate::core::usage::Period;
 
 const SPAN: Duration = Duration::from_hours(14 * 24);
+/// Measured memory is rarely a whole number of Mi, so generated usage is this many bytes less.
+const BYTES_BELOW_WHOLE_MIB: u64 = 7;
 const BURSTABLE: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi";
 
 #[derive(Clone, Debug)]
@@ -56,9 +58,14 @@ impl Fixture {
         }
     }
 
+    /// The heap settings for [`Constraints`]. Sizing ignores their new limit, so any value works.
+    fn heaps(&self) -> Vec<HeapCheck> {
+        self.heap_checks(u64::MAX)
+    }
+
     /// What preflight reports for container `app` with this new limit.
-    fn heap_checks(&self, after: u64) -> Vec<HeapCheck> {
-        let before = self.candidate.current()["app"].get(ResourceKey::LimitsMemory);
+    fn heap_checks(&self, new_limit: u64) -> Vec<HeapCheck> {
+        let (before, after) = (self.candidate.current()["app"].get(ResourceKey::LimitsMemory), new_limit);
         let heap = |bytes| Heap {
             runtime: Some(Runtime::Jvm),
             setting: "-Xmx",
@@ -73,8 +80,8 @@ impl Fixture {
 
     fn draft(&self) -> WorkloadRecommendation {
         let Self { margins, limit_ranges, server_minor, .. } = *self;
-        let constraints =
-            Constraints { margins, record: &self.record, limit_ranges, heaps: &self.heap_checks(0), server_minor };
+        let heaps = self.heaps();
+        let constraints = Constraints { margins, record: &self.record, limit_ranges, heaps: &heaps, server_minor };
         self.candidate.recommend_from(&self.usage, SPAN, &constraints)
     }
 
@@ -102,10 +109,11 @@ impl Fixture {
         }
     }
 
-    fn deny(&mut self, key: &str, target: ContainerResources) {
+    /// Records that run 4 was denied because `app` was OOM-killed at `target`.
+    fn deny(&mut self, revision: &str, target: ContainerResources) {
         let cause = Cause::Unhealthy { pod: "web-0".into(), container: "app".into(), message: "OOMKilled".into() };
         let denial = Denial { run: 4, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target };
-        self.record.compacted.denied.insert(key.into(), denial);
+        self.record.compacted.denied.insert(revision.into(), denial);
     }
 }
 
@@ -154,7 +162,7 @@ fn the_deciding_bound_is_the_reason() {
 #[test]
 fn a_limit_that_sizes_the_heap_is_not_lowered() {
     let fixture = Fixture { heap: Some(512 * MIB), ..Fixture::new(&[("app", BURSTABLE)], usage()) };
-    let mut heaps = fixture.heap_checks(0);
+    let mut heaps = fixture.heaps();
     heaps[0].heap.max = MaxHeap::OfLimit(512 * MIB);
     let Fixture { margins, limit_ranges, server_minor, .. } = fixture;
     let constraints = Constraints { margins, record: &fixture.record, limit_ranges, heaps: &heaps, server_minor };
@@ -195,7 +203,8 @@ fn a_workload_is_skipped_with_the_reason(#[case] current: &str, #[case] usage: U
 fn a_denied_revision_is_withdrawn() {
     let mut fixture = Fixture::new(&[("app", "requests.cpu=1")], usage());
     let spec = fixture.draft().run_spec().unwrap();
-    assert_eq!(fixture.draft().verified(&fixture.preflight(&spec), &spec).requests_delta.millicores, -1760);
+    let accepted = fixture.draft().verified(&fixture.preflight(&spec), &spec);
+    assert_eq!(accepted.requests_delta.millicores, 2 * (120 - 1000), "two pods go from 1000m to 120m");
     fixture.deny(spec.revision().full(), spec.recommendation.containers().clone());
     let verified = fixture.draft().verified(&fixture.preflight(&spec), &spec);
     assert!(matches!(verified.skipped, Some(SkipReason::Preflight(PreflightError::Denied { .. }))));
@@ -209,8 +218,8 @@ fn a_denied_revision_is_withdrawn() {
 fn pod_status_shows_oom_kills(
     #[case] days_ago: u64,
     #[case] resized_by: Option<&str>,
-    #[case] kills: Option<u64>,
-    #[case] limit: Option<u64>,
+    #[case] want_kills: Option<u64>,
+    #[case] want_limit: Option<u64>,
 ) {
     let (mut candidate, now) = (Fixture::new(&[("app", BURSTABLE)], usage()).candidate, jiff::Timestamp::UNIX_EPOCH);
     let finished_at = Some(now - Duration::from_hours(days_ago * 24));
@@ -218,7 +227,7 @@ fn pod_status_shows_oom_kills(
     candidate.pods[0].containers.get_mut("app").unwrap().previous_termination = Some(termination);
     candidate.pods[0].resized_by = resized_by.map(Into::into);
     let summary = candidate.summary("app", &WorkloadUsage::new(Period::new(now, SPAN)));
-    assert_eq!((summary.oom_kills, summary.oom_limit), (kills, limit));
+    assert_eq!((summary.oom_kills, summary.oom_limit), (want_kills, want_limit));
 }
 
 /// Spread over several orders of magnitude, in millicores or Mi.
@@ -238,6 +247,7 @@ fn pair(is_guaranteed: bool) -> impl Strategy<Value = [Option<u64>; 2]> {
 }
 
 fn any_container(is_guaranteed: bool) -> impl Strategy<Value = (Resources, UsageSummary)> {
+    // `Some` if the container was throttled or OOM-killed, with the limit at that time if it is known.
     let starvation = || proptest::option::weighted(0.2, proptest::option::of(amount()));
     let inputs =
         (pair(is_guaranteed), pair(is_guaranteed), proptest::array::uniform4(amount()), starvation(), starvation());
@@ -248,9 +258,10 @@ fn any_container(is_guaranteed: bool) -> impl Strategy<Value = (Resources, Usage
         let usage = UsageSummary {
             covered: SPAN,
             cpu_p95: Some(p95),
+            // A burst is at least 1, so subtracting 1 allows a peak that equals the steady usage.
             cpu_peak: Some(p95 + cpu_burst - 1),
-            memory_steady: Some(steady * MIB - 7),
-            memory_peak: Some((steady + memory_burst - 1) * MIB - 7),
+            memory_steady: Some(steady * MIB - BYTES_BELOW_WHOLE_MIB),
+            memory_peak: Some((steady + memory_burst - 1) * MIB - BYTES_BELOW_WHOLE_MIB),
             throttled_percent: throttled.map(|_| 50),
             throttled_limit: throttled.flatten(),
             oom_kills: killed.map(|_| 1),
@@ -260,7 +271,8 @@ fn any_container(is_guaranteed: bool) -> impl Strategy<Value = (Resources, Usage
     })
 }
 
-/// The tightest `LimitRange` that admits these containers, with only the selected kinds of bounds.
+/// The tightest `LimitRange` that admits these containers, with only the selected kinds of bounds. The maximum ratio
+/// is at least 2 (2000 thousandths).
 fn tight_range(containers: &[Resources], [has_min, has_max, has_ratio]: [bool; 3]) -> LimitRange {
     let (mut min, mut max, mut max_ratio) = (Resources::default(), Resources::default(), [None; 2]);
     for (index, (request, limit)) in ResourceKey::PAIRS.into_iter().enumerate() {
@@ -293,13 +305,13 @@ fn any_fixture() -> impl Strategy<Value = Fixture> {
             let mut fixture =
                 Fixture { margins, heap: heap.map(|heap| heap * MIB), ..Fixture::new(&named, UsageSummary::default()) };
             fixture.usage.values_mut().zip(usage).for_each(|(slot, usage)| *slot = usage);
-            let measured = [(ResourceKey::RequestsCpu, cpu_hpa), (ResourceKey::RequestsMemory, memory_hpa)];
-            let measured =
-                measured.into_iter().filter_map(|(key, is_measured)| is_measured.then_some(key)).collect::<Vec<_>>();
-            fixture.candidate.workload.conflicting_controllers = vec![testing::hpa_on("web", &measured)];
+            let hpa_keys = [(ResourceKey::RequestsCpu, cpu_hpa), (ResourceKey::RequestsMemory, memory_hpa)];
+            let hpa_keys = hpa_keys.into_iter().filter_map(|(key, has_hpa)| has_hpa.then_some(key)).collect::<Vec<_>>();
+            fixture.candidate.workload.conflicting_controllers = vec![testing::hpa_on("web", &hpa_keys)];
             if is_1_33 {
                 fixture.server_minor = 33;
             } else if is_mixed {
+                // The second pod gets twice the values of the first.
                 let view = fixture.candidate.pods[1].containers.get_mut("app").unwrap();
                 *view = testing::container(view.desired.combine(&view.desired, u64::saturating_add));
             }
@@ -349,6 +361,7 @@ proptest! {
                 let demand = match key {
                     ResourceKey::RequestsCpu => usage.cpu_p95,
                     ResourceKey::LimitsCpu => usage.cpu_peak.filter(|_| is_guaranteed),
+                    // A request is kept 1Mi below its limit, which can put it just below the usage.
                     ResourceKey::RequestsMemory => usage.memory_steady.map(|steady| steady.saturating_sub(MIB)),
                     ResourceKey::LimitsMemory => usage.memory_peak,
                 };

@@ -32,18 +32,22 @@ pub(crate) enum RunEffect {
 /// Why a run's change is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum UnknownEffect {
+    /// The run is still active.
     Unfinished,
     /// The superseding run reports these pods.
     Superseded {
         by_run: u32,
     },
+    /// The rollback did not restore this many pods.
     NotRestored {
         pods: usize,
     },
     /// Aborted while resizes were in flight.
     AbortedInFlight,
+    /// The workload or its pods could not be read.
     PodsNotRead,
-    /// Some pods were deleted or skipped, and the baselines differ between pods.
+    /// Only `at_target` of the `touched` pods with a baseline reached the target (others were deleted or skipped), and
+    /// the baselines differ between pods.
     MixedBaselines {
         at_target: usize,
         touched: usize,
@@ -67,6 +71,7 @@ impl RunEffect {
         let (target, baselines) = (&history_entry.summary.started.target, &history_entry.summary.baselines);
         let recorded = |pod: &PodView| run.and_then(|run| run.pods.get(&pod.uid));
         let mut pods = pods.values().filter(|pod| reserves_values(pod, target)).collect::<Vec<_>>();
+        // Pods that the run resized come first.
         pods.sort_by_key(|pod| recorded(pod).is_none());
         // A replacement pod counts in place of a resized one, with the lowest baseline. Added replicas do not count.
         let changes = pods.into_iter().take(resized_count).filter_map(|pod| {
@@ -82,21 +87,21 @@ impl RunEffect {
 
     /// The change in the resized containers when the run ended, from the record alone.
     pub(crate) fn at_end(history_entry: &HistoryEntry) -> Self {
-        let run = &history_entry.summary;
+        let summary = &history_entry.summary;
         if history_entry.ended.is_none() {
             return Self::Unknown(UnknownEffect::Unfinished);
         }
-        match &run.outcome {
-            RunOutcome::Aborted { .. } if run.steps.last().is_some_and(|step| step.at_target.is_none()) => {
+        match &summary.outcome {
+            RunOutcome::Aborted { .. } if summary.steps.last().is_some_and(|step| step.at_target.is_none()) => {
                 Self::Unknown(UnknownEffect::AbortedInFlight)
             }
             RunOutcome::ValidatedWithoutPersistence
             | RunOutcome::ValidatedAwaitingPersistence
             | RunOutcome::Persisted
-            | RunOutcome::Aborted { .. } => change_at_target(run),
+            | RunOutcome::Aborted { .. } => change_at_target(summary),
             RunOutcome::RolledBack { .. } => Self::Unchanged,
             RunOutcome::RollbackIncomplete { .. } => {
-                Self::Unknown(UnknownEffect::NotRestored { pods: run.not_restored.len() })
+                Self::Unknown(UnknownEffect::NotRestored { pods: summary.not_restored.len() })
             }
             RunOutcome::Superseded { by_run } => Self::Unknown(UnknownEffect::Superseded { by_run: *by_run }),
         }
@@ -125,7 +130,8 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
         return RunEffect::Unchanged;
     }
     let touched = run.baselines.iter().fold(0_usize, |sum, (_, pods)| sum.saturating_add(*pods));
-    let change = |baseline: &ContainerResources, pods| RequestsChange::of(baseline, &run.started.target, pods);
+    let target = &run.started.target;
+    let change = |baseline: &ContainerResources, pods| RequestsChange::of_containers(baseline, target, pods);
     match &run.baselines[..] {
         // All pods had the same baseline, so it does not matter which ones remain.
         [(baseline, _)] => RunEffect::Changed(change(baseline, at_target)),
@@ -159,12 +165,13 @@ impl RequestsChange {
         Self { pods: 1, before, after: pod_level::effective(pod, template, current).requests }
     }
 
-    fn of(before: &ContainerResources, target: &ContainerResources, pods: usize) -> Self {
-        let after = before.iter().map(|(name, resources)| {
+    /// The change in the requests of the containers in `baseline`, summed over `pods` pods.
+    fn of_containers(baseline: &ContainerResources, target: &ContainerResources, pods: usize) -> Self {
+        let after = baseline.iter().map(|(name, resources)| {
             let desired = target.get(name).map_or(*resources, |desired| resources.overlaid(desired));
             (name.clone(), desired)
         });
-        Self { pods, before: total_requests(before, pods), after: total_requests(&after.collect(), pods) }
+        Self { pods, before: total_requests(baseline, pods), after: total_requests(&after.collect(), pods) }
     }
 
     /// The sum of both changes.
@@ -201,6 +208,6 @@ fn total_requests(containers: &ContainerResources, pods: usize) -> Amounts {
         sum.combine(resources.with_implied_requests().requests, u64::saturating_add)
     });
     let pods = u64::try_from(pods).unwrap_or(u64::MAX);
-    // Combining a value with itself maps each amount.
+    // `combine` serves as a map here: it multiplies each amount that is set.
     per_pod.combine(per_pod, |amount, _| amount.saturating_mul(pods))
 }

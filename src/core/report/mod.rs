@@ -26,7 +26,7 @@ pub(crate) struct Report {
     pub context: Option<String>,
     pub scope: ReportScope,
     pub prices: Option<Prices>,
-    /// By namespace and name.
+    /// Sorted by namespace and name.
     pub runs: Vec<RunReport>,
     /// Workloads whose record is unreadable, with the reason.
     pub unread: Vec<(WorkloadRef, String)>,

@@ -1,4 +1,4 @@
-//! The pods of a run: previous values, current values and restarts.
+//! The live state of a workload, and the pods of a run: previous values, current values and restarts.
 
 use std::collections::BTreeMap;
 
@@ -69,12 +69,12 @@ pub(super) fn pod_rows(run: &Run, targets: &[TargetValue], live: &LiveWorkload) 
         },
     };
     let mut rows = run.pods.iter().map(row).collect::<Vec<_>>();
-    rows.sort_by(|a, b| (step(a.disposition), &a.name).cmp(&(step(b.disposition), &b.name)));
+    rows.sort_by(|a, b| (step_sort_key(a.disposition), &a.name).cmp(&(step_sort_key(b.disposition), &b.name)));
     rows
 }
 
 /// The zero-based step that selected the pod. Excluded pods sort last.
-const fn step(disposition: PodDisposition) -> usize {
+const fn step_sort_key(disposition: PodDisposition) -> usize {
     match disposition {
         PodDisposition::Selected { step } => step,
         PodDisposition::Superseded | PodDisposition::Skipped | PodDisposition::Evicted | PodDisposition::Foreign => {
@@ -83,11 +83,11 @@ const fn step(disposition: PodDisposition) -> usize {
     }
 }
 
-fn current_pod(pod: &PodView, before: &Restarts, targets: &[TargetValue]) -> CurrentPod {
+fn current_pod(pod: &PodView, restarts_at_selection: &Restarts, targets: &[TargetValue]) -> CurrentPod {
     let count = |restarts: &Restarts| restarts.values().fold(0_u32, |sum, count| sum.saturating_add(*count));
     CurrentPod::Present {
         values: actual_values(pod, targets),
-        restarts: count(&restarts(pod)).saturating_sub(count(before)),
+        restarts: count(&restarts(pod)).saturating_sub(count(restarts_at_selection)),
     }
 }
 

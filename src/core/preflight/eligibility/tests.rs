@@ -36,21 +36,23 @@ fn show(result: Result<Eligible, IneligibleReason>) -> String {
     }
 }
 
-fn with_pod(change: impl FnOnce(&mut PodView)) -> String {
+/// Checks the `WEB` pod, after `change`, against a target of `requests.cpu=200m`.
+fn check_changed_pod(change: impl FnOnce(&mut PodView)) -> String {
     let mut pod = pod(&WEB);
     change(&mut pod);
     show(check_eligibility(&pod, &target("requests.cpu=200m"), &context()))
 }
 
-fn with_context(text: &str, change: impl FnOnce(&mut EligibilityContext<'_>)) -> String {
+fn check_in_context(target_values: &str, change: impl FnOnce(&mut EligibilityContext<'_>)) -> String {
     let mut context = context();
     change(&mut context);
-    show(check_eligibility(&pod(&WEB), &target(text), &context))
+    show(check_eligibility(&pod(&WEB), &target(target_values), &context))
 }
 
 #[test]
 fn an_ordinary_pod_is_eligible() {
-    assert_eq!(with_pod(|_| {}), r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false "#);
+    let ordinary = check_changed_pod(|_| {});
+    assert_eq!(ordinary, r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false "#);
     let at_target = check_eligibility(&pod(&WEB), &target("requests.cpu=0.1,limits.memory=128Mi"), &context());
     assert_eq!(show(at_target), "eligible changes=[] restarts=[] at_target=true ");
 }
@@ -69,11 +71,11 @@ fn a_pod_with_the_target_in_its_spec(#[case] actual: &str, #[case] is_pending: b
 
 #[test]
 fn a_pod_that_cannot_be_resized_says_why() {
-    let of = |reason| with_pod(|pod| pod.unresizable = Some(reason));
-    assert_snapshot!(of(UnresizablePod::Mirror), @"mirror-pod: is a static pod: its resources come from a manifest on its node");
-    assert_snapshot!(of(UnresizablePod::Windows), @"windows: runs Windows, which does not support in-place resize");
-    assert_snapshot!(with_pod(|pod| pod.ready_since = None), @"not-ready: is not ready, so it cannot validate the change");
-    assert_snapshot!(with_pod(|pod| pod.terminating = true), @"terminating: is being deleted");
+    let unresizable = |reason| check_changed_pod(|pod| pod.unresizable = Some(reason));
+    assert_snapshot!(unresizable(UnresizablePod::Mirror), @"mirror-pod: is a static pod: its resources come from a manifest on its node");
+    assert_snapshot!(unresizable(UnresizablePod::Windows), @"windows: runs Windows, which does not support in-place resize");
+    assert_snapshot!(check_changed_pod(|pod| pod.ready_since = None), @"not-ready: is not ready, so it cannot validate the change");
+    assert_snapshot!(check_changed_pod(|pod| pod.terminating = true), @"terminating: is being deleted");
 }
 
 /// The containers request 110m and 64Mi in total.
@@ -104,11 +106,10 @@ fn a_pod_that_cannot_be_resized_says_why() {
     restarts=[] at_target=false pod-counts: the scheduler still counts the pod-level requests.cpu=200m (spec.resources), so the decrease frees no capacity"
 )]
 fn pod_level_resources(#[case] pod_level_values: &str, #[case] desired: &str, #[case] want: &str) {
-    let with_cpu_request = parse_resources(pod_level_values).combine(&parse_resources("requests.cpu=0"), u64::max);
     let pod = PodView { pod_level: parse_resources(pod_level_values), ..pod(&WEB) };
     // A pod-level request that equals the containers' sum was defaulted by the API server, so the template omits it.
     let is_request_defaulted = pod_level_values.starts_with("requests.cpu=110m");
-    let template = if is_request_defaulted { parse_resources("limits.cpu=150m") } else { with_cpu_request };
+    let template = if is_request_defaulted { parse_resources("limits.cpu=150m") } else { pod.pod_level };
     let output =
         show(check_eligibility(&pod, &target(desired), &EligibilityContext { pod_level: template, ..context() }));
     assert!(output.starts_with(want), "{output}");
@@ -134,7 +135,7 @@ fn pod_level_resources_determine_the_qos_class() {
 #[case(PodPhase::Failed, "not-running: is Failed, not Running")]
 #[case(PodPhase::Unknown, "not-running: is Unknown, not Running")]
 fn a_pod_must_be_running(#[case] phase: PodPhase, #[case] want: &str) {
-    assert_eq!(with_pod(|pod| pod.phase = phase), want);
+    assert_eq!(check_changed_pod(|pod| pod.phase = phase), want);
 }
 
 #[rstest]
@@ -144,7 +145,7 @@ fn a_pod_must_be_running(#[case] phase: PodPhase, #[case] want: &str) {
 #[case(ContainerState::Terminated(ContainerTermination { reason: "".into(), exit_code: 0, finished_at: None }), "terminated")]
 #[case(ContainerState::Unknown, "no status yet")]
 fn a_container_must_be_running(#[case] state: ContainerState, #[case] want: &str) {
-    let got = with_pod(|pod| pod.containers.get_mut("app").unwrap().state = state);
+    let got = check_changed_pod(|pod| pod.containers.get_mut("app").unwrap().state = state);
     assert_eq!(got, format!("container-not-running: container \"app\" is not running ({want})"));
 }
 
@@ -170,40 +171,40 @@ fn a_sidecar_is_a_target() {
 }
 
 #[test]
-fn conflicting_controllers() {
+fn an_active_vpa_makes_a_pod_ineligible_and_an_hpa_warns() {
     let vpa = |mode: &str| [ConflictingController::Vpa { name: "web".into(), mode: mode.into() }];
     let hpa = [hpa_on("web", &[ResourceKey::RequestsCpu, ResourceKey::RequestsMemory])];
     let cpu = "requests.cpu=200m";
-    let conflicting_controllers = |conflicting_controllers: &[ConflictingController]| {
+    let check = |conflicting_controllers: &[ConflictingController]| {
         show(check_eligibility(&pod(&WEB), &target(cpu), &EligibilityContext { conflicting_controllers, ..context() }))
     };
-    assert_snapshot!(conflicting_controllers(&vpa("Recreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Recreate sets its resources; set its updateMode to Off or Initial first"#);
-    assert_snapshot!(conflicting_controllers(&vpa("Auto")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Auto sets its resources; set its updateMode to Off or Initial first"#);
-    assert_snapshot!(conflicting_controllers(&vpa("InPlaceOrRecreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode InPlaceOrRecreate sets its resources; set its updateMode to Off or Initial first"#);
-    assert_snapshot!(conflicting_controllers(&vpa("Initial")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false vpa-initial: VerticalPodAutoscaler "web" in mode Initial gives new pods its own values"#);
-    assert_snapshot!(conflicting_controllers(&vpa("Off")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false"#);
-    assert_snapshot!(conflicting_controllers(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" targets 80% of requests.cpu: 88m per pod now, 168m after the resize; the same load scales to fewer pods"#);
+    assert_snapshot!(check(&vpa("Recreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Recreate sets its resources; set its updateMode to Off or Initial first"#);
+    assert_snapshot!(check(&vpa("Auto")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode Auto sets its resources; set its updateMode to Off or Initial first"#);
+    assert_snapshot!(check(&vpa("InPlaceOrRecreate")), @r#"managed-by-vpa: VerticalPodAutoscaler "web" in mode InPlaceOrRecreate sets its resources; set its updateMode to Off or Initial first"#);
+    assert_snapshot!(check(&vpa("Initial")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false vpa-initial: VerticalPodAutoscaler "web" in mode Initial gives new pods its own values"#);
+    assert_snapshot!(check(&vpa("Off")), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false"#);
+    assert_snapshot!(check(&hpa), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false hpa: HorizontalPodAutoscaler "web" targets 80% of requests.cpu: 88m per pod now, 168m after the resize; the same load scales to fewer pods"#);
 }
 
 #[test]
 fn older_templates() {
-    let old = |only_current| {
-        with_context("requests.cpu=200m", |context| {
+    let older_template = |only_current| {
+        check_in_context("requests.cpu=200m", |context| {
             context.template_hash = Some("newer");
             context.only_current = only_current;
         })
     };
-    let unknown = |hash: Option<&str>| {
+    let current_hash_unknown = |pod_hash: Option<&str>| {
         let mut pod = pod(&WEB);
-        pod.template_hash = hash.map(Into::into);
+        pod.template_hash = pod_hash.map(Into::into);
         let mut context = context();
         (context.only_current, context.template_hash) = (true, None);
         show(check_eligibility(&pod, &target("requests.cpu=200m"), &context))
     };
-    assert!(unknown(Some("abc")).starts_with("template-unknown: may belong to an older template"));
-    assert!(unknown(None).starts_with("eligible"), "a standalone ReplicaSet has only one template");
-    assert_snapshot!(old(true), @"older-template: belongs to an older template (excluded by --only-current)");
-    assert_snapshot!(old(false), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false older-template: belongs to an older template"#);
+    assert!(current_hash_unknown(Some("abc")).starts_with("template-unknown: may belong to an older template"));
+    assert!(current_hash_unknown(None).starts_with("eligible"), "a standalone ReplicaSet has only one template");
+    assert_snapshot!(older_template(true), @"older-template: belongs to an older template (excluded by --only-current)");
+    assert_snapshot!(older_template(false), @r#"eligible changes=["app=requests.cpu=200m"] restarts=[] at_target=false older-template: belongs to an older template"#);
 }
 
 #[test]
@@ -246,8 +247,8 @@ fn an_init_container_counts_for_the_qos_class() {
 fn capacity_freed_with_an_init_container(#[case] app: &str, #[case] desired: &str, #[case] want: &str) {
     let mut pod = pod(&[("app", app), ("migrate", "requests.cpu=200m")]);
     pod.containers.get_mut("migrate").unwrap().role = ContainerRole::Init;
-    let output = check_eligibility(&pod, &target(desired), &context()).unwrap().warnings;
-    let output = output.iter().map(ToString::to_string).collect::<Vec<_>>();
+    let warnings = check_eligibility(&pod, &target(desired), &context()).unwrap().warnings;
+    let output = warnings.iter().map(ToString::to_string).collect::<Vec<_>>();
     let message = "the scheduler still counts requests.cpu=200m for its init containers, ";
     let want = if want.is_empty() { Vec::new() } else { vec![format!("{message}{want}")] };
     assert_eq!(output, want);
@@ -267,9 +268,9 @@ fn fractions_of_a_byte(#[case] desired: &str, #[case] want: Option<&str>) {
 
 #[test]
 fn kubernetes_133_and_memory_limits() {
-    let on_133 = |name: &str, text: &str, restarts: bool| {
+    let on_133 = |name: &str, text: &str, restarts_on_memory: bool| {
         let mut pod = pod(&WEB);
-        pod.containers.get_mut(name).unwrap().restarts_on = RestartsOn { cpu: false, memory: restarts };
+        pod.containers.get_mut(name).unwrap().restarts_on = RestartsOn { cpu: false, memory: restarts_on_memory };
         show(check_eligibility(
             &pod,
             &containers(&[(name, text)]),
@@ -280,12 +281,12 @@ fn kubernetes_133_and_memory_limits() {
     assert_snapshot!(on_133("log", "limits.memory=96Mi", false), @r#"memory-limit-added: container "log": Kubernetes 1.33 cannot add limits.memory without resizePolicy RestartContainer"#);
     assert_snapshot!(on_133("app", "limits.memory=96Mi", true), @r#"eligible changes=["app=limits.memory=96Mi"] restarts=["app"] at_target=false"#);
     assert_snapshot!(on_133("app", "limits.memory=256Mi", false), @r#"eligible changes=["app=limits.memory=256Mi"] restarts=[] at_target=false"#);
-    assert_snapshot!(with_context("limits.memory=96Mi", |_| {}), @r#"eligible changes=["app=limits.memory=96Mi"] restarts=[] at_target=false"#);
+    assert_snapshot!(check_in_context("limits.memory=96Mi", |_| {}), @r#"eligible changes=["app=limits.memory=96Mi"] restarts=[] at_target=false"#);
 }
 
 #[test]
 fn restarts_and_warnings() {
-    let got = with_pod(|pod| {
+    let got = check_changed_pod(|pod| {
         pod.containers.get_mut("app").unwrap().restarts_on.cpu = true;
         pod.resize_pending = Some(ResizeCondition {
             reason: "Deferred".into(),

@@ -17,21 +17,22 @@ const PREFIXES: [&str; 12] =
 /// Programs that mention a runtime without starting it.
 const MENTION_ONLY: [&str; 6] = ["echo", "printf", "which", "type", "test", "["];
 const SEPARATORS: [char; 6] = [';', '&', '|', '\n', '(', ')'];
-/// Limits on the length of a script or variable, and on nested shells.
+/// A longer script or expanded word is treated as unparsed.
 const MAX_LENGTH: usize = 32 << 10;
-const MAX_DEPTH: usize = 4;
+const MAX_SHELL_DEPTH: usize = 4;
 
-pub(super) type Values = BTreeMap<String, String>;
+/// Environment variables by name.
+pub(super) type Variables = BTreeMap<String, String>;
 
 #[derive(Debug)]
 pub(super) struct Command {
     pub words: Vec<String>,
-    pub environment: Values,
+    pub environment: Variables,
 }
 
 /// The commands that the container runs. There is always at least one, possibly without words, to carry the
 /// environment.
-pub(super) fn commands(container: &Value, environment: &Values) -> Vec<Command> {
+pub(super) fn commands(container: &Value, environment: &Variables) -> Vec<Command> {
     let words = items(&container["command"]).chain(items(&container["args"]));
     let words = words.map(|word| expand(text(word), environment)).collect();
     let mut commands = resolve(Command::new(words, environment), 0);
@@ -48,16 +49,16 @@ pub(super) fn program(word: &str) -> &str {
 
 /// The options in a variable such as `JAVA_TOOL_OPTIONS`.
 pub(super) fn split(text: &str) -> Vec<String> {
-    shlex::split(text).unwrap_or_else(|| vec![unparsed()])
+    shlex::split(text).unwrap_or_else(|| vec![unparsed_marker()])
 }
 
-fn unparsed() -> String {
+fn unparsed_marker() -> String {
     UnknownSource::Unparsed.marker().to_string()
 }
 
 impl Command {
     /// Moves leading assignments from the words into the environment.
-    fn new(words: Vec<String>, environment: &Values) -> Self {
+    fn new(words: Vec<String>, environment: &Variables) -> Self {
         let (mut words, mut environment) = (words.into_iter().peekable(), environment.clone());
         while let Some(word) = words.next_if(|word| PREFIXES.contains(&program(word)) || assignment(word).is_some()) {
             environment.extend(assignment(&word).map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -73,6 +74,7 @@ impl Command {
         let shell = self.words.iter().position(|word| SHELLS.contains(&program(word)))?;
         let is_script_flag = |word: &String| word.starts_with('-') && !word.starts_with("--") && word.contains('c');
         let mut rest = self.words[shell..].iter().skip_while(|word| !is_script_flag(word));
+        // `pipefail` is the value of `-o`, not the script.
         rest.find(|word| !word.starts_with('-') && *word != "pipefail").cloned()
     }
 }
@@ -81,8 +83,8 @@ impl Command {
 fn resolve(command: Command, depth: usize) -> Vec<Command> {
     let Some(script) = command.script() else { return vec![command] };
     let mut environment = command.environment;
-    let statements = (depth < MAX_DEPTH && script.len() <= MAX_LENGTH).then(|| statements(&script)).flatten();
-    let Some(statements) = statements else { return unparsable(&script, &environment) };
+    let statements = (depth < MAX_SHELL_DEPTH && script.len() <= MAX_LENGTH).then(|| statements(&script)).flatten();
+    let Some(statements) = statements else { return mentioned_runtimes(&script, &environment) };
     let (mut commands, mut open_blocks) = (Vec::new(), 0_usize);
     for Statement { words, follows_or } in statements {
         match words.iter().map(String::as_str).find(|word| !["then", "else", "do"].contains(word)) {
@@ -95,11 +97,11 @@ fn resolve(command: Command, depth: usize) -> Vec<Command> {
         match command.words.first() {
             Some(first) if MENTION_ONLY.contains(&program(first)) => {}
             Some(_) => commands.extend(resolve(command, depth + 1)),
-            // A conditional assignment leaves the value unknown.
+            // Without words, the statement only assigns variables. A conditional assignment leaves the value unknown.
             None if open_blocks > 0 || follows_or => {
                 for (name, value) in command.environment {
                     if environment.get(&name) != Some(&value) {
-                        environment.insert(name, unparsed());
+                        environment.insert(name, unparsed_marker());
                     }
                 }
             }
@@ -109,11 +111,11 @@ fn resolve(command: Command, depth: usize) -> Vec<Command> {
     commands
 }
 
-/// Each runtime that the script mentions, with unknown options.
-fn unparsable(script: &str, environment: &Values) -> Vec<Command> {
+/// The fallback for a script that cannot be parsed: a command with unknown options for each runtime that it mentions.
+fn mentioned_runtimes(script: &str, environment: &Variables) -> Vec<Command> {
     let words = script.split(|c: char| !c.is_ascii_alphanumeric()).map(str::to_ascii_lowercase).collect::<Vec<_>>();
     let runtimes = ["java", "node"].into_iter().filter(|runtime| words.iter().any(|word| word == runtime));
-    runtimes.map(|runtime| Command::new(vec![runtime.to_owned(), unparsed()], environment)).collect()
+    runtimes.map(|runtime| Command::new(vec![runtime.to_owned(), unparsed_marker()], environment)).collect()
 }
 
 struct Statement {
@@ -156,24 +158,24 @@ fn mask_substitutions(script: &str) -> String {
             depth == 0
         };
         let end = if opener == "`" { line.find('`') } else { line.find(closes).filter(|_| line.starts_with('(')) };
-        masked.push_str(&end.map_or_else(|| opener.to_owned(), |_| unparsed()));
+        masked.push_str(&end.map_or_else(|| opener.to_owned(), |_| unparsed_marker()));
         rest = end.map_or(tail, |end| &tail[end + 1..]);
     }
     masked + rest
 }
 
-fn is_name(name: &str) -> bool {
+fn is_variable_name(name: &str) -> bool {
     !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 fn assignment(word: &str) -> Option<(&str, &str)> {
-    word.split_once('=').filter(|(name, _)| is_name(name))
+    word.split_once('=').filter(|(name, _)| is_variable_name(name))
 }
 
 /// Expands `$NAME`, `${NAME}` and `${NAME:-DEFAULT}`. A variable that the pod does not set is unknown, because the
 /// image may set it.
-fn expand_word(word: &str, values: &Values) -> Vec<String> {
-    let (mut expanded, mut rest, unknown) = (String::new(), word, unparsed());
+fn expand_word(word: &str, environment: &Variables) -> Vec<String> {
+    let (mut expanded, mut rest, unknown) = (String::new(), word, unparsed_marker());
     while let Some((before, tail)) = rest.split_once('$') {
         let braced = tail.strip_prefix('{').and_then(|inner| inner.split_once('}'));
         let (inner, after) = braced.unwrap_or_else(|| {
@@ -181,8 +183,8 @@ fn expand_word(word: &str, values: &Values) -> Vec<String> {
         });
         let (name, default) = inner.split_once('-').unwrap_or((inner, &unknown));
         let (name, empty_is_unset) = (name.trim_end_matches(':'), name.ends_with(':'));
-        let value = values.get(name).filter(|value| !(empty_is_unset && value.is_empty()));
-        let default = if is_name(name) && !default.contains('$') { default } else { &unknown };
+        let value = environment.get(name).filter(|value| !(empty_is_unset && value.is_empty()));
+        let default = if is_variable_name(name) && !default.contains('$') { default } else { &unknown };
         expanded.extend([before, value.map_or(default, String::as_str)]);
         if expanded.len() > MAX_LENGTH {
             return vec![unknown];

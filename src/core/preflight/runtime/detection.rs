@@ -8,7 +8,7 @@ use super::commands::commands;
 use super::environment::{ConfigMaps, Environment, items, text};
 use super::heap_check::HeapCheck;
 use super::settings::heaps;
-use super::start_limit::{at_start, limit_of};
+use super::start_limit::{limit_at_start, limit_of};
 use super::{Heap, MaxHeap};
 use crate::core::journal::RunSummary;
 use crate::core::model::pod::{PodUid, PodView};
@@ -20,7 +20,9 @@ use crate::core::preflight::plan::Plan;
 /// Pods that appear to have started with the same settings. Only one pod's manifest is read for the group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PodGroup<'a> {
+    /// The pod that represents the group.
     pub pod: &'a PodView,
+    /// The number of pods in the group.
     pub pods: usize,
     eligible: &'a Eligible,
 }
@@ -37,7 +39,7 @@ pub(crate) fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGrou
         let Some(eligible) = changing.get(&pod.uid) else { continue };
         let restarted = pod.containers.iter().map(|(_, view)| view.restart_count > 0).collect::<Vec<_>>();
         let before = pod.desired_of(eligible.changes.keys());
-        // A resize increments the generation, and a resized pod started with another limit.
+        // The generation separates resized pods, whose containers may have started with another limit.
         let key = (&*eligible.changes, before, &pod.owner_uid, &pod.template_hash, pod.generation, restarted);
         groups.entry(key).or_insert(PodGroup { pod, pods: 0, eligible }).pods += 1;
     }
@@ -65,13 +67,14 @@ pub(crate) fn detect_heaps(
     runs: &[RunSummary],
 ) -> Vec<HeapCheck> {
     let mut checks = Vec::new();
-    for (container, after) in group.containers(manifest) {
+    for (container, new_limit) in group.containers(manifest) {
         let name = text(&container["name"]);
         let restarts = group.eligible.restarts.iter().any(|restarted| restarted == name);
         // A restarted runtime reads the new limit.
-        let limit = if restarts { Some(after) } else { at_start(group.pod, manifest, container, workload, runs) };
-        let environment = Environment::of(container, maps, limit);
-        let mut heaps = heaps(&commands(container, &environment.values), limit);
+        let start_limit =
+            if restarts { Some(new_limit) } else { limit_at_start(group.pod, manifest, container, workload, runs) };
+        let environment = Environment::of(container, maps, start_limit);
+        let mut heaps = heaps(&commands(container, &environment.values), start_limit);
         let is_explicit = heaps.iter().any(|heap| heap.max.bytes().is_some() && !heap.is_default());
         // An unreadable `envFrom` source may set the heap, so the default cannot be assumed.
         if !is_explicit && let Some(source) = environment.unreadable_source {
@@ -80,7 +83,7 @@ pub(crate) fn detect_heaps(
             let max = MaxHeap::Unknown(source);
             heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
         }
-        let before = limit_of(container);
+        let (before, after) = (limit_of(container), new_limit);
         let check = |heap| HeapCheck { container: name.to_owned(), pods: group.pods, before, after, restarts, heap };
         checks.extend(heaps.into_iter().map(check));
     }

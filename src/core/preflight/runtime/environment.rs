@@ -1,5 +1,5 @@
 //! A container's environment as the kubelet builds it: `envFrom`, then `env`, with `$(NAME)` references to earlier
-//! variables.
+//! variables. Also has the JSON accessors that the other modules use to read a manifest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,11 +25,13 @@ impl Environment {
         let mut out = Self::default();
         for source in items(&container["envFrom"]) {
             let (prefix, reference) = (text(&source["prefix"]), &source["configMapRef"]);
+            let map = maps.get(text(&reference["name"]));
+            let is_optional_and_missing = reference["optional"] == true && map.is_none();
             if source["secretRef"].is_object() {
                 out.unreadable_source = Some(UnknownSource::Secret);
-            } else if let Some(Some(data)) = maps.get(text(&reference["name"])) {
+            } else if let Some(Some(data)) = map {
                 out.values.extend(data.iter().map(|(key, value)| (format!("{prefix}{key}"), value.clone())));
-            } else if reference["optional"] != true || maps.contains_key(text(&reference["name"])) {
+            } else if !is_optional_and_missing {
                 out.unreadable_source = out.unreadable_source.or(Some(UnknownSource::ConfigMap));
             }
         }
@@ -49,23 +51,25 @@ impl Environment {
 /// Resolves `valueFrom`. `None` if an optional key is missing.
 fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit: Option<u64>) -> Option<String> {
     let unknown = |source: UnknownSource| Some(source.marker().to_string());
-    let (key, resource) = (&from["configMapKeyRef"], &from["resourceFieldRef"]);
+    let (key_ref, resource_ref) = (&from["configMapKeyRef"], &from["resourceFieldRef"]);
     if from["secretKeyRef"].is_object() {
         return unknown(UnknownSource::Secret);
     }
-    if key.is_object() {
-        let map = maps.get(text(&key["name"]));
-        let value = map.and_then(|map| map.as_ref()?.get(text(&key["key"])).cloned());
+    if key_ref.is_object() {
+        let map = maps.get(text(&key_ref["name"]));
+        let value = map.and_then(|map| map.as_ref()?.get(text(&key_ref["key"])).cloned());
         let is_unreadable = map.is_some_and(Option::is_none);
-        let may_be_absent = key["optional"] == true && !is_unreadable;
+        let may_be_absent = key_ref["optional"] == true && !is_unreadable;
         return value.or_else(|| if may_be_absent { None } else { unknown(UnknownSource::ConfigMap) });
     }
-    if resource.is_object() {
-        let is_this_container = resource["containerName"].is_null() || resource["containerName"] == container["name"];
-        let limit = limit.filter(|_| is_this_container && resource["resource"] == "limits.memory");
-        let divisor = Bytes::parse(text(&resource["divisor"])).map_or(1, |unit| unit.get().max(1));
+    if resource_ref.is_object() {
+        let container_name = &resource_ref["containerName"];
+        let is_this_container = container_name.is_null() || *container_name == container["name"];
+        let limit = limit.filter(|_| is_this_container && resource_ref["resource"] == "limits.memory");
+        let divisor = Bytes::parse(text(&resource_ref["divisor"])).map_or(1, |unit| unit.get().max(1));
         return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| unknown(UnknownSource::Start));
     }
+    // Any other source, such as `fieldRef`, is unknown. Without `valueFrom`, the value is empty.
     if from.is_object() { unknown(UnknownSource::Start) } else { Some(String::new()) }
 }
 

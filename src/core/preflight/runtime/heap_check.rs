@@ -56,7 +56,7 @@ impl HeapCheck {
         }
     }
 
-    /// Whether the runtime computes its heap from the memory limit when it starts.
+    /// Whether the runtime computes its heap from the memory limit when it starts. Assumed for any unknown start value.
     pub(crate) const fn follows_limit(&self) -> bool {
         matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
     }
@@ -75,40 +75,41 @@ impl HeapCheck {
         variable.map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
     }
 
-    /// Whether the limit decreases to below an explicit heap size. Settings for several runtimes only warn, because a
-    /// shared environment does not show which of them runs.
+    /// Whether the limit decreases to below an explicit heap size. A container with settings for several runtimes only
+    /// gets a warning, because it is unknown which of them it runs.
     fn is_refused(&self, checks: &[Self]) -> bool {
         let is_other_runtime = |other: &Self| {
             let is_known = !matches!(other.heap.max, MaxHeap::Unknown(_));
             is_known && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
-        let shrinks = self.before.is_none_or(|before| self.after < before);
+        let is_lowered = self.before.is_none_or(|before| self.after < before);
         self.verdict() == HeapVerdict::TooSmall
-            && shrinks
+            && is_lowered
             && !self.heap.is_default()
             && !checks.iter().any(is_other_runtime)
     }
 
-    fn notes(&self) -> Vec<String> {
+    fn warnings(&self) -> Vec<String> {
         let (setting, limit) = (self.setting(), ResourceKey::LimitsMemory.display(self.after));
         let unknown =
             |why: String| vec![format!("{why}: it is unknown whether {} fits limits.memory {limit}", self.heap())];
         let is_lowered = self.before.is_none_or(|before| self.after < before);
         match self.heap.max {
-            // Most Secrets hold no heap settings, so only warn for a decrease.
+            // Most unreadable `envFrom` sources hold no heap settings, so only warn for a decrease.
             MaxHeap::Unknown(_) if self.heap.setting == "envFrom" && !is_lowered => Vec::new(),
             MaxHeap::Unknown(source) => unknown(format!("{setting} {}", source.explanation())),
             MaxHeap::Bytes(_) | MaxHeap::OfLimit(_) if self.verdict() == HeapVerdict::Unknown => {
                 unknown(format!("options that cannot be resolved may override {setting}"))
             }
             MaxHeap::Bytes(max_heap) | MaxHeap::OfLimit(max_heap) => {
-                let notes = [self.headroom_note(max_heap), self.unused_limit_note(max_heap), self.untested_heap_note()];
-                notes.into_iter().flatten().collect()
+                let warnings =
+                    [self.headroom_warning(max_heap), self.unused_limit_warning(max_heap), self.shrink_warning()];
+                warnings.into_iter().flatten().collect()
             }
         }
     }
 
-    fn headroom_note(&self, max_heap: u64) -> Option<String> {
+    fn headroom_warning(&self, max_heap: u64) -> Option<String> {
         let relation = match self.verdict() {
             HeapVerdict::TooSmall => "is below",
             HeapVerdict::Tight => "leaves little headroom above",
@@ -122,17 +123,17 @@ impl HeapCheck {
         ))
     }
 
-    fn unused_limit_note(&self, max_heap: u64) -> Option<String> {
-        let grows = self.before.is_some_and(|before| before < self.after) && max_heap < self.after;
+    fn unused_limit_warning(&self, max_heap: u64) -> Option<String> {
+        let is_raised_above_heap = self.before.is_some_and(|before| before < self.after) && max_heap < self.after;
         // A restarted runtime computes its percentage from the new limit.
-        let heap_stays = grows && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
+        let heap_stays = is_raised_above_heap && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
         let runtime = self.heap.runtime.filter(|_| heap_stays)?;
         let (resource, size) = (runtime.limited_resource(), ResourceKey::LimitsMemory.display(max_heap));
         Some(format!("{runtime} will not use the higher limit: {resource} stays at {size} ({})", self.setting()))
     }
 
     /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.
-    fn untested_heap_note(&self) -> Option<String> {
+    fn shrink_warning(&self) -> Option<String> {
         let shrinks = self.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before);
         let (heap, setting) = (self.heap(), self.setting());
         shrinks.then(|| {
@@ -144,7 +145,7 @@ impl HeapCheck {
     }
 }
 
-/// Errors for limits below the heap.
+/// Errors for limits that are lowered below an explicit heap size.
 pub(crate) fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<PreflightError> {
     let refused = checks.iter().filter(|check| check.is_refused(checks));
     let mut refused = refused.cloned().collect::<Vec<_>>();
@@ -157,7 +158,7 @@ pub(crate) fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<P
 pub(crate) fn heap_warnings(checks: &[HeapCheck]) -> Vec<String> {
     let mut warnings = BTreeSet::new();
     for check in checks.iter().filter(|check| !check.is_refused(checks)) {
-        warnings.extend(check.notes().iter().map(|note| format!("container {}: {note}", check.container)));
+        warnings.extend(check.warnings().iter().map(|text| format!("container {}: {text}", check.container)));
     }
     warnings.into_iter().collect()
 }

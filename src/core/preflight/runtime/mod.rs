@@ -38,7 +38,7 @@ impl fmt::Display for Runtime {
 }
 
 impl Runtime {
-    /// What its setting limits.
+    /// What the runtime's setting limits, as named in messages.
     const fn limited_resource(self) -> &'static str {
         match self {
             Self::Jvm | Self::Node => "the heap",
@@ -65,7 +65,7 @@ pub struct Heap {
 }
 
 impl Heap {
-    /// The pod sets no heap option, although the image may.
+    /// Whether this is the JVM's default, assumed because the pod sets no heap option. The image may still set one.
     fn is_default(&self) -> bool {
         self.setting == settings::JVM_DEFAULT
     }
@@ -76,7 +76,7 @@ impl Heap {
 #[serde(rename_all = "camelCase")]
 pub enum MaxHeap {
     Bytes(u64),
-    /// A percentage of the memory limit at startup, in bytes.
+    /// Bytes that the runtime computed as a percentage of the memory limit at startup.
     OfLimit(u64),
     Unknown(UnknownSource),
 }
@@ -98,7 +98,8 @@ pub enum UnknownSource {
     Secret,
     /// A `ConfigMap` that is missing or that the user may not read.
     ConfigMap,
-    /// A pod field, or the memory limit at startup.
+    /// A value that was fixed when the container started: its memory limit at that time, the node's memory
+    /// (`-XX:-UseContainerSupport`), or another `valueFrom` source such as a pod field.
     Start,
     /// A command, variable or options file that cannot be parsed or resolved.
     Unparsed,
@@ -122,7 +123,7 @@ impl UnknownSource {
         match self {
             Self::Secret => "comes from a Secret, which is never read",
             Self::ConfigMap => "comes from a ConfigMap that cannot be read",
-            Self::Start => "depends on the limit that the container started with",
+            Self::Start => "depends on a value at container start that cannot be determined",
             Self::Unparsed => "cannot be parsed or resolved",
         }
     }

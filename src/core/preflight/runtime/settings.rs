@@ -3,9 +3,10 @@
 //! JVM: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the command line, then `_JAVA_OPTIONS`. The last one wins, and a size
 //! overrides a percentage. Node.js: the command line overrides `NODE_OPTIONS`, and a percentage overrides a size.
 
-use super::commands::{Command, Values, program, split};
+use super::commands::{Command, Variables, program, split};
 use super::{Heap, MaxHeap, Runtime, UnknownSource};
 
+/// The variables that the JVM reads before and after its command line.
 const BEFORE_COMMAND: [&str; 2] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"];
 const AFTER_COMMAND: &str = "_JAVA_OPTIONS";
 const NODE_OPTIONS: &str = "NODE_OPTIONS";
@@ -17,10 +18,14 @@ pub(super) const VARIABLES: [&str; 5] = [BEFORE_COMMAND[0], BEFORE_COMMAND[1], A
 /// The name of the setting if a JVM has no heap option.
 pub(super) const JVM_DEFAULT: &str = "the default, 25% of the limit at startup";
 
+/// 100%, in thousandths of a percent.
+const HUNDRED_PERCENT: u64 = 100_000;
+
 /// The JVM's defaults, in thousandths of a percent.
 const DEFAULT_MAX_RAM_PERCENTAGE: u64 = 25_000;
 const DEFAULT_MIN_RAM_PERCENTAGE: u64 = 50_000;
 
+/// A runtime's executable and its command-line syntax.
 struct Launcher {
     programs: &'static [&'static str],
     /// Options whose value is the next word.
@@ -59,6 +64,7 @@ impl Launcher {
         arguments.first().is_none_or(|first| !["-version", "--version", "-v"].contains(&&**first)).then_some(arguments)
     }
 
+    /// The runtime's options on the command line.
     fn options(&self, command: &Command) -> Vec<RuntimeOption> {
         let Some(arguments) = self.arguments(command) else {
             // An entrypoint script may pass any option on to the runtime.
@@ -82,10 +88,11 @@ impl Launcher {
     }
 
     /// The largest heap of any command, since it is not known which branch of a script runs.
-    fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Values) -> Option<Heap>) -> Option<Heap> {
+    fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Variables) -> Option<Heap>) -> Option<Heap> {
         let has_runtime_command = commands.iter().any(|command| self.arguments(command).is_some());
-        let empty = Values::new();
+        let empty = Variables::new();
         let heap_of = |command: &Command| {
+            // If another command starts the runtime, this command's environment does not reach it.
             let is_other_program = has_runtime_command && self.arguments(command).is_none();
             heap(command, if is_other_program { &empty } else { &command.environment })
         };
@@ -102,7 +109,7 @@ impl Launcher {
 pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
     let runs = |launcher: &Launcher| commands.iter().any(|command| launcher.arguments(command).is_some());
     let (runs_java, runs_node) = (runs(&JAVA), runs(&NODE_JS));
-    // Containers often share one environment, so ignore the settings of a runtime that the command does not start.
+    // Containers often share one environment, so if the command starts a known runtime, ignore the others' settings.
     let jvm = JAVA.largest(commands, |command, values| jvm(command, values, limit)).filter(|_| runs_java || !runs_node);
     let node = NODE_JS.largest(commands, |command, values| node(command, values, limit));
     let node = node.filter(|_| runs_node || !runs_java);
@@ -113,7 +120,7 @@ pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
 /// An option, and the variable that holds it (`None` on the command line).
 type RuntimeOption = (String, Option<&'static str>);
 
-fn options_in(values: &Values, variable: &'static str) -> Vec<RuntimeOption> {
+fn options_in(values: &Variables, variable: &'static str) -> Vec<RuntimeOption> {
     let options = values.get(variable).map(|text| split(text)).unwrap_or_default();
     options.into_iter().map(|option| (option, Some(variable))).collect()
 }
@@ -146,8 +153,8 @@ impl Setting {
     }
 }
 
-/// Accounts for unresolved options that could override `heap`.
-fn unless_overridden(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting>) -> Option<Heap> {
+/// Makes `heap` a lower bound or unknown if an unresolved option could override it.
+fn apply_unresolved(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting>) -> Option<Heap> {
     let Some(unresolved) = unresolved else { return heap };
     match heap.filter(|heap| !heap.is_default() && unresolved.value == Err(UnknownSource::Unparsed)) {
         // Usually an optional `$JAVA_OPTS`. Keep the explicit setting, so that a limit below it is still refused.
@@ -156,37 +163,39 @@ fn unless_overridden(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Se
     }
 }
 
-fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
+fn jvm(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap> {
     let before = BEFORE_COMMAND.into_iter().flat_map(|variable| options_in(values, variable));
     let options = before.chain(JAVA.options(command)).chain(options_in(values, AFTER_COMMAND));
     let (mut size, mut initial, mut percentage, mut unresolved) = (None, None, None, None);
-    let (mut min_percentage, mut max_ram, mut memory) = (DEFAULT_MIN_RAM_PERCENTAGE, None, limit);
+    let (mut min_percentage, mut max_ram, mut visible_limit) = (DEFAULT_MIN_RAM_PERCENTAGE, None, limit);
     for option in options {
+        let (word, variable) = (option.0.as_str(), option.1);
         let setting = |names: &[&'static str], parse| {
-            let (name, text) = names.iter().find_map(|name| Some((name, option.0.strip_prefix(name)?)))?;
-            Some(Setting::parse(name.trim_end_matches('='), option.1, text, parse))
+            let (name, text) = names.iter().find_map(|name| Some((name, word.strip_prefix(name)?)))?;
+            Some(Setting::parse(name.trim_end_matches('='), variable, text, parse))
         };
         if let Some(max_size) = setting(&["-Xmx", "-XX:MaxHeapSize="], jvm_size) {
             (size, unresolved) = (Some(max_size), None);
         }
         initial = setting(&["-Xms", "-XX:InitialHeapSize="], jvm_size).or(initial);
         max_ram = setting(&["-XX:MaxRAM="], jvm_size).or(max_ram);
-        let fraction = setting(&["-XX:MaxRAMFraction="], |text| 100_000_u64.checked_div(text.parse().ok()?));
+        let fraction = setting(&["-XX:MaxRAMFraction="], |text| HUNDRED_PERCENT.checked_div(text.parse().ok()?));
         percentage = setting(&["-XX:MaxRAMPercentage="], thousandths).or(fraction).or(percentage);
         let minimum = setting(&["-XX:MinRAMPercentage="], thousandths);
         min_percentage = minimum.and_then(|minimum| minimum.value.ok()).unwrap_or(min_percentage);
-        memory = memory.filter(|_| option.0 != "-XX:-UseContainerSupport");
+        // Without container support, the JVM sizes its heap from the node's memory, which is unknown here.
+        visible_limit = visible_limit.filter(|_| word != "-XX:-UseContainerSupport");
         unresolved = Setting::unresolved(&option).or(unresolved);
     }
     let is_jvm = JAVA.arguments(command).is_some() || initial.is_some() || max_ram.is_some();
     let default =
         is_jvm.then_some(Setting { name: JVM_DEFAULT, variable: None, value: Ok(DEFAULT_MAX_RAM_PERCENTAGE) });
-    let computed = percentage.or(default).map(|setting| {
+    let from_percentage = percentage.or(default).map(|setting| {
         // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
-        let memory = max_ram.map_or(memory.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
+        let memory = max_ram.map_or(visible_limit.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
         let value = setting.value.and_then(|percentage| Ok(jvm_max_heap(memory?, percentage, min_percentage)));
-        let exceeds = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
-        match (initial.filter(exceeds), max_ram) {
+        let exceeds_max = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
+        match (initial.filter(exceeds_max), max_ram) {
             // The maximum heap is never below the initial heap.
             (Some(initial), _) => Heap { may_be_larger: value.is_err(), ..initial.heap(Runtime::Jvm, MaxHeap::Bytes) },
             (None, Some(max_ram)) => {
@@ -195,14 +204,16 @@ fn jvm(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
             (None, None) => Setting { value, ..setting }.heap(Runtime::Jvm, MaxHeap::OfLimit),
         }
     });
+    // Without an explicit maximum, an unknown initial heap may raise the computed one.
     let unresolved = unresolved.or(initial.filter(|initial| size.is_none() && initial.value.is_err()));
-    unless_overridden(Runtime::Jvm, size.map(|size| size.heap(Runtime::Jvm, MaxHeap::Bytes)).or(computed), unresolved)
+    let from_size = size.map(|size| size.heap(Runtime::Jvm, MaxHeap::Bytes));
+    apply_unresolved(Runtime::Jvm, from_size.or(from_percentage), unresolved)
 }
 
 /// The smallest maximum heap that a 64-bit `HotSpot` chooses, given enough memory.
 const MIN_HEAP: u64 = 130_862_280;
 
-/// `set_heap_size` of `HotSpot`: with little memory, `-XX:MinRAMPercentage` applies instead.
+/// The maximum heap as in `HotSpot`'s `set_heap_size`: with little memory, `min_percentage` replaces `percentage`.
 fn jvm_max_heap(memory: u64, percentage: u64, min_percentage: u64) -> u64 {
     let small = percent_of(memory, min_percentage);
     if small < MIN_HEAP { small } else { percent_of(memory, percentage).max(MIN_HEAP) }
@@ -210,10 +221,10 @@ fn jvm_max_heap(memory: u64, percentage: u64, min_percentage: u64) -> u64 {
 
 /// `percentage` is in thousandths of a percent.
 fn percent_of(memory: u64, percentage: u64) -> u64 {
-    u64::try_from(u128::from(memory) * u128::from(percentage) / 100_000).unwrap_or(u64::MAX)
+    u64::try_from(u128::from(memory) * u128::from(percentage) / u128::from(HUNDRED_PERCENT)).unwrap_or(u64::MAX)
 }
 
-fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> {
+fn node(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap> {
     const SIZE: &str = "--max-old-space-size";
     const PERCENTAGE: &str = "--max-old-space-size-percentage";
     let mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20).filter(|size| *size > 0);
@@ -230,10 +241,10 @@ fn node(command: &Command, values: &Values, limit: Option<u64>) -> Option<Heap> 
         let value = setting.value.and_then(|percentage| Ok(percent_of(limit.ok_or(UnknownSource::Start)?, percentage)));
         Setting { value, ..setting }.heap(Runtime::Node, MaxHeap::OfLimit)
     });
-    unless_overridden(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes))), unresolved)
+    apply_unresolved(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes))), unresolved)
 }
 
-fn go(values: &Values) -> Option<Heap> {
+fn go(values: &Variables) -> Option<Heap> {
     let text = values.get(GOMEMLIMIT).filter(|text| !["", "off"].contains(&text.as_str()))?;
     Some(Setting::parse(GOMEMLIMIT, None, text, go_size).heap(Runtime::Go, MaxHeap::Bytes))
 }
@@ -258,7 +269,8 @@ fn go_size(text: &str) -> Option<u64> {
 fn thousandths(text: &str) -> Option<u64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction = format!("{fraction:0<3}").get(..3)?.parse::<u64>().ok()?;
-    Some(whole.parse::<u64>().ok()?.checked_mul(1000)?.saturating_add(fraction)).filter(|share| *share <= 100_000)
+    let percentage = whole.parse::<u64>().ok()?.checked_mul(1000)?.saturating_add(fraction);
+    (percentage <= HUNDRED_PERCENT).then_some(percentage)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use crate::core::model::quantity::Bytes;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
 
+/// The memory limit in a container's spec. A limit of 0 means no limit.
 pub(super) fn limit_of(container: &Value) -> Option<u64> {
     let limit = Bytes::parse(text(&container["resources"]["limits"]["memory"])).ok()?.get();
     Some(limit).filter(|limit| *limit > 0)
@@ -18,7 +19,7 @@ pub(super) fn limit_of(container: &Value) -> Option<u64> {
 
 /// The memory limit that the container started with. If the pod was resized since, the limit comes from the record or
 /// the template, and is `None` if neither is reliable. `runs` is oldest first.
-pub(super) fn at_start(
+pub(super) fn limit_at_start(
     pod: &PodView,
     manifest: &Value,
     container: &Value,
@@ -31,12 +32,12 @@ pub(super) fn at_start(
     let pod_status = &manifest["status"];
     let mut statuses = items(&pod_status["containerStatuses"]).chain(items(&pod_status["initContainerStatuses"]));
     let status = statuses.find(|status| status["name"] == name);
-    let started = status.map_or("", |status| text(&status["state"]["running"]["startedAt"]));
+    let started_at = status.map_or("", |status| text(&status["state"]["running"]["startedAt"]));
     // Both are RFC 3339 in UTC, so they compare as strings.
-    if resized_at.is_none_or(|resized_at| resized_at < started) {
+    if resized_at.is_none_or(|resized_at| resized_at < started_at) {
         return current;
     }
-    let started = started.parse::<Timestamp>().ok()?.as_second();
+    let started = started_at.parse::<Timestamp>().ok()?.as_second();
     let is_first_start = status.is_some_and(|status| status["restartCount"] == 0);
     let limit = |values: &ContainerResources| values.get(name)?.get(ResourceKey::LimitsMemory);
     let mut later_runs = runs.iter().filter(|run| last_resize(run) >= started && limit(&run.started.target).is_some());
@@ -45,28 +46,31 @@ pub(super) fn at_start(
         let Some(first) = later_runs.clone().next() else { return current };
         let baseline = first.baselines.first().and_then(|(values, _)| limit(values));
         let is_uniform = first.baselines.iter().all(|(values, _)| limit(values) == baseline);
+        let run_start = first.at.as_second();
         // A restart in the run's first second may have been caused by the run.
-        if is_uniform && started + i64::from(!is_first_start) <= first.at.as_second() {
+        let started_before_run = if is_first_start { started <= run_start } else { started < run_start };
+        if is_uniform && started_before_run {
             return baseline;
         }
     }
     // `adopt` changes the template without changing the pods' hash, so the template's limit is unreliable if a later
     // run set it.
-    let template = limit(&workload.template);
-    let has_all_runs = runs.first().is_none_or(|run| run.started.run == 1 || run.at.as_second() < started);
+    let template_limit = limit(&workload.template);
+    let has_all_later_runs = runs.first().is_none_or(|run| run.started.run == 1 || run.at.as_second() < started);
     let template_is_unchanged = workload.revision_annotation.is_none()
         && pod.template_hash.as_deref() == workload.template_hash.as_deref()
-        && has_all_runs
-        && later_runs.all(|run| limit(&run.started.target) != template);
-    template.filter(|_| is_first_start && template_is_unchanged)
+        && has_all_later_runs
+        && later_runs.all(|run| limit(&run.started.target) != template_limit);
+    template_limit.filter(|_| is_first_start && template_is_unchanged)
 }
 
-/// The last second in which the run may have resized a pod.
+/// The last second in which the run may have resized a pod: when it ended or, if it was validated and not rolled back,
+/// when its last step passed.
 fn last_resize(run: &RunSummary) -> i64 {
     run.validated_at().filter(|_| run.outcome.cause().is_none()).unwrap_or(run.ended).as_second()
 }
 
-/// Whether the recorded runs account for the pod's generation: one patch per run, and one more per rollback.
+/// Whether the recorded runs account for the pod's generation: 1 at creation, plus 1 per run and 1 per rollback.
 fn changed_only_by_runs(pod: &PodView, runs: &[RunSummary]) -> bool {
     let created = pod.created_at.map_or(i64::MIN, Timestamp::as_second);
     let runs_since_creation = runs.iter().filter(|run| last_resize(run) >= created);

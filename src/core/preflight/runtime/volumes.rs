@@ -17,16 +17,17 @@ pub struct OversizedVolumes {
     names: Vec<String>,
     /// The sum of their `sizeLimit`s; `None` if one has none.
     size: Option<u64>,
+    /// The container's new memory limit.
     limit: u64,
 }
 
 pub(crate) fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<OversizedVolumes> {
     let check_container = |(container, limit): (&Value, u64)| {
-        let is_writable = |volume: &&Value| {
+        let is_mounted_writable = |volume: &&Value| {
             items(&container["volumeMounts"]).any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
         };
         let volumes = items(&manifest["spec"]["volumes"]).filter(|volume| volume["emptyDir"]["medium"] == "Memory");
-        let volumes = volumes.filter(is_writable).collect::<Vec<_>>();
+        let volumes = volumes.filter(is_mounted_writable).collect::<Vec<_>>();
         let size = volumes.iter().try_fold(0_u64, |sum, volume| {
             let size = Bytes::parse(text(&volume["emptyDir"]["sizeLimit"])).ok()?.get();
             (size > 0).then(|| sum.saturating_add(size))

@@ -7,21 +7,25 @@ use super::*;
 use crate::core::preflight::runtime::{heap_errors, heap_warnings};
 use crate::core::testing::{self, containers};
 
+/// Whether the resize restarts the container.
+const RESTARTS: bool = true;
+const NO_RESTART: bool = false;
+
 /// The errors and warnings for a pod that has a limit of 1Gi and started at 12:00.
-fn messages(options: &str, template: &str, to: &str, resized: Option<&str>, restarts: bool) -> String {
+fn messages(java_options: &str, template: &str, target: &str, resized_at: Option<&str>, restarts: bool) -> String {
     let mut pod = testing::pod(&[("app", "limits.memory=1Gi,requests.memory=64Mi")]);
     pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
     let workload =
         WorkloadView { template_hash: pod.template_hash.as_deref().map(str::to_owned), ..testing::workload(template) };
-    let spec = testing::run_spec(&workload.reference, &containers(&[("app", to)]));
+    let spec = testing::run_spec(&workload.reference, &containers(&[("app", target)]));
     let pods = [pod];
     let preflight = testing::preflight_report(workload, &pods, &spec);
-    let resize = resized.map(|time| json!({"manager": "vpa", "subresource": "resize", "time": time}));
+    let resize = resized_at.map(|time| json!({"manager": "vpa", "subresource": "resize", "time": time}));
     let manifest = json!({
         "metadata": {"managedFields": [{"manager": "kubelet", "subresource": "status", "time": "2026-12-01T23:00:00Z"}, resize]},
         "spec": {"containers": [{
             "name": "app",
-            "env": [{"name": "JAVA_TOOL_OPTIONS", "value": options}],
+            "env": [{"name": "JAVA_TOOL_OPTIONS", "value": java_options}],
             "resources": {"limits": {"memory": "1Gi"}},
         }]},
         "status": {"containerStatuses": [
@@ -42,43 +46,43 @@ const PERCENTAGE_OPTION: &str = "-XX:MaxRAMPercentage=50";
 
 #[test]
 fn a_size_is_compared_with_the_new_limit() {
-    let with = |to: &str| messages("-Xmx512m", "limits.memory=1Gi", to, None, false);
-    assert_snapshot!(with("limits.memory=500Mi"), @"refused: deployment/api: container app would have limits.memory 500Mi, but the heap of the JVM may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
+    let resize_to = |target: &str| messages("-Xmx512m", "limits.memory=1Gi", target, None, NO_RESTART);
+    assert_snapshot!(resize_to("limits.memory=500Mi"), @"refused: deployment/api: container app would have limits.memory 500Mi, but the heap of the JVM may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
     // An increase that is still too small.
-    assert_snapshot!(messages("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, false), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be OOM-killed");
-    assert_snapshot!(with("limits.memory=512Mi"), @"container app: limits.memory 512Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
-    assert_snapshot!(with("limits.memory=640Mi"), @"");
-    assert_snapshot!(with("limits.memory=2Gi"), @"container app: the JVM will not use the higher limit: the heap stays at 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
-    assert_snapshot!(with("requests.memory=128Mi"), @"");
+    assert_snapshot!(messages("-Xmx4g", "limits.memory=1Gi", "limits.memory=2Gi", None, NO_RESTART), @"container app: limits.memory 2Gi is below the heap of the JVM, which may grow to 4Gi (-Xmx in JAVA_TOOL_OPTIONS): with less than 5Gi it may be OOM-killed");
+    assert_snapshot!(resize_to("limits.memory=512Mi"), @"container app: limits.memory 512Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-Xmx in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
+    assert_snapshot!(resize_to("limits.memory=640Mi"), @"");
+    assert_snapshot!(resize_to("limits.memory=2Gi"), @"container app: the JVM will not use the higher limit: the heap stays at 512Mi (-Xmx in JAVA_TOOL_OPTIONS)");
+    assert_snapshot!(resize_to("requests.memory=128Mi"), @"");
 }
 
 #[test]
 fn a_percentage_uses_the_limit_at_startup() {
-    let with = |resized, restarts| {
-        let messages = messages(PERCENTAGE_OPTION, "limits.memory=2Gi", "limits.memory=600Mi", resized, restarts);
-        messages.lines().next().unwrap_or_default().to_owned()
+    let first_message = |resized_at, restarts| {
+        let all = messages(PERCENTAGE_OPTION, "limits.memory=2Gi", "limits.memory=600Mi", resized_at, restarts);
+        all.lines().next().unwrap_or_default().to_owned()
     };
     // Never resized, or started after the resize: half of 1Gi.
-    assert_snapshot!(with(None, false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
-    assert_snapshot!(with(Some("2026-12-01T11:00:00Z"), false), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
+    assert_snapshot!(first_message(None, NO_RESTART), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
+    assert_snapshot!(first_message(Some("2026-12-01T11:00:00Z"), NO_RESTART), @"container app: limits.memory 600Mi leaves little headroom above the heap of the JVM, which may grow to 512Mi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS): with less than 640Mi it may be OOM-killed");
     // Resized after it started: half of the template's limit.
-    assert_snapshot!(with(Some("2026-12-01T13:00:00Z"), false), @"refused: deployment/api: container app would have limits.memory 600Mi, but the heap of the JVM may grow to 1Gi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS)");
+    assert_snapshot!(first_message(Some("2026-12-01T13:00:00Z"), NO_RESTART), @"refused: deployment/api: container app would have limits.memory 600Mi, but the heap of the JVM may grow to 1Gi (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS)");
     // Restarted by the resize: half of the new limit.
-    assert_snapshot!(with(None, true), @"");
-    assert_snapshot!(messages(PERCENTAGE_OPTION, "limits.memory=1Gi", "limits.memory=2Gi", None, true), @"");
+    assert_snapshot!(first_message(None, RESTARTS), @"");
+    assert_snapshot!(messages(PERCENTAGE_OPTION, "limits.memory=1Gi", "limits.memory=2Gi", None, RESTARTS), @"");
 }
 
 #[test]
 fn a_heap_that_shrinks_at_the_next_start_is_reported() {
-    let with = |restarts| messages(PERCENTAGE_OPTION, "limits.memory=1Gi", "limits.memory=768Mi", None, restarts);
-    assert_snapshot!(with(false), @"container app: the heap of the JVM (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS) will shrink at the next container start, which this run does not test under load; set a fixed heap size to keep it");
-    assert_snapshot!(with(true), @"");
+    let lowered = |restarts| messages(PERCENTAGE_OPTION, "limits.memory=1Gi", "limits.memory=768Mi", None, restarts);
+    assert_snapshot!(lowered(NO_RESTART), @"container app: the heap of the JVM (-XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS) will shrink at the next container start, which this run does not test under load; set a fixed heap size to keep it");
+    assert_snapshot!(lowered(RESTARTS), @"");
 }
 
 #[test]
 fn an_unknown_startup_limit_is_reported() {
-    let resized = Some("2026-12-01T13:00:00Z");
-    assert_snapshot!(messages(PERCENTAGE_OPTION, "", "limits.memory=600Mi", resized, false), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on the limit that the container started with: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
+    let resized_at = Some("2026-12-01T13:00:00Z");
+    assert_snapshot!(messages(PERCENTAGE_OPTION, "", "limits.memory=600Mi", resized_at, NO_RESTART), @"container app: -XX:MaxRAMPercentage in JAVA_TOOL_OPTIONS depends on a value at container start that cannot be determined: it is unknown whether the heap of the JVM fits limits.memory 600Mi");
 }
 
 #[test]

@@ -10,11 +10,11 @@ use crate::core::model::quantity::Bytes;
 
 const GIB: u64 = 1 << 30;
 
-/// The heap settings of a container that started with 1Gi.
+/// The heap settings of a container that started with a limit of 1Gi, each as `SETTING: MAX_HEAP`.
 fn detected(container: &Value) -> String {
-    let text = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    let entry = |key: &str, value: &str| (key.to_owned(), value.to_owned());
     let maps = ConfigMaps::from([
-        ("jvm".to_owned(), Some([text("JAVA_TOOL_OPTIONS", "-Xmx256m"), text("heap", "300m")].into())),
+        ("jvm".to_owned(), Some([entry("JAVA_TOOL_OPTIONS", "-Xmx256m"), entry("heap", "300m")].into())),
         ("forbidden".to_owned(), None),
     ]);
     let environment = Environment::of(container, &maps, Some(GIB));
@@ -23,7 +23,7 @@ fn detected(container: &Value) -> String {
         let max_heap = match heap.max {
             MaxHeap::Bytes(max_heap) => Bytes::new(max_heap).to_string(),
             MaxHeap::OfLimit(max_heap) => format!("{} of the limit", Bytes::new(max_heap)),
-            MaxHeap::Unknown(source) => format!("{source:?}"),
+            MaxHeap::Unknown(source) => format!("unknown ({source:?})"),
         };
         let qualifier = if heap.may_be_larger && heap.max.bytes().is_some() { " or more" } else { "" };
         let setting = if heap.is_default() { "default" } else { heap.setting };
@@ -35,7 +35,7 @@ fn detected(container: &Value) -> String {
     heaps.collect::<Vec<_>>().join(", ")
 }
 
-fn with(variables: &[(&str, &str)], command: &[&str]) -> String {
+fn detected_in(variables: &[(&str, &str)], command: &[&str]) -> String {
     let env = variables.iter().map(|(name, value)| json!({"name": name, "value": value})).collect::<Vec<_>>();
     detected(&json!({"name": "app", "env": env, "command": command}))
 }
@@ -48,7 +48,7 @@ fn with(variables: &[(&str, &str)], command: &[&str]) -> String {
 #[case::the_last_one("-Xmx1g -Xms64m -Xmx512m", "512Mi")]
 #[case::quoted("-Dname='a b' \"-Xmx512m\"", "512Mi")]
 fn jvm_size_units(#[case] options: &str, #[case] want: &str) {
-    assert_eq!(with(&[("JAVA_TOOL_OPTIONS", options)], &[]), format!("-Xmx in JAVA_TOOL_OPTIONS: {want}"));
+    assert_eq!(detected_in(&[("JAVA_TOOL_OPTIONS", options)], &[]), format!("-Xmx in JAVA_TOOL_OPTIONS: {want}"));
 }
 
 #[rstest]
@@ -67,15 +67,15 @@ fn jvm_size_units(#[case] options: &str, #[case] want: &str) {
 #[case::max_ram_above_the_limit("-XX:MaxRAM=8g -XX:MaxRAMPercentage=25", "-XX:MaxRAMPercentage: 2Gi")]
 #[case::max_ram_alone("-XX:MaxRAM=8g", "-XX:MaxRAM: 2Gi")]
 #[case::fraction("-XX:MaxRAMFraction=2", "-XX:MaxRAMFraction: 512Mi of the limit")]
-#[case::sized_from_the_node("-XX:-UseContainerSupport", "default: Start")]
+#[case::the_default_depends_on_the_nodes_memory("-XX:-UseContainerSupport", "default: unknown (Start)")]
 #[case::after_jar("-jar -Xmx2g", "-Xmx: 2Gi")]
 #[case::after_an_argfile("@options -Xmx2g", "-Xmx: 2Gi")]
 #[case::before_an_argfile("-Xmx2g @options", "-Xmx: 2Gi or more")]
-#[case::only_an_argfile("@options", "an option: Unparsed")]
-#[case::not_a_size("-Xmxlots", "-Xmx: Unparsed")]
+#[case::only_an_argfile("@options", "an option: unknown (Unparsed)")]
+#[case::not_a_size("-Xmxlots", "-Xmx: unknown (Unparsed)")]
 fn jvm_heap_options(#[case] options: &str, #[case] want: &str) {
     let command = [&["java"], &*options.split(' ').collect::<Vec<_>>(), &["-jar", "app.jar"]].concat();
-    assert_eq!(with(&[], &command), want);
+    assert_eq!(detected_in(&[], &command), want);
 }
 
 #[rstest]
@@ -83,9 +83,9 @@ fn jvm_heap_options(#[case] options: &str, #[case] want: &str) {
 #[case::underscore_java_options_is_last(&["_JAVA_OPTIONS", "JDK_JAVA_OPTIONS"], "-Xmx in _JAVA_OPTIONS: 512Mi")]
 fn which_variable_wins(#[case] variables: &[&str], #[case] want: &str) {
     let variables = variables.iter().map(|name| (*name, "-Xmx512m")).collect::<Vec<_>>();
-    assert_eq!(with(&variables, &["java", "-cp", "lib/*", "-Xmx64m", "Main", "-Xmx1g"]), want);
-    let launcher = with(&[("JDK_JAVA_OPTIONS", "-Xmx1g"), ("JAVA_TOOL_OPTIONS", "-Xmx2g")], &["java", "Main"]);
-    assert_eq!(launcher, "-Xmx in JDK_JAVA_OPTIONS: 1Gi");
+    assert_eq!(detected_in(&variables, &["java", "-cp", "lib/*", "-Xmx64m", "Main", "-Xmx1g"]), want);
+    let both_variables = [("JDK_JAVA_OPTIONS", "-Xmx1g"), ("JAVA_TOOL_OPTIONS", "-Xmx2g")];
+    assert_eq!(detected_in(&both_variables, &["java", "Main"]), "-Xmx in JDK_JAVA_OPTIONS: 1Gi");
 }
 
 #[rstest]
@@ -94,7 +94,7 @@ fn which_variable_wins(#[case] variables: &[&str], #[case] want: &str) {
 #[case::an_option_of_the_script(&["node", "app.js", "--max-old-space-size=512"], "--max-old-space-size in NODE_OPTIONS: 1Gi")]
 #[case::a_percentage_overrides_a_size(&["node", "--max-old-space-size-percentage=50", "app.js"], "--max-old-space-size-percentage: 512Mi of the limit")]
 fn the_node_command_line_overrides_node_options(#[case] command: &[&str], #[case] want: &str) {
-    assert_eq!(with(&[("NODE_OPTIONS", "--enable-source-maps --max-old-space-size=1024")], command), want);
+    assert_eq!(detected_in(&[("NODE_OPTIONS", "--enable-source-maps --max-old-space-size=1024")], command), want);
 }
 
 #[rstest]
@@ -103,10 +103,10 @@ fn the_node_command_line_overrides_node_options(#[case] command: &[&str], #[case
 #[case("1073741824", "GOMEMLIMIT: 1Gi")]
 #[case("1024B", "GOMEMLIMIT: 1Ki")]
 #[case("off", "")]
-#[case("1Gi", "GOMEMLIMIT: Unparsed")]
+#[case("1Gi", "GOMEMLIMIT: unknown (Unparsed)")]
 fn gomemlimit_values(#[case] value: &str, #[case] want: &str) {
-    assert_eq!(with(&[("GOMEMLIMIT", value)], &["/app"]), want);
-    assert_eq!(with(&[], &["env", &format!("GOMEMLIMIT={value}"), "/app"]), want);
+    assert_eq!(detected_in(&[("GOMEMLIMIT", value)], &["/app"]), want);
+    assert_eq!(detected_in(&[], &["env", &format!("GOMEMLIMIT={value}"), "/app"]), want);
 }
 
 #[rstest]
@@ -118,33 +118,34 @@ fn gomemlimit_values(#[case] value: &str, #[case] want: &str) {
     "--max-old-space-size in NODE_OPTIONS: 64Mi"
 )]
 #[case::variable_from_the_image("java $IMAGE_OPTS -Xmx64m -jar app.jar", "-Xmx: 64Mi")]
-#[case::unclosed_quote("java \"-Xmx64m", "an option: Unparsed")]
+#[case::unclosed_quote("java \"-Xmx64m", "an option: unknown (Unparsed)")]
 #[case::unparsable_without_a_runtime("echo 'hello", "")]
 #[case::line_continuation("exec java \\\n  -Xmx2g \\\n  -jar app.jar\n", "-Xmx: 2Gi")]
 #[case::apostrophe_in_a_comment("# don't fork\nexec java -Xmx2g -jar app.jar", "-Xmx: 2Gi")]
 #[case::commented_out("java -Xmx256m -jar app.jar # old; java -Xmx2g\n# java -Xmx2g", "-Xmx: 256Mi")]
 #[case::quoted_separator("java -Dpath='a;b' -Xmx2g -jar app.jar", "-Xmx: 2Gi")]
-#[case::unset_size("java -Xmx${HEAP}m -jar app.jar", "-Xmx: Unparsed")]
+#[case::unset_size("java -Xmx${HEAP}m -jar app.jar", "-Xmx: unknown (Unparsed)")]
 #[case::unset_options("java -Xmx64m $EXTRA -jar app.jar", "-Xmx: 64Mi or more")]
 #[case::unset_jar("java -Xmx64m -jar $JAR", "-Xmx: 64Mi")]
-#[case::substitution("java -Xmx$(cat /heap | tr -d x) -jar app.jar", "-Xmx: Unparsed")]
-#[case::arithmetic("java -Xmx$((1 + 2))g -jar app.jar", "-Xmx: Unparsed")]
-#[case::backticks("java `cat opts` -jar app.jar", "an option: Unparsed")]
+#[case::substitution("java -Xmx$(cat /heap | tr -d x) -jar app.jar", "-Xmx: unknown (Unparsed)")]
+#[case::arithmetic("java -Xmx$((1 + 2))g -jar app.jar", "-Xmx: unknown (Unparsed)")]
+#[case::backticks("java `cat opts` -jar app.jar", "an option: unknown (Unparsed)")]
 #[case::largest_branch("if [ -e big ]; then java -Xmx2g A; else java -Xmx64m A; fi", "-Xmx: 2Gi")]
-#[case::conditional_assignment("H=2g; if [ -e small ]; then H=64m; fi; java -Xmx$H A", "-Xmx: Unparsed")]
+#[case::conditional_assignment("H=2g; if [ -e small ]; then H=64m; fi; java -Xmx$H A", "-Xmx: unknown (Unparsed)")]
 #[case::version_and_echo("java -version; echo java -Xmx4g; java -Xmx64m A", "-Xmx: 64Mi")]
 #[case::nested_shell("su app -c 'java -Xmx2g A'", "-Xmx: 2Gi")]
 #[case::eval("eval \"java $JAVA_OPTS A\"", "-Xmx: 512Mi")]
 fn shell_scripts(#[case] script: &str, #[case] want: &str) {
     for flags in ["-ec", "-ce"] {
-        assert_eq!(with(&[("JAVA_OPTS", "-Xss1m -Xmx512m")], &["/bin/sh", flags, script]), want);
+        assert_eq!(detected_in(&[("JAVA_OPTS", "-Xss1m -Xmx512m")], &["/bin/sh", flags, script]), want);
     }
 }
 
 proptest::proptest! {
     #[test]
     fn no_script_panics(script in "(java|eval|sh -c|-Xmx|X=|\\$X|[ é1$(){}`'\"#;|\n\\\\:-]){0,24}") {
-        let heaps = with(&[("X", "sh -c $X$X")], &["sh", "-c", &script]);
+        let heaps = detected_in(&[("X", "sh -c $X$X")], &["sh", "-c", &script]);
+        // `X` expands to itself twice, so this also checks that the expansion ends and the result stays short.
         proptest::prop_assert!(heaps.len() < 200, "{heaps}");
     }
 }
@@ -156,19 +157,19 @@ proptest::proptest! {
     "/start",
     "-Xmx in JAVA_TOOL_OPTIONS: 1Gi, --max-old-space-size in NODE_OPTIONS: 512Mi, GOMEMLIMIT: 1Gi"
 )]
-fn a_shared_environment(#[case] program: &str, #[case] want: &str) {
+fn the_program_selects_among_the_settings_of_several_runtimes(#[case] program: &str, #[case] want: &str) {
     let shared =
         [("JAVA_TOOL_OPTIONS", "-Xmx1g"), ("NODE_OPTIONS", "--max-old-space-size=512"), ("GOMEMLIMIT", "1GiB")];
-    assert_eq!(with(&shared, &[program, "main"]), want);
+    assert_eq!(detected_in(&shared, &[program, "main"]), want);
 }
 
 #[rstest]
 #[case::a_reference(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$(MB)m"]}), "-Xmx: 512Mi")]
 #[case::a_forward_reference(
     json!({"env": [{"name": "_JAVA_OPTIONS", "value": "-Xmx$(MB)m"}, {"name": "MB", "value": "512"}]}),
-    "-Xmx in _JAVA_OPTIONS: Unparsed"
+    "-Xmx in _JAVA_OPTIONS: unknown (Unparsed)"
 )]
-#[case::escaped(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$$(MB)m"]}), "-Xmx: Unparsed")]
+#[case::escaped(json!({"env": [{"name": "MB", "value": "512"}], "args": ["-Xmx$$(MB)m"]}), "-Xmx: unknown (Unparsed)")]
 #[case::a_config_map(json!({"envFrom": [{"configMapRef": {"name": "jvm"}}]}), "-Xmx in JAVA_TOOL_OPTIONS: 256Mi")]
 #[case::env_overrides_env_from(
     json!({"envFrom": [{"configMapRef": {"name": "jvm"}}], "env": [{"name": "JAVA_TOOL_OPTIONS", "value": "-Xmx1g"}]}),
@@ -180,13 +181,14 @@ fn a_shared_environment(#[case] program: &str, #[case] want: &str) {
 )]
 #[case::an_unreadable_config_map(
     json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "forbidden", "key": "o"}}}]}),
-    "NODE_OPTIONS: ConfigMap"
+    "NODE_OPTIONS: unknown (ConfigMap)"
 )]
 #[case::a_missing_optional_key(
     json!({"env": [{"name": "NODE_OPTIONS", "valueFrom": {"configMapKeyRef": {"name": "jvm", "key": "o", "optional": true}}}]}), ""
 )]
 #[case::a_secret(
-    json!({"env": [{"name": "GOMEMLIMIT", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}]}), "GOMEMLIMIT: Secret"
+    json!({"env": [{"name": "GOMEMLIMIT", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}}]}),
+    "GOMEMLIMIT: unknown (Secret)"
 )]
 #[case::a_secret_among_options(
     json!({"env": [
