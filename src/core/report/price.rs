@@ -13,6 +13,7 @@ pub(crate) struct Prices {
     pub currency: String,
 }
 
+const MILLICORES_PER_CORE: i128 = 1000;
 const GIB: i128 = 1 << 30;
 
 impl Prices {
@@ -23,8 +24,11 @@ impl Prices {
             // To the nearest millionth.
             Some(-(cost + cost.signum() * unit / 2) / unit)
         };
-        let (cpu, memory) = (saving(self.cpu, change.cpu(), 1000), saving(self.memory, change.memory(), GIB));
-        cpu.or(memory)?;
+        let cpu = saving(self.cpu, change.cpu(), MILLICORES_PER_CORE);
+        let memory = saving(self.memory, change.memory(), GIB);
+        if cpu.is_none() && memory.is_none() {
+            return None;
+        }
         let saved = cpu.unwrap_or(0) + memory.unwrap_or(0);
         Some(Decimal::millionths(i64::try_from(saved).unwrap_or(if saved < 0 { i64::MIN } else { i64::MAX })))
     }

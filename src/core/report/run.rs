@@ -34,12 +34,13 @@ pub(crate) struct RunReport {
     pub unhealthy: Vec<UnhealthyPod>,
     pub effect: RunEffect,
     pub targets: Vec<TargetValue>,
+    /// The analysis measurements, by evaluator.
     pub series: Vec<EvaluatorMeasurements>,
     pub pods: ReportPods,
     pub gaps: Vec<ObservationGap>,
     pub new_pods: NewPodValues,
     pub undo: RollbackOption,
-    /// When the run ended, or last made progress.
+    /// When the run first ended. For a stopped run, the time of its last entry; for one in progress, now.
     pub until: jiff::Timestamp,
     /// The command that resumes an interrupted run.
     pub resume: Option<String>,
@@ -56,7 +57,7 @@ pub(crate) enum ReportStatus {
     Stopped,
     InProgress,
     RolledBack,
-    /// Stopped permanently; pods keep their current values.
+    /// Cannot be resumed; pods keep their current values.
     Aborted,
     Superseded,
     Done,
@@ -69,7 +70,7 @@ pub(crate) struct TargetValue {
     pub key: ResourceKey,
     /// Millicores or bytes.
     pub value: u64,
-    /// Previous values with their pod counts, most frequent first.
+    /// Previous values (`None` if unset) with their pod counts, most frequent first.
     pub before: Vec<(Option<u64>, usize)>,
 }
 
@@ -129,12 +130,13 @@ pub(crate) enum NewPodValues {
     },
 }
 
+/// The command that rolls the run back, or why there is none.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum RollbackOption {
     Command(String),
     /// Already rolled back.
     Nothing,
-    /// Only the last run can be rolled back.
+    /// Only the last run, which has this number, can be rolled back.
     LaterRun(u32),
     WorkloadGone,
     /// The values reached the template through a deploy, so only a manifest can revert them.
@@ -268,7 +270,7 @@ fn pod_gaps(
     let ReportPods::Listed(rows) = pods else { return vec![ObservationGap::PodsNotRecorded] };
     let excluded = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
     let excluded = (!excluded.is_empty()).then_some(ObservationGap::Excluded(excluded));
-    let current = match live {
+    let live_gap = match live {
         LiveWorkload::Present { pods, .. } if status == ReportStatus::Done => {
             let off_target = count_off_target(pods, targets);
             (off_target > 0).then_some(ObservationGap::WithoutValues { pods: off_target, of: pods.len() })
@@ -277,7 +279,7 @@ fn pod_gaps(
         LiveWorkload::Gone => Some(ObservationGap::WorkloadGone),
         LiveWorkload::Unreadable(error) => Some(ObservationGap::PodsNotRead(error.clone())),
     };
-    excluded.into_iter().chain(current).collect()
+    excluded.into_iter().chain(live_gap).collect()
 }
 
 const fn is_excluded(row: &PodRow) -> bool {

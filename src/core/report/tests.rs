@@ -1,7 +1,6 @@
 //! Report totals and gaps, computed from realistic records.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use jiff::Timestamp;
 use rstest::rstest;
@@ -21,7 +20,7 @@ use crate::core::status::LeaseHolder;
 use crate::core::testing;
 
 const OLD: &str = "requests.cpu=400m,requests.memory=1Gi";
-const OTHER: &str = "requests.cpu=300m,requests.memory=1Gi";
+const OTHER_OLD: &str = "requests.cpu=300m,requests.memory=1Gi";
 
 fn at(second: i64) -> Timestamp {
     Timestamp::from_second(1_800_000_000 + second).unwrap()
@@ -57,6 +56,7 @@ fn requested() -> Cause {
     Cause::Requested { by: "ana".into() }
 }
 
+/// A record with one entry per second, from second 0.
 fn record(entries: Vec<Entry>) -> Record {
     let append =
         |(second, entry)| Append { schema: SCHEMA, at: at(second), by: "ana@laptop".into(), entries: vec![entry] };
@@ -90,7 +90,7 @@ fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
     }
 }
 
-/// Millicores and bytes, before and after.
+/// CPU before and after in millicores, then memory before and after in bytes.
 fn sums(change: &RequestsChange) -> [Option<u64>; 4] {
     [
         change.before.cpu.map(Millicores::get),
@@ -103,7 +103,7 @@ fn sums(change: &RequestsChange) -> [Option<u64>; 4] {
 #[rstest]
 #[case::same_baseline(&[(OLD, 4)], 4, "requests.cpu=100m", [Some(1600), Some(400), Some(4 << 30), Some(4 << 30)])]
 #[case::two_baselines(
-    &[(OLD, 2), (OTHER, 1)],
+    &[(OLD, 2), (OTHER_OLD, 1)],
     3,
     "requests.cpu=100m",
     [Some(1100), Some(300), Some(3 << 30), Some(3 << 30)]
@@ -147,12 +147,12 @@ fn requests_are_summed_before_and_after(
     RunEffect::Unknown(UnknownEffect::AbortedInFlight)
 )]
 #[case::pods_unreadable(Some(2), RunOutcome::Persisted, RunEffect::Unknown(UnknownEffect::PodsNotRead))]
-fn an_unknown_change_has_no_total(
+fn an_undone_or_unknown_change_has_no_total(
     #[case] pods_at_target: Option<usize>,
     #[case] ending: RunOutcome,
     #[case] want: RunEffect,
 ) {
-    let mut entries = vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2), (OTHER, 1)])];
+    let mut entries = vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2), (OTHER_OLD, 1)])];
     entries.extend(pods_at_target.map(at_target));
     entries.push(ended(ending));
     assert_eq!(report_of(&record(entries), &unreadable()).effect, want);
@@ -181,6 +181,7 @@ fn report(runs: Vec<RunReport>) -> Report {
     }
 }
 
+/// A validated run that lowered the CPU request of two pods from 400m to 100m.
 fn done() -> Record {
     let ending = ended(RunOutcome::ValidatedWithoutPersistence);
     record(vec![started("requests.cpu=100m"), pods_selected(&[(OLD, 2)]), at_target(2), ending])
@@ -255,7 +256,7 @@ fn an_earlier_run_is_reported_from_its_summary() {
     let mut record = done();
     let append = |entry| Append { schema: SCHEMA, at: at(50), by: "bob@desk".into(), entries: vec![entry] };
     record = record.append(append(Entry::RunStarted(Box::new(second)))).unwrap();
-    let live = Arc::new(unreadable());
+    let live = unreadable();
     let inputs = ReportInputs { workload: &workload(), record: &record, holder: &LeaseHolder::Vacant, live: &live };
     let first = RunReport::of(inputs, Some(1), at(100)).unwrap();
     assert_eq!((&first.pods, &first.undo), (&ReportPods::Counted(2), &RollbackOption::LaterRun(2)));
@@ -290,7 +291,7 @@ fn only_capacity_that_is_still_free_is_saved(#[case] change: fn(&mut PodView), #
 }
 
 #[test]
-fn added_replicas_and_deleted_workloads_save_nothing() {
+fn added_replicas_add_no_savings_and_a_deleted_workload_has_none() {
     let scaled_up = report_of(&done(), &live_workload(OLD, &["requests.cpu=100m"; 5])).effect;
     assert_eq!(scaled_up.change().and_then(RequestsChange::cpu), Some(-600));
     assert_eq!(report_of(&done(), &LiveWorkload::Gone).effect, RunEffect::Lost);

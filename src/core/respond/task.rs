@@ -1,4 +1,5 @@
 //! The state machine of `kapr respond` for one `Eviction`: when to start the hook, report status and stop.
+//! A report is a write of this responder's entry in the status of the `Eviction`.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::core::eviction::write::ResponderReport;
 use crate::core::time::{after, elapsed};
 
 /// The heartbeat interval that the API recommends. A responder is interrupted after 20 minutes without one.
-const HEARTBEAT: Duration = Duration::from_mins(3);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);
 
 /// Reports allowed per window. The API recommends one every 20 seconds on average; a burst keeps short tasks visible.
 const REPORT_BURST: usize = 3;
@@ -76,6 +77,7 @@ pub struct ResponderTask {
     hook: HookState,
     attempt: u32,
     message: String,
+    /// The expected completion time.
     expected_at: Option<Timestamp>,
     /// The last report that the API server accepted.
     last_report: Option<ResponderReport>,
@@ -135,10 +137,10 @@ impl ResponderTask {
             }
             HookState::BackingOff { .. } | HookState::Running => {}
         }
-        let heartbeat_at = after(self.reported_at.last().copied().unwrap_or(now), HEARTBEAT);
+        let heartbeat_at = after(self.reported_at.last().copied().unwrap_or(now), HEARTBEAT_INTERVAL);
         let has_changed = last_report.message != report.message || last_report.expected_at != report.expected_at;
-        let rate_limit_ends =
-            self.reported_at.len().checked_sub(REPORT_BURST).map(|first| after(self.reported_at[first], REPORT_WINDOW));
+        let first_of_burst = self.reported_at.len().checked_sub(REPORT_BURST);
+        let rate_limit_ends = first_of_burst.map(|index| after(self.reported_at[index], REPORT_WINDOW));
         let report_at = if has_changed { rate_limit_ends.map_or(now, |at| at.min(heartbeat_at)) } else { heartbeat_at };
         if report_at <= now {
             return ResponderAction::Report(report);
@@ -161,7 +163,7 @@ impl ResponderTask {
         }
     }
 
-    /// Our complete status entry. Server-side apply removes omitted fields.
+    /// Our status entry. It is always sent in full, because server-side apply removes omitted fields.
     fn report(&self, entry: &ResponderView, now: Timestamp) -> ResponderReport {
         // The heartbeat must not go backwards if our clock lags.
         let now = [entry.started_at, entry.heartbeat_at].into_iter().flatten().fold(now, Timestamp::max);

@@ -1,5 +1,7 @@
 //! A run's adoption stage: `--persist=adopt` writes the validated values into the template, and a rollback or abort
 //! removes them. One task is in flight at a time, and its plan is recorded before any write.
+//!
+//! As in `stages.rs`, a stage transition returns whether the state changed.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +30,7 @@ pub(super) struct AdoptionProgress {
     pub deferred_stop: Option<StopReason>,
     /// When the template got the values.
     pub adopted_at: Option<ConnectedInstant>,
-    /// Resizes that must finish before the workload is held: when they started, and their pods.
+    /// Resizes that must finish before the workload is held: when they started, and their pods (none once finished).
     resizing: Option<(ConnectedInstant, Vec<PodUid>)>,
     /// Some pods were created during the adoption and lack the values.
     pub has_outdated_pods: bool,
@@ -108,18 +110,15 @@ impl Rollout {
         if uids.is_empty() {
             return None;
         }
-        let in_flight = self.finish_resizes(since, observation, out);
+        self.skip_stuck_pods(since, observation, out);
         let mut pods = uids.iter().filter_map(|uid| Some((uid, self.pods.get(uid)?)));
-        if in_flight
-            || pods.clone().any(|(_, pod)| awaits_resize(pod))
-                && !out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout)
-        {
+        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
+        if self.has_resizes_in_flight() || (!timed_out && pods.clone().any(|(_, pod)| awaits_resize(pod))) {
             self.adopting.resizing = Some((since, uids));
             return Some(false);
         }
-        if let Some((uid, _)) = pods
-            .find(|(_, pod)| lacks_values(pod) || pod.disposition == Some(PodDisposition::Skipped) && !pod.is_gone())
-        {
+        let is_skipped = |pod: &TrackedRunPod| pod.disposition == Some(PodDisposition::Skipped) && !pod.is_gone();
+        if let Some((uid, _)) = pods.find(|(_, pod)| lacks_values(pod) || is_skipped(pod)) {
             let name = &self.run.pods[uid].name;
             out.warn(not_persisted_warning(&format!("pod {name} was created since the run and could not be resized")));
             self.end(RunOutcome::ValidatedWithoutPersistence, out);
@@ -131,19 +130,18 @@ impl Rollout {
         Some(true)
     }
 
-    /// Skips the new pods that were not resized in time. Skipping cancels their resizes, which a kubelet could
-    /// otherwise apply much later. Returns whether any resize is still in flight; each one has its own timeout.
-    pub(super) fn finish_resizes(
+    /// Skips the pods whose resize failed but is still outstanding, or that are not patched `--resize-timeout` after
+    /// `since`. Skipping cancels their resizes, which a kubelet could otherwise apply much later.
+    pub(super) fn skip_stuck_pods(
         &mut self,
         since: ConnectedInstant,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> bool {
+    ) {
         let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
         let is_stuck = |pod: &TrackedRunPod| {
-            let has_failed = matches!(pod.progress, PodProgress::Failed(state, _) if state != PodState::Unhealthy);
-            has_failed && pod.observed.resize_outstanding
-                || timed_out && matches!(pod.progress, PodProgress::NeedsPatch { .. })
+            let is_patch_overdue = timed_out && matches!(pod.progress, PodProgress::NeedsPatch { .. });
+            is_patch_overdue || (has_failed_resize(pod) && pod.observed.resize_outstanding)
         };
         let stuck = self.pods.iter().filter(|(_, pod)| pod.is_selected_and_present() && is_stuck(pod));
         let pods = stuck.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
@@ -151,6 +149,10 @@ impl Rollout {
             self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: pods.clone() });
             self.reconcile_pods(pods.into_iter().collect(), observation, out);
         }
+    }
+
+    /// Whether any resize or restore is in flight. Each one has its own timeout.
+    pub(super) fn has_resizes_in_flight(&self) -> bool {
         self.counts.restoring > 0
             || self
                 .pods
@@ -176,7 +178,7 @@ impl Rollout {
     /// Reports how an adoption differs from a normal template change.
     fn report_adoption_caveats(&self, out: &mut PendingOutput) {
         let Some(AdoptionState::InProgress(adoption)) = &self.run.adoption else { return };
-        let undo = self.workload.kind.has_replica_sets().then_some(
+        let no_revision = self.workload.kind.has_replica_sets().then_some(
             "no revision was created, so `rollout undo` would return to the previous release, not to the old values",
         );
         let conflict = adoption
@@ -191,7 +193,8 @@ impl Rollout {
         });
         let added = (adds_keys && adoption.manifest_deadline.is_none())
             .then_some("the template has new resource fields, which applying the old manifest does not remove");
-        for message in undo.into_iter().chain(conflict).chain(added).filter(|_| adoption.desired != adoption.previous) {
+        let changes_template = adoption.desired != adoption.previous;
+        for message in no_revision.into_iter().chain(conflict).chain(added).filter(|_| changes_template) {
             out.info(message.to_owned());
         }
     }
@@ -204,10 +207,9 @@ impl Rollout {
         out: &mut PendingOutput,
     ) -> bool {
         self.select_outdated_pods(observation, out);
-        let timeout = self.run.started.policy.resize_timeout;
-        if self.finish_resizes(since, observation, out)
-            || self.pods.values().any(awaits_resize) && !out.deadlines.has_elapsed(since, timeout)
-        {
+        self.skip_stuck_pods(since, observation, out);
+        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
+        if self.has_resizes_in_flight() || (!timed_out && self.pods.values().any(awaits_resize)) {
             return false;
         }
         let outdated = self.pods.iter().filter(|(_, pod)| lacks_values(pod));
@@ -234,9 +236,11 @@ impl Rollout {
             self.end_undo(None, out);
             return Some(true);
         };
-        let Some(response) = self.poll_adoption_task(true, observation, out) else { return Some(false) };
+        let is_undoing = true;
+        let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Some(false) };
         // kapr restores only a template that it patched itself, never one that another tool applied.
         let patched_by_kapr = Some(&adoption).filter(|adoption| adoption.manifest_deadline.is_none());
+        // In the result of an undo, `has_values` means that the template has its old values again.
         match response {
             AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption)),
             AdoptionOutcome::Stuck(message) => {
@@ -389,9 +393,12 @@ fn awaits_resize(pod: &TrackedRunPod) -> bool {
 fn lacks_values(pod: &TrackedRunPod) -> bool {
     let is_reported =
         matches!(pod.disposition, Some(PodDisposition::Foreign | PodDisposition::Skipped)) || pod.is_gone();
-    // A pod that has restarted since the run still has the values.
-    let has_failed = matches!(pod.progress, PodProgress::Failed(state, _) if state != PodState::Unhealthy);
-    !is_reported && (pod.observed.spec != SpecMatches::Target || awaits_resize(pod) || has_failed)
+    !is_reported && (pod.observed.spec != SpecMatches::Target || awaits_resize(pod) || has_failed_resize(pod))
+}
+
+/// Whether the pod failed for another reason than its health. A pod that only restarted still has the values.
+fn has_failed_resize(pod: &TrackedRunPod) -> bool {
+    matches!(pod.progress, PodProgress::Failed(state, _) if state != PodState::Unhealthy)
 }
 
 /// The values that the pod would have if its template had never been adopted. `undo` is the reversed adoption.

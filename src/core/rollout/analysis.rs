@@ -46,6 +46,7 @@ pub(super) enum AnalysisStep {
     Stop(StopReason),
 }
 
+/// The event that announces the analysis of `step`.
 pub(super) fn started(run: &Run, step: usize) -> Event {
     let evaluators = evaluators(&run.started.policy.analysis);
     Event::AnalysisStarted { step, evaluators: evaluators.iter().map(|evaluator| evaluator.name()).collect() }
@@ -68,6 +69,7 @@ pub(super) fn advance(
     match next_action(rollout, &progress.state, &policy, &evaluators, observation) {
         state::AnalysisAction::Wait { .. } => AnalysisStep::Wait,
         state::AnalysisAction::Query(due) => {
+            // When a superseding run starts, pods may have the superseded values, so there are no baseline metrics.
             let baseline_at = rollout.run.superseded_targets.is_empty().then_some(rollout.run.at);
             let scope = SelectorScope::Workload(&rollout.workload);
             let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: policy.lookback };
@@ -84,7 +86,7 @@ pub(super) fn advance(
     }
 }
 
-/// The wait reason to display.
+/// The wait to display for an analysis that started at `began`.
 pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observation<'_>) -> Option<WaitingOn> {
     let policy = &rollout.run.started.policy.analysis;
     let progress = current_progress(rollout, observation.now);
@@ -148,10 +150,10 @@ fn measurements_from(
     let server = server_timing(&rollout.run);
     let measure = |evaluator: &dyn Evaluator| {
         let name = evaluator.name();
-        let find_query = |baseline: bool| {
+        let find_query = |is_baseline: bool| {
             measured
                 .iter()
-                .find(|completed| completed.query.evaluator == name && completed.query.is_baseline == baseline)
+                .find(|completed| completed.query.evaluator == name && completed.query.is_baseline == is_baseline)
         };
         let current = find_query(false)?;
         let baseline =
@@ -192,10 +194,10 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
 
 fn failure_cause(progress: &AnalysisProgress, evaluator: String) -> Cause {
     let measurement = progress.state.measurements.iter().rev().find(|measurement| measurement.evaluator == evaluator);
-    let seen = progress.state.progress.get(&evaluator).map(|progress| progress.failed.clone()).unwrap_or_default();
+    let failed_at = progress.state.progress.get(&evaluator).map(|state| state.failed.clone()).unwrap_or_default();
     let message = measurement.map(failure_message).unwrap_or_default();
     let query = measurement.map(|measurement| measurement.query.clone()).unwrap_or_default();
-    Cause::Analysis { evaluator, message, query, seen }
+    Cause::Analysis { evaluator, message, query, seen: failed_at }
 }
 
 fn next_action(
@@ -268,25 +270,25 @@ fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPo
 fn failure_message(measurement: &Measurement) -> String {
     let failing = measurement.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
     let unit = measurement.unit();
-    let mut out = format!("{} of {} pods failed", measurement.canary.failing, measurement.canary.pods);
+    let mut message = format!("{} of {} pods failed", measurement.canary.failing, measurement.canary.pods);
     for (i, pod) in failing.iter().take(MAX_LISTED_PODS).enumerate() {
-        let _ = write!(out, "{} {} ", if i == 0 { ":" } else { "," }, pod.sample.name);
+        let _ = write!(message, "{} {} ", if i == 0 { ":" } else { "," }, pod.sample.name);
         if let Some(kills) = &pod.oom_kills {
-            let _ = write!(out, "({kills})");
+            let _ = write!(message, "({kills})");
             continue;
         }
-        out.push_str(&unit.format_state(&pod.sample.state));
+        message.push_str(&unit.format_state(&pod.sample.state));
         if let Some(cutoff) = pod.cutoff {
-            let _ = write!(out, " (cutoff {})", unit.format(cutoff));
+            let _ = write!(message, " (cutoff {})", unit.format(cutoff));
         }
     }
     if failing.len() > MAX_LISTED_PODS {
-        out.push_str(", …");
+        message.push_str(", …");
     }
     if let Some(mean) = measurement.control.mean {
-        let _ = write!(out, "; control group {}", unit.format(mean));
+        let _ = write!(message, "; control group {}", unit.format(mean));
     }
-    out
+    message
 }
 
 fn wait_reason(why: AnalysisWait) -> WaitReason {

@@ -41,7 +41,7 @@ pub(super) fn current_wait(
     let pod_wait = || most_urgent_wait(rollout, observation, blockers);
     match &rollout.run.stage {
         Stage::Pausing { since, .. } => {
-            // Disconnected time does not count.
+            // Disconnected time extends the pause, once this process tracks the stage in connected time.
             let (recorded_start, connected_start) = rollout.stage_start;
             let end = if recorded_start == *since {
                 observation.wall_time(connected_start + policy.pause.duration())
@@ -61,11 +61,12 @@ pub(super) fn current_wait(
         Stage::Persisting { since } if rollout.run.adoption.is_some() => Some(template_wait(rollout, *since)),
         Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
         Stage::RollingBack { since, .. } => {
-            let restores_policy = rollout.removed_policy.as_ref().is_some_and(RemovedPolicy::is_due);
-            let policy_wait =
-                restores_policy.then_some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None });
-            let pods = pod_wait().or_else(|| lost_patch_wait(rollout, observation));
-            pods.or_else(|| eviction_wait(rollout, observation)).or(policy_wait)
+            let restores_admission_policy = rollout.removed_policy.as_ref().is_some_and(RemovedPolicy::is_due);
+            let persistence_wait = WaitingOn { reason: WaitReason::Persistence, since: *since, until: None };
+            pod_wait()
+                .or_else(|| lost_patch_wait(rollout, observation))
+                .or_else(|| eviction_wait(rollout, observation))
+                .or(restores_admission_policy.then_some(persistence_wait))
         }
         Stage::Stepping { .. } => {
             pod_wait().or_else(|| eviction_wait(rollout, observation)).or_else(|| new_pod_wait(rollout, observation))
@@ -94,10 +95,10 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     let is_blocked = state == PodState::Chosen && (blockers.by_unavailable || is_blocked_by_pdb);
     let is_restoring = pod.goal != PodGoal::Target;
     let reason = if is_blocked {
-        let budget =
+        let pdb_name =
             if let DisruptionBudget::Limited { name, .. } = &observation.budget { Some(name.clone()) } else { None };
         let unavailable = WaitReason::Unavailable { max_unavailable: policy.max_unavailable };
-        budget.filter(|_| blockers.by_budget).map_or(unavailable, |name| WaitReason::Budget { name })
+        pdb_name.filter(|_| blockers.by_budget).map_or(unavailable, |name| WaitReason::Budget { name })
     } else if state == PodState::Deferred {
         WaitReason::Deferred { pods: rollout.counts.deferred, pod: name, message }
     } else if let PodProgress::AtTarget { ready_since: Some(_), .. } = pod.progress {
@@ -107,6 +108,7 @@ fn most_urgent_wait(rollout: &Rollout, observation: &Observation<'_>, blockers: 
     } else if is_restoring {
         WaitReason::Restoring { pods, pod: name, state: state_label(state), message }
     } else {
+        // Count at least this pod: `resizing` omits unpatched and failed ones.
         WaitReason::Resizing { pods: rollout.counts.resizing.max(1), pod: name, state: state_label(state), message }
     };
     Some(observation.waiting_on(reason, *since, pod.deadline.filter(|_| !is_blocked)))

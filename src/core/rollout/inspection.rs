@@ -81,10 +81,11 @@ pub(crate) fn inspect_run(
             }
             pod.freeze();
         }
-        Some((uid.clone(), with_recorded_times(&rollout.run, uid, pod, observation)))
+        Some((uid.clone(), with_estimated_times(&rollout.run, uid, pod, observation)))
     };
     rollout.pods = uids.into_iter().filter_map(inspect_pod).collect();
     rollout.counts = PodCounts::of(&rollout.pods, &rollout.run);
+    // Only the blockers are used, so the number of concurrent requests is unlimited.
     let blockers =
         patches::next_patches(&rollout.run, &rollout.pods, &rollout.counts, usize::MAX, observation).blockers;
     let waiting = if outcome.is_none() { current_wait(&rollout, observation, &blockers) } else { None };
@@ -94,7 +95,7 @@ pub(crate) fn inspect_run(
     let wall = |instant: ConnectedInstant| observation.wall_time(instant);
     let since = |recorded: &RecordedPod, pod: &TrackedRunPod| {
         let is_ready = pod.state() == Some(PodState::Ready);
-        // A pod has been ready since its step reached its target.
+        // For a ready pod, use the time at which its step was recorded as at target.
         recorded.settled.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
     };
     let ready_time = |pod: &TrackedRunPod| {
@@ -121,7 +122,8 @@ fn with_fallback_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> Waiting
     }
 }
 
-/// Ignores pod creations and deletions after the run ended.
+/// The result as it was when the run ended at `at`: omits pods created later, and after a complete rollback reports
+/// deleted pods as restored.
 fn as_of_end(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
     let created = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
     result.pods.retain(|pod| created(pod).is_none_or(|created| created <= at));
@@ -141,7 +143,8 @@ fn stage_before_end(outcome: &RunOutcome, run: &Run) -> Stage {
     }
 }
 
-/// The pod's known readiness: from the record if its step reached its target, otherwise from the previous call.
+/// A stand-in for the pod's previous state, so that it need not wait for `--min-ready` again. The pod is known to be
+/// ready from the previous inspection, or from the record if its step reached its target.
 fn known_readiness(
     run: &Run,
     uid: &PodUid,
@@ -159,7 +162,7 @@ fn known_readiness(
 
 /// Estimates when the pod entered its state, which is not recorded, from the kubelet's condition or the step's start.
 /// For a resumed run, the time counts from the resume, as it does in the running process.
-fn with_recorded_times(
+fn with_estimated_times(
     run: &Run,
     uid: &PodUid,
     mut pod: TrackedRunPod,
@@ -218,7 +221,9 @@ mod tests {
     use crate::core::time::after;
 
     const START: Timestamp = Timestamp::UNIX_EPOCH;
+    const SERVER_MINOR: u32 = 37;
 
+    /// A run that raises one pod's CPU request from 20m to 25m. `at_target` is whether its step reached its target.
     fn run(stage: Stage, at_target: bool) -> Run {
         let target = testing::containers(&[("app", "requests.cpu=25m")]);
         let baseline = Arc::new(testing::containers(&[("app", "requests.cpu=20m")]));
@@ -270,7 +275,7 @@ mod tests {
         let pods = BTreeMap::from([(pod.uid.clone(), pod)]);
         let observed = ObservedWorkload::Gone("not read".into());
         let observation = Observation::new(after(START, Duration::from_secs(second)), &pods, &observed);
-        inspect_run(workload, run, &Record::default(), 37, &observation, ready_since)
+        inspect_run(workload, run, &Record::default(), SERVER_MINOR, &observation, ready_since)
     }
 
     fn pod(cpu: &str) -> PodView {

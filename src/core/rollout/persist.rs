@@ -67,6 +67,7 @@ pub(super) fn roll_back_mutated_pods(rollout: &mut Rollout, observation: &Observ
 /// An earlier run's admission policy that this run removed.
 #[derive(Clone, Debug)]
 pub(super) struct RemovedPolicy {
+    /// The request that reinstalls it.
     pub request: PersistRequest,
     pub state: RestoreState,
 }
@@ -81,6 +82,7 @@ pub(super) enum RestoreState {
 }
 
 impl RemovedPolicy {
+    /// Whether the restore has yet to succeed or fail.
     pub(crate) const fn is_due(&self) -> bool {
         matches!(self.state, RestoreState::Removed | RestoreState::Requested)
     }

@@ -1,4 +1,4 @@
-//! Property tests of the state machine against an in-memory cluster with slow kubelets and process crashes.
+//! Property and scenario tests of the state machine, on an in-memory cluster with slow kubelets and process crashes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,7 +22,8 @@ use crate::core::time::{ConnectedInstant, after, elapsed};
 
 mod health_tests;
 
-const BEFORE: &[(&str, &str)] = &[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=1Gi")];
+const SERVER_MINOR: u32 = 37;
+const BASELINE: &[(&str, &str)] = &[("app", "requests.cpu=100m,requests.memory=1Gi,limits.memory=1Gi")];
 
 /// The cluster, the record, and one process at a time.
 struct FakeCluster {
@@ -42,13 +43,14 @@ fn workload() -> WorkloadRef {
 }
 
 fn new_pod(n: usize) -> PodView {
-    let mut view = pod(BEFORE);
+    let mut view = pod(BASELINE);
     view.uid = PodUid::new(&format!("uid-{n}"));
     view.name = format!("web-{n}").into();
     view
 }
 
 impl FakeCluster {
+    /// Starts run 1, which raises the CPU request of `pods` pods from 100m to 200m.
     fn new(pods: usize, policy: Policy) -> Self {
         let target = containers(&[("app", "requests.cpu=200m")]);
         let view = WorkloadView {
@@ -56,7 +58,7 @@ impl FakeCluster {
             uid: "workload-uid".into(),
             terminating: false,
             replicas: pods as u64,
-            template: containers(BEFORE),
+            template: containers(BASELINE),
             pod_level: Resources::default(),
             template_hash: None,
             pod_owners: ["rs-uid".to_owned()].into(),
@@ -114,7 +116,7 @@ impl FakeCluster {
     fn reconcile(&mut self, command: Option<Command>) {
         let rollout = match self.process.take() {
             Some(rollout) => rollout,
-            None => Rollout::new(workload(), self.record().run.unwrap(), 37),
+            None => Rollout::new(workload(), self.record().run.unwrap(), SERVER_MINOR),
         };
         let observation = Observation {
             connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, self.now)),
@@ -136,11 +138,11 @@ impl FakeCluster {
             }
         }
         // The in-memory run must equal the one replayed from the record.
-        let mut live = output.rollout.run.clone();
+        let mut in_memory = output.rollout.run.clone();
         let mut replayed = self.record().run.unwrap();
-        live.last_entry_at = Timestamp::UNIX_EPOCH;
+        in_memory.last_entry_at = Timestamp::UNIX_EPOCH;
         replayed.last_entry_at = Timestamp::UNIX_EPOCH;
-        assert_eq!(live, replayed);
+        assert_eq!(in_memory, replayed);
         self.conclusion = output.conclusion;
         self.process = Some(output.rollout);
         self.assert_invariants();
@@ -149,6 +151,7 @@ impl FakeCluster {
     fn assert_invariants(&self) {
         let run = self.record().run.unwrap();
         for (uid, pod) in &self.pods {
+            // Only a patch raises the generation.
             assert!(pod.generation == 1 || run.pods.contains_key(uid), "{} was patched but not recorded", pod.name);
             let in_flight = pod.observed_generation != Some(pod.generation);
             assert!(!in_flight || run.pods.contains_key(uid));
@@ -157,7 +160,7 @@ impl FakeCluster {
         let max_in_flight = run.started.policy.max_in_flight;
         assert!(in_flight <= max_in_flight, "{in_flight} pods are in flight, {max_in_flight} are allowed");
         for recorded in run.pods.values() {
-            assert_eq!(*recorded.baseline, containers(BEFORE), "{}", recorded.name);
+            assert_eq!(*recorded.baseline, containers(BASELINE), "{}", recorded.name);
         }
     }
 
@@ -241,7 +244,7 @@ fn fast_policy(max_in_flight: usize) -> Policy {
 enum TestAction {
     Reconcile,
     Kubelet(usize),
-    Time(u64),
+    AdvanceSeconds(u64),
     Crash,
     CrashLosingResponses,
     Replace(usize),
@@ -251,7 +254,7 @@ fn any_action() -> impl Strategy<Value = TestAction> {
     prop_oneof![
         4 => Just(TestAction::Reconcile),
         4 => (0usize..16).prop_map(TestAction::Kubelet),
-        2 => (1u64..5).prop_map(TestAction::Time),
+        2 => (1u64..5).prop_map(TestAction::AdvanceSeconds),
         1 => Just(TestAction::Crash),
         1 => Just(TestAction::CrashLosingResponses),
         1 => (0usize..16).prop_map(TestAction::Replace),
@@ -266,7 +269,7 @@ impl FakeCluster {
         match action {
             TestAction::Reconcile => self.reconcile(None),
             TestAction::Kubelet(n) => self.kubelet(*n),
-            TestAction::Time(seconds) => self.advance(Duration::from_secs(*seconds)),
+            TestAction::AdvanceSeconds(seconds) => self.advance(Duration::from_secs(*seconds)),
             TestAction::Crash => self.process = None,
             TestAction::CrashLosingResponses => {
                 self.process = None;
@@ -306,7 +309,7 @@ proptest! {
     fn a_rollback_at_any_moment_restores_everything(
         pods in 1usize..12,
         actions in proptest::collection::vec(any_action(), 0..40),
-        more in proptest::collection::vec(any_action(), 0..20),
+        actions_in_rollback in proptest::collection::vec(any_action(), 0..20),
     ) {
         let mut cluster = FakeCluster::new(pods, fast_policy(4));
         for action in &actions {
@@ -314,7 +317,7 @@ proptest! {
         }
         if cluster.conclusion.is_none() {
             cluster.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
-            for action in &more {
+            for action in &actions_in_rollback {
                 cluster.apply_action(action);
             }
             cluster.finish();
@@ -367,6 +370,7 @@ fn an_interrupt_awaits_responses_and_sends_nothing_new() {
 #[test]
 fn at_most_ten_resizes_per_node_are_in_flight() {
     let mut cluster = FakeCluster::new(40, Policy { steps: "100%".parse().unwrap(), ..fast_policy(1_000) });
+    // One node has 25 pods, and three nodes have five each.
     for (n, pod) in cluster.pods.values_mut().enumerate() {
         pod.node = Some(if n < 25 { "full".into() } else { format!("wide-{}", n % 3).into() });
     }

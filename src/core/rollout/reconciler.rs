@@ -106,12 +106,12 @@ pub(crate) struct PendingOutput {
     pub events: Vec<Event>,
     /// Prometheus queries.
     pub queries: Option<Vec<QuerySet>>,
-    /// The persistence request, after validation.
+    /// The request to install or reinstall an admission policy.
     pub persist_request: Option<PersistRequest>,
-    /// The adoption request.
     pub adopt_request: Option<adopt::AdoptionRequest>,
     /// The response to the previous adoption request.
     pub adopt_response: Option<adopt::AdoptionOutcome>,
+    /// Ends the adoption's wait for another tool to apply the manifest.
     pub stop_awaiting_deploy: bool,
     pub startup: Option<trial::Request>,
     /// Run-level deadlines. Each pod tracks its own.
@@ -242,6 +242,7 @@ impl Rollout {
         out.entries.push(entry);
     }
 
+    /// Begins to stop this process. `stop_when_drained` completes the stop.
     pub(super) fn stop(&mut self, reason: StopReason, observation: &Observation<'_>) {
         let since =
             if let ProcessState::Stopping { since, .. } = self.process { since } else { observation.connected_now };
@@ -275,6 +276,7 @@ impl Rollout {
             };
             let before = pod.state_and_message();
             pod.handle_response(&recorded.name, response, observation.connected_now);
+            // Keep the pod due, in case an outage postpones its reconcile.
             pod.deadline = Some(observation.connected_now);
             out.events.extend(self.pod_event(uid, &pod, before.as_ref(), observation));
             self.pods.insert(uid.clone(), pod);
@@ -311,14 +313,14 @@ impl Rollout {
             Command::RollBack { by } => return self.roll_back(Cause::Requested { by: by.clone() }, observation, out),
             Command::Interrupt { .. } | Command::TimedOut | Command::Refused { .. } | Command::Supersede { .. } => {}
         }
-        let Some(stop) = command.stop_reason() else { return };
+        let Some(reason) = command.stop_reason() else { return };
         // Do not stop while the workload may be paused for adoption.
         if self.process == ProcessState::AwaitingPersistence && self.run.adoption.is_some() {
-            self.adopting.deferred_stop = Some(stop);
+            self.adopting.deferred_stop = Some(reason);
             out.stop_awaiting_deploy = true;
             return;
         }
-        self.stop(stop, observation);
+        self.stop(reason, observation);
     }
 
     /// Reconciles the pods that changed, reached a deadline or are in `responded`, and records the pods that the run
@@ -417,13 +419,13 @@ impl Rollout {
     /// Updates the recorded restart counts of pods that restarted before their patch, so that the resize is not blamed.
     fn record_early_restarts(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let Stage::Stepping { step } = self.run.stage else { return };
-        if self.counts.restarted == 0 {
+        if self.counts.restarted_early == 0 {
             return;
         }
         let mut restarted = Vec::new();
         for (uid, pod) in &mut self.pods {
-            if pod.observed.restarted && !matches!(pod.progress, PodProgress::NeedsPatch { .. }) {
-                pod.observed.restarted = false;
+            if pod.observed.restarted_early && !matches!(pod.progress, PodProgress::NeedsPatch { .. }) {
+                pod.observed.restarted_early = false;
                 restarted.push(uid.clone());
             }
         }
@@ -438,7 +440,8 @@ impl Rollout {
     fn stop_when_drained(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let ProcessState::Stopping { reason, since } = self.process.clone() else { return };
         let has_request_in_flight = self.pods.values().any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. }));
-        if self.delete_trial_on_stop(since, observation, out) && !has_request_in_flight {
+        let is_trial_cleanup_over = self.delete_trial_on_stop(since, observation, out);
+        if is_trial_cleanup_over && !has_request_in_flight {
             self.record(out, Entry::Stopped(reason.clone()));
             self.process = ProcessState::Finished(Conclusion::Stopped(reason));
         }

@@ -99,8 +99,8 @@ fn completion_is_retried_until_it_is_stored() {
         assert!(task.has_unreported_completion());
         task.on_report_failed(at(30));
         assert_eq!(task.next(at(30)), ResponderAction::Wait { until: Some(at(30) + Duration::from_millis(500)) });
-        let last = store_report(&mut task, 31).unwrap();
-        assert_eq!((last.completed_at, last.message.as_str()), (Some(at(30)), message));
+        let completion = store_report(&mut task, 31).unwrap();
+        assert_eq!((completion.completed_at, completion.message.as_str()), (Some(at(30)), message));
         assert!(!task.has_unreported_completion());
         assert_eq!(task.next(at(31)), ResponderAction::Wait { until: None });
     }
@@ -151,7 +151,7 @@ fn the_hook_stops_when_the_responder_is_no_longer_active() {
 }
 
 #[test]
-fn a_new_process_restarts_without_decreasing_the_heartbeat() {
+fn a_new_process_reruns_an_active_hook_without_decreasing_the_heartbeat() {
     let mut observed = eviction(ResponderState::Active);
     observed.responders[0].heartbeat_at = Some(at(100));
     assert!(is_active_responder(&observed, ME));

@@ -1,4 +1,5 @@
 //! Pod health checks after a resize, from pod status only: unexplained restarts, crash loops and OOM kills.
+//! The submodules cover readiness flapping, reverted resizes, OOM recovery and the recheck before persisting.
 
 pub(crate) mod readiness;
 pub(crate) mod recheck;
@@ -22,7 +23,7 @@ pub(crate) type Restarts = BTreeMap<Box<str>, u32>;
 
 /// The pod's current restart counts. The count of a stopped container is one higher, since it will restart regardless
 /// of the resize.
-pub(crate) fn restarts(view: &PodView) -> Restarts {
+pub(crate) fn restart_counts(view: &PodView) -> Restarts {
     let count = |container: &ContainerView| {
         let is_down =
             !matches!(container.state, ContainerState::Running { .. }) && container.role != ContainerRole::Init;
@@ -124,6 +125,7 @@ mod tests {
         Restarts::from([("app".into(), n)])
     }
 
+    /// The container had restarted twice before the run, unless `actual` is 0.
     #[rstest]
     #[case(0, 0, None)]
     #[case(2, 0, None)]

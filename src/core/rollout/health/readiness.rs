@@ -28,7 +28,8 @@ pub(crate) fn unready_container(view: &PodView) -> Option<&str> {
 pub(crate) fn failure(rollout: &Rollout, observation: &Observation<'_>) -> Option<Cause> {
     let counts = &rollout.counts;
     let (losses, uid) = counts.least_stable.as_ref()?;
-    // A shared outage may reach the canary first, so without a stable control group one more loss is required.
+    // The control group is the pods that are not resized yet. A shared outage may reach a resized pod first, so
+    // without a stable control group one more loss is required.
     let is_control_stable = counts.control_losses == 0 && counts.selectable > 0;
     let required_losses = FLAPPING_THRESHOLD + u8::from(!is_control_stable);
     let is_control_flapping = counts.control_losses >= FLAPPING_THRESHOLD;

@@ -15,9 +15,9 @@ impl Rollout {
     /// Returns whether the state changed, or `None` if the run may continue.
     pub(crate) fn refuse_unhealthy(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let started = &self.run.started;
-        let has_begun =
+        let is_persisting =
             self.process != ProcessState::Running || matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
-        if has_begun || started.policy.allow_unhealthy {
+        if is_persisting || started.policy.allow_unhealthy {
             return None;
         }
         let mut runs = self.history.clone();
@@ -25,7 +25,8 @@ impl Rollout {
         let pods = observation.pods.values().filter(|pod| !self.crashed_only_at_baseline(pod));
         let message = describe(&unhealthy_pods(&runs, &started.target, pods, observation.now))?;
         if self.run.adoption.is_some() {
-            if self.finish_resizes(observation.connected_now, observation, out) {
+            self.skip_stuck_pods(observation.connected_now, observation, out);
+            if self.has_resizes_in_flight() {
                 return Some(false);
             }
             out.warn(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this"));

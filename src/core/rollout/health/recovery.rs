@@ -23,13 +23,14 @@ pub(crate) fn is_recovering(run: &Run, recorded: &RecordedPod, view: &PodView) -
 fn is_recovering_container(run: &Run, recorded: &RecordedPod, view: &PodView, name: &str) -> bool {
     let Some(baseline) = recorded.baseline.get(name) else { return false };
     let desired = baseline.overlaid(&run.started.target.get(name).copied().unwrap_or_default());
-    let mut earlier = run.superseded_targets.iter().filter_map(|target| target.get(name)).chain([baseline]);
+    let mut earlier_values = run.superseded_targets.iter().filter_map(|target| target.get(name)).chain([baseline]);
     recorded.restarts.contains_key(name)
-        && earlier.any(|from| resize::raises_memory_limit(from, &desired))
+        && earlier_values.any(|from| resize::raises_memory_limit(from, &desired))
         && view.containers.get(name).is_some_and(super::was_last_oom_killed)
 }
 
-/// The cause for an unhealthy pod. The revision is not denied if the new limit may never have been in effect.
+/// The cause for an unhealthy pod. If the new limit may never have been in effect, it is `Inconclusive`, which does not
+/// deny the revision.
 pub(crate) fn cause(
     run: &Run,
     recorded: &RecordedPod,

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::*;
+use crate::core::exit::Exit;
 use crate::core::journal::{Append, CompactedHistory, Generations, Record, RunStarted, SCHEMA, SelectedPod};
 use crate::core::model::pod::PodUid;
 use crate::core::model::policy::Policy;
@@ -17,6 +18,8 @@ use crate::core::rollout::types::observation::ObservedWorkload;
 use crate::core::rollout::types::outcome::Conclusion;
 use crate::core::rollout::{ReconcileOutput, reconcile};
 use crate::core::testing::{containers, pod, run_started, workload};
+
+const SERVER_MINOR: u32 = 37;
 
 fn web() -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() }
@@ -39,7 +42,7 @@ fn validated_run(persist: Persist) -> Rollout {
         Entry::Passed { step: 0 },
     ];
     let append = Append { schema: SCHEMA, at: Timestamp::UNIX_EPOCH, by: "ana@laptop".into(), entries };
-    Rollout::new(web(), Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap(), 37)
+    Rollout::new(web(), Record::replay(CompactedHistory::default(), [append]).unwrap().run.unwrap(), SERVER_MINOR)
 }
 
 fn reconcile_once(
@@ -56,6 +59,7 @@ fn reconcile_once(
     reconcile(rollout, &observation)
 }
 
+/// The names of the entries that the reconcile records.
 fn written(output: &ReconcileOutput) -> Vec<&'static str> {
     let entries = output.effects.iter().filter_map(|effect| match effect {
         Effect::Record(entries) => Some(entries),
@@ -109,7 +113,7 @@ fn a_persistence_failure_leaves_the_run_validated() {
     let Some(Event::Result(result)) = output.events.last() else { panic!("{:?}", output.events) };
     assert_eq!(
         (result.exit_code, &result.conclusion),
-        (8, &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
+        (Exit::PartiallyDone.code(), &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
     );
     assert!(matches!(&output.events[0], Event::Notice { level: Level::Warning, message } if message.ends_with(": no")));
 }
@@ -119,6 +123,6 @@ fn an_interrupted_request_is_repeated_on_resume() {
     let requested = reconcile_once(validated_run(Persist::Pods), None, None);
     let stopped = reconcile_once(requested.rollout, None, Some(Command::Interrupt { signal: 2 }));
     assert_eq!(written(&stopped), ["stopped"]);
-    let resumed = reconcile_once(Rollout::new(web(), stopped.rollout.run, 37), None, None);
+    let resumed = reconcile_once(Rollout::new(web(), stopped.rollout.run, SERVER_MINOR), None, None);
     assert!(matches!(resumed.effects.as_slice(), [Effect::Persist(_)]), "{:?}", resumed.effects);
 }

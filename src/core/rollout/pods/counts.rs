@@ -23,7 +23,7 @@ pub(crate) struct PodCounts {
     /// Existing touched pods that no longer count toward validation: foreign, being evicted, or skipped and not
     /// restored yet.
     pub excluded: usize,
-    /// Eligible and not selected.
+    /// Eligible and not selected, plus the surplus.
     pub selectable: usize,
     pub temporarily_ineligible: usize,
     /// Pods of the current step that were deleted other than by a template rollout, plus reverted pods.
@@ -32,7 +32,7 @@ pub(crate) struct PodCounts {
     pub reverted: usize,
     /// Eligible pods that the current step does not include.
     pub beyond_step: usize,
-    /// The resized pod that lost readiness most often, among those that are not ready now, with its count.
+    /// The number of readiness losses and the UID of the resized pod with the most, among those that are not ready now.
     pub least_stable: Option<(u8, PodUid)>,
     /// The most readiness losses of any pod before it was resized.
     pub control_losses: u8,
@@ -49,7 +49,7 @@ pub(crate) struct PodCounts {
     /// The `unavailable` pods that are still ready, and so still count as healthy in a PDB.
     pub about_to_restart: usize,
     /// Pods that restarted after selection and before their resize started.
-    pub restarted: usize,
+    pub restarted_early: usize,
     /// Pods whose restore is not complete.
     pub restoring: usize,
     /// The earliest pod deadline.
@@ -92,7 +92,7 @@ impl PodCounts {
         self.selected + self.excluded
     }
 
-    /// Touched pods plus eligible ones.
+    /// The total that a step's share applies to: touched pods plus selectable ones.
     pub(crate) const fn eligible(&self) -> usize {
         self.touched() + self.selectable
     }
@@ -107,7 +107,7 @@ impl PodCounts {
         }
     }
 
-    /// Hot path: runs for 10,000 pods after every response, so it uses `match` rather than the slower `==`.
+    /// Counts one pod. This runs for 10,000 pods after every response, so it uses `match` rather than the slower `==`.
     fn add(&mut self, uid: &PodUid, pod: &TrackedRunPod, step: Option<usize>) {
         match pod.progress {
             PodProgress::Eligible => self.selectable += 1,
@@ -149,15 +149,16 @@ impl PodCounts {
         self.resends += usize::from(is_in_flight && needs_patch);
         self.unavailable += usize::from(pod.unavailable);
         self.about_to_restart += usize::from(pod.unavailable && pod.observed.ready);
-        self.restarted += usize::from(pod.observed.restarted);
-        self.restoring += usize::from(!matches!(pod.goal, PodGoal::Unchanged | PodGoal::Target) && !pod.is_settled());
+        self.restarted_early += usize::from(pod.observed.restarted_early);
+        let is_rolling_back = !matches!(pod.goal, PodGoal::Unchanged | PodGoal::Target);
+        self.restoring += usize::from(is_rolling_back && !pod.is_rollback_complete());
         if let Some(until) = pod.deadline
             && self.deadline.is_none_or(|first| until < first)
         {
             self.deadline = Some(until);
         }
         // An abort does not wait for pods that it leaves unchanged.
-        let is_left_unchanged = pod.goal == PodGoal::Current && pod.is_settled();
+        let is_left_unchanged = pod.goal == PodGoal::Current && pod.is_rollback_complete();
         if let Some(rank) = pod.state().filter(|_| !is_left_unchanged).and_then(|state| urgency(state, &pod.progress)) {
             self.awaited += 1;
             let is_more_urgent =

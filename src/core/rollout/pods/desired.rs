@@ -1,4 +1,5 @@
-//! Desired container resources, the patch that reaches them, and detection of changes by other clients.
+//! Desired container resources, the patch that reaches them, the restarts that it causes, and detection of changes by
+//! other clients.
 
 use std::sync::Arc;
 
@@ -20,8 +21,8 @@ pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodVie
         let applied = resize::applied_resources(container).without_zero_limits();
         for key in ResourceKey::ALL {
             let current = container.desired.without_zero_limits().get(key);
-            let known = |value| is_known(run, (name, baseline), key, value);
-            let is_accounted_for = known(current) || (view.resize_pending.is_some() && known(applied.get(key)));
+            let is_ours = |value| is_baseline_or_target(run, (name, baseline), key, value);
+            let is_accounted_for = is_ours(current) || (view.resize_pending.is_some() && is_ours(applied.get(key)));
             if !is_accounted_for {
                 let current_text = current.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
                 return Err(format!(
@@ -35,12 +36,16 @@ pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodVie
 }
 
 /// Whether the value is the baseline or the target of this or a superseded run.
-fn is_known(run: &Run, (name, baseline): (&String, &Resources), key: ResourceKey, current: Option<u64>) -> bool {
+fn is_baseline_or_target(
+    run: &Run,
+    (name, baseline): (&String, &Resources),
+    key: ResourceKey,
+    value: Option<u64>,
+) -> bool {
     let mut targets =
         std::iter::once(&run.started.target).chain(&run.superseded_targets).filter_map(|target| target.get(name));
-    current == baseline.get(key)
-        || current.is_some()
-            && targets.any(|resources| resources.get(key) == current || is_defaulted_request(resources, key, current))
+    let is_set_by = |target: &Resources| target.get(key) == value || is_defaulted_request(target, key, value);
+    value == baseline.get(key) || (value.is_some() && targets.any(is_set_by))
 }
 
 /// Whether `current` is a request that equals its limit. The API server defaults a missing request to the limit.
@@ -73,7 +78,7 @@ pub(crate) fn desired_resources(
                 let mut applied = container.map(resize::applied_resources).unwrap_or_default();
                 for key in ResourceKey::ALL {
                     // A value that is neither the baseline nor a target is the spec value, rounded by the kubelet.
-                    if !is_known(run, (name, baseline), key, applied.get(key)) {
+                    if !is_baseline_or_target(run, (name, baseline), key, applied.get(key)) {
                         applied.set(key, spec.get(key));
                     }
                 }

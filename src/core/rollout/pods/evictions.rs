@@ -23,6 +23,7 @@ pub(crate) struct AwaitedEviction<'a> {
     pub since: ConnectedInstant,
 }
 
+/// The pods that the run has chosen to evict, whether or not they still exist.
 fn evicted(pods: &BTreeMap<PodUid, TrackedRunPod>) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
     pods.iter().filter(|(_, pod)| pod.disposition == Some(PodDisposition::Evicted))
 }
@@ -38,10 +39,10 @@ fn workload_and_replicas<'a>(observation: &Observation<'a>) -> Option<(&'a Workl
 }
 
 /// How many pods must be ready again after an eviction: as many as before it, unless the workload was scaled down. A
-/// resumed run knows only the number at its start.
-fn required_ready(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, desired: usize) -> usize {
+/// resumed run knows only the number of eligible pods at its start.
+fn required_ready(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, replicas: usize) -> usize {
     let before_evictions = evicted(pods).filter_map(|(_, pod)| Some(pod.eviction?.ready_pods));
-    before_evictions.fold(run.started.eligible, usize::max).min(desired)
+    before_evictions.fold(run.started.eligible, usize::max).min(replicas)
 }
 
 /// Marks the eviction of each of `targets` as requested at `at`.
@@ -63,7 +64,7 @@ pub(crate) fn missing_replicas(
 ) -> usize {
     let has_evicted = evicted(pods).next().is_some() && run.started.policy.evicts();
     let workload = workload_and_replicas(observation).filter(|_| has_evicted);
-    workload.map_or(0, |(_, desired)| required_ready(run, pods, desired).saturating_sub(ready(pods).count()))
+    workload.map_or(0, |(_, replicas)| required_ready(run, pods, replicas).saturating_sub(ready(pods).count()))
 }
 
 pub(crate) fn awaited_eviction<'a>(
@@ -86,11 +87,11 @@ pub(crate) fn awaited_eviction<'a>(
     let deleted = || evicted(pods).filter(|(_, pod)| pod.is_gone());
     let (uid, last) = deleted().max_by_key(|(_, pod)| last_change(pod))?;
     // Neither a pod from a scale-up nor a pod without the values counts as a replacement.
-    let (_, desired) = workload_and_replicas(observation)?;
+    let (_, replicas) = workload_and_replicas(observation)?;
     let ready_at_target = ready(pods).filter(|pod| pod.observed.spec == SpecMatches::Target).count();
-    let is_missing =
-        ready(pods).count() < required_ready(run, pods, desired) || ready_at_target < desired.min(deleted().count());
-    is_missing.then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
+    let lacks_ready_pods = ready(pods).count() < required_ready(run, pods, replicas);
+    let lacks_replacements = ready_at_target < replicas.min(deleted().count());
+    (lacks_ready_pods || lacks_replacements).then_some(AwaitedEviction { uid, pending: 0, since: last_change(last) })
 }
 
 impl AwaitedEviction<'_> {
@@ -119,19 +120,20 @@ pub(crate) fn next_evictions(
 ) -> Vec<Target> {
     let policy = &run.started.policy;
     let may_evict = policy.evicts() && !run.is_rolling_back();
-    let Some((workload, desired)) = workload_and_replicas(observation).filter(|_| may_evict) else {
+    let Some((workload, replicas)) = workload_and_replicas(observation).filter(|_| may_evict) else {
         return Vec::new();
     };
     // The template may have changed since the run started.
     if !workload.new_pods_have(&run.started.target) {
         return Vec::new();
     }
-    let view = |(uid, pod): (&PodUid, &TrackedRunPod)| Some((observation.pods.get(uid)?, pod.eviction.is_some()));
-    let present = evicted(pods).filter(|(_, pod)| !pod.is_gone()).filter_map(view);
+    let view_and_requested =
+        |(uid, pod): (&PodUid, &TrackedRunPod)| Some((observation.pods.get(uid)?, pod.eviction.is_some()));
+    let present = evicted(pods).filter(|(_, pod)| !pod.is_gone()).filter_map(view_and_requested);
     let (requested, waiting): (Vec<_>, Vec<_>) = present.partition(|(_, is_requested)| *is_requested);
     let in_flight_ready = requested.iter().filter(|(view, _)| view.is_ready()).count();
     let mut unavailable = UnavailablePods {
-        missing: desired.saturating_sub(ready(pods).count()),
+        missing: replicas.saturating_sub(ready(pods).count()),
         in_flight: requested.len(),
         in_flight_ready,
     };

@@ -47,9 +47,11 @@ impl NodeSlots {
 /// The limits that block otherwise sendable patches.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct PatchBlockers {
+    /// Blocked by `--max-unavailable`.
     pub by_unavailable: bool,
+    /// Blocked by a PDB.
     pub by_budget: bool,
-    /// Set if the PDB will never allow a restart: the reason.
+    /// Why the PDB will never allow a restart, if that is the case.
     pub permanent: Option<String>,
 }
 
@@ -72,23 +74,23 @@ pub(crate) fn next_patches(
     let policy = &run.started.policy;
     let request_slots = concurrency.saturating_sub(counts.requests_in_flight);
     let mut in_flight_slots = policy.max_in_flight.saturating_sub(counts.in_flight);
-    let mut resends = counts.resends;
-    if counts.needs_patch == 0 || request_slots == 0 || (in_flight_slots == 0 && resends == 0) {
+    let mut resends_left = counts.resends;
+    if counts.needs_patch == 0 || request_slots == 0 || (in_flight_slots == 0 && resends_left == 0) {
         return out;
     }
     let mut restart_limits = RestartLimits::of(run, pods, counts, observation);
     let mut node_slots = NodeSlots::of(run, pods, observation);
-    let template = observation.workload.pod_level();
+    let template_pod_level = observation.workload.pod_level();
     let mut first_patches_left = counts.unpatched - counts.surplus;
     for (uid, pod, retry_at) in patch_queue(run, pods) {
-        if out.resizes.len() == request_slots || (in_flight_slots == 0 && resends == 0) {
+        if out.resizes.len() == request_slots || (in_flight_slots == 0 && resends_left == 0) {
             break;
         }
         let is_resend = pod.observed.resize_outstanding;
         if pod.is_unpatched() && first_patches_left == 0 {
             continue;
         }
-        resends -= usize::from(is_resend);
+        resends_left -= usize::from(is_resend);
         let has_slot = is_resend || (in_flight_slots > 0 && node_slots.has_slot(pod));
         let is_backing_off = retry_at.is_some_and(|at| at > observation.connected_now);
         if !has_slot || is_backing_off {
@@ -108,7 +110,7 @@ pub(crate) fn next_patches(
             in_flight_slots -= 1;
         }
         first_patches_left -= usize::from(pod.is_unpatched());
-        out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template) });
+        out.resizes.push(Resize { restarts, ..Resize::new(view, changes, &template_pod_level) });
     }
     if out.blockers.by_budget {
         out.blockers.permanent = observation.budget.permanent_block();
@@ -142,8 +144,8 @@ fn patch_queue<'a>(
     queues.into_iter().flatten()
 }
 
-/// Patch priority: first pods with an outstanding resize, which might still be applied, then the pod that failed the
-/// run.
+/// The pod's queue, where 0 is first: pods with an outstanding resize, which might still be applied, then the pod that
+/// failed the run, then all others.
 fn patch_priority(run: &Run, uid: &PodUid, pod: &TrackedRunPod) -> usize {
     let name = || run.pods.get(uid).map(|recorded| &*recorded.name);
     let failed =

@@ -13,18 +13,18 @@ use crate::core::startup::StartupCheck;
 
 /// The restarts that each limit still allows.
 #[derive(Clone, Copy, Debug)]
-struct Allowance {
-    budget: usize,
-    max_unavailable: usize,
+struct RemainingRestarts {
+    by_pdb: usize,
+    by_max_unavailable: usize,
 }
 
 #[derive(Debug)]
 pub(super) struct RestartLimits {
     /// For a pod with no restart pending. Every pending restart counts, because a Deferred one can begin at any time.
-    not_pending: Allowance,
+    not_pending: RemainingRestarts,
     /// For a pod whose restart is Deferred. New values may fit at once, so the limits apply to it again, but Deferred
     /// restarts do not count against each other.
-    deferred: Allowance,
+    deferred: RemainingRestarts,
 }
 
 impl RestartLimits {
@@ -34,7 +34,7 @@ impl RestartLimits {
         counts: &PodCounts,
         observation: &Observation<'_>,
     ) -> Self {
-        let allowed = match &observation.budget {
+        let disruptions_allowed = match &observation.budget {
             DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::NeverAllows { .. } => 0,
             DisruptionBudget::Unlimited => usize::MAX,
             DisruptionBudget::Limited { allowed, .. } => *allowed,
@@ -42,43 +42,43 @@ impl RestartLimits {
         let is_deferred = |(uid, pod): &(&PodUid, &TrackedRunPod)| {
             pod.unavailable && observation.pods.get(*uid).is_some_and(|view| is_restart_deferred(pod, view))
         };
-        let deferred = if counts.about_to_restart == 0 { 0 } else { pods.iter().filter(is_deferred).count() };
-        let allowance = |ignored: usize| Allowance {
+        let deferred_pods = if counts.about_to_restart == 0 { 0 } else { pods.iter().filter(is_deferred).count() };
+        let remaining_without = |ignored_pods: usize| RemainingRestarts {
             // The PDB still counts a pod that is about to restart as healthy.
-            budget: allowed.saturating_sub(counts.about_to_restart.saturating_sub(ignored)),
-            max_unavailable: restart_slots(run, pods, counts.unavailable.saturating_sub(ignored), observation),
+            by_pdb: disruptions_allowed.saturating_sub(counts.about_to_restart.saturating_sub(ignored_pods)),
+            by_max_unavailable: restart_slots(run, pods, counts.unavailable.saturating_sub(ignored_pods), observation),
         };
-        Self { not_pending: allowance(0), deferred: allowance(deferred) }
+        Self { not_pending: remaining_without(0), deferred: remaining_without(deferred_pods) }
     }
 
     /// Whether this ready pod may restart now. Counts the restart if so, and otherwise sets the limit in `blockers`.
     pub(super) fn admit(&mut self, pod: &TrackedRunPod, view: &PodView, blockers: &mut PatchBlockers) -> bool {
-        let allowance = match (pod.unavailable, is_restart_deferred(pod, view)) {
+        let remaining = match (pod.unavailable, is_restart_deferred(pod, view)) {
             (false, _) => self.not_pending,
             (true, true) => self.deferred,
             // Its restart is imminent with or without this patch.
             (true, false) => return true,
         };
-        if allowance.budget == 0 {
+        if remaining.by_pdb == 0 {
             blockers.by_budget = true;
             return false;
         }
-        if allowance.max_unavailable == 0 {
+        if remaining.by_max_unavailable == 0 {
             blockers.by_unavailable = true;
             return false;
         }
-        self.deferred.spend();
+        self.deferred.decrement();
         if !pod.unavailable {
-            self.not_pending.spend();
+            self.not_pending.decrement();
         }
         true
     }
 }
 
-impl Allowance {
-    const fn spend(&mut self) {
-        self.budget = self.budget.saturating_sub(1);
-        self.max_unavailable = self.max_unavailable.saturating_sub(1);
+impl RemainingRestarts {
+    const fn decrement(&mut self) {
+        self.by_pdb = self.by_pdb.saturating_sub(1);
+        self.by_max_unavailable = self.by_max_unavailable.saturating_sub(1);
     }
 }
 
@@ -102,8 +102,8 @@ fn restart_slots(
         // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
         let missing =
             evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
-        let remaining = slots.saturating_sub(missing);
-        slots = slots.min(remaining.max(usize::from(unavailable == 0)));
+        let min_slots = usize::from(unavailable == 0);
+        slots = slots.min(slots.saturating_sub(missing).max(min_slots));
     }
     slots
 }

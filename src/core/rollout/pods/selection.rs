@@ -38,6 +38,7 @@ impl StepSlots {
     }
 }
 
+/// The step's cumulative share of the pods. A step beyond the last has the last one's share.
 pub(crate) fn share(run: &Run, step: usize) -> Share {
     let shares = run.started.policy.steps.shares();
     shares.get(step).or(shares.last()).copied().unwrap_or(Share::Percent(100))
@@ -45,7 +46,8 @@ pub(crate) fn share(run: &Run, step: usize) -> Share {
 
 /// Whether the last step covers every pod, including pods created later.
 pub(crate) fn covers_all_pods(run: &Run, counts: &PodCounts) -> bool {
-    let last_share = share(run, usize::MAX);
+    let last_share = share(run, run.last_step());
+    // The share must also cover one more pod than exist now.
     last_share.of(counts.eligible() + 1) > counts.eligible()
 }
 
@@ -70,7 +72,7 @@ pub(crate) fn pods_to_select(run: &Run, pods: &BTreeMap<PodUid, TrackedRunPod>, 
     order
 }
 
-/// The entry that selects these pods, with their current values as the baselines.
+/// The entry that selects these pods, with their current values as the baselines. `desired` is the step's pod count.
 pub(crate) fn selection_entry(
     run: &Run,
     step: usize,
@@ -95,7 +97,7 @@ pub(crate) fn entry_with_baselines<'a>(
             baselines.push(baseline.clone());
             baselines.len() - 1
         });
-        let restarts = health::restarts(view);
+        let restarts = health::restart_counts(view);
         pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: index, restarts });
     }
     Entry::PodsSelected { step, wanted: desired, baselines, pods }

@@ -36,7 +36,7 @@ pub(crate) struct TrackedRunPod {
     /// Set if this process requested its eviction.
     pub eviction: Option<RequestedEviction>,
     /// This run's resize restarts one of its containers.
-    pub restarts: bool,
+    pub needs_restart: bool,
     /// The pod is unavailable, or soon will be, because the resize restarts a container.
     pub unavailable: bool,
     /// Admission mutated this run's patch, so the unexpected spec is not another client's change.
@@ -45,7 +45,7 @@ pub(crate) struct TrackedRunPod {
     /// The pod's observed transitions from ready to not ready.
     pub losses: ReadinessLosses,
     /// When this process saw the kubelet accept the resize.
-    pub accepted: Option<ConnectedInstant>,
+    pub accepted_at: Option<ConnectedInstant>,
     /// Set only for selected pods.
     pub node: Option<Arc<str>>,
 }
@@ -69,7 +69,7 @@ pub(crate) struct PodFacts {
     /// Created from an older template, so it will be replaced anyway.
     pub old_template: bool,
     /// It restarted after it was selected, but before the kubelet started the resize.
-    pub restarted: bool,
+    pub restarted_early: bool,
     pub spec: SpecMatches,
 }
 
@@ -103,7 +103,7 @@ pub(crate) enum PodProgress {
     Ineligible { temporary: bool },
     /// Needs a patch. `tries` counts the failed attempts, and `retry_at` is the end of the backoff.
     NeedsPatch { tries: u32, retry_at: Option<ConnectedInstant> },
-    /// A patch request is in flight. The goal may have changed since it was sent.
+    /// A patch request is in flight. `goal_changed` is set if the goal has changed since it was sent.
     PatchSent { tries: u32, goal_changed: bool },
     /// The spec has the values, but the status does not yet.
     Resizing(ResizeState),
@@ -168,12 +168,12 @@ impl TrackedRunPod {
             attempt_started: None,
             lost_patch_until: None,
             eviction: None,
-            restarts: false,
+            needs_restart: false,
             unavailable: false,
             mutated: false,
             observed: PodFacts::default(),
             losses: ReadinessLosses::default(),
-            accepted: None,
+            accepted_at: None,
             node: None,
         }
     }
@@ -215,12 +215,12 @@ impl TrackedRunPod {
     pub(crate) const fn is_in_flight(&self) -> bool {
         let is_deferred_restore = self.progress.is_deferred() && matches!(self.goal, PodGoal::Baseline);
         let needs_resend = matches!(self.progress, PodProgress::NeedsPatch { .. }) && self.observed.resize_outstanding;
-        matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)) && !is_deferred_restore
-            || needs_resend
+        let is_resizing = matches!(self.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_));
+        (is_resizing && !is_deferred_restore) || needs_resend
     }
 
     /// Whether its rollback or abort is complete.
-    pub(crate) const fn is_settled(&self) -> bool {
+    pub(crate) const fn is_rollback_complete(&self) -> bool {
         let is_final = matches!(
             self.progress,
             PodProgress::Restored | PodProgress::NotRestored(_) | PodProgress::Gone(_) | PodProgress::Foreign(_)
@@ -316,7 +316,7 @@ impl TrackedRunPod {
             ResizePatchResult::Refused { message } | ResizePatchResult::Mutated { message } => {
                 refused(message, |pod, message| Cause::Refused { pod, message }, PodState::Failed)
             }
-            // The pod watch reports a deletion, and a lost permission stops the process.
+            // Neither fails the pod: the pod watch reports a deletion, and a lost permission stops the process.
             ResizePatchResult::Gone | ResizePatchResult::Forbidden { .. } => retry_after(Duration::from_secs(1)),
             // The throttle schedules the retry. Throttled time does not count toward the pod's timeout.
             ResizePatchResult::Throttled { .. } => {
@@ -343,7 +343,7 @@ pub(crate) const fn to_pod_state(state: &ResizeState) -> PodState {
     }
 }
 
-/// The kubelet's message.
+/// The message of the kubelet's resize condition; empty if the state has none.
 pub(crate) fn kubelet_message(state: &ResizeState) -> &str {
     if let ResizeState::Deferred(message) | ResizeState::Infeasible(message) | ResizeState::Failed(message) = state {
         message

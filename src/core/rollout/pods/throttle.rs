@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::core::time::{ConnectedInstant, Deadlines};
 
-/// Further requests would only queue.
+/// The limit without throttling. Further requests would only queue.
 const MAX_CONCURRENT_PATCHES: usize = 100;
 /// The limit doubles after this long without a 429.
 const DOUBLES_AFTER: Duration = Duration::from_secs(10);
@@ -13,8 +13,8 @@ const DOUBLES_AFTER: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum PatchThrottle {
     Unthrottled,
-    /// No patch before `resume_at`. `accepted` counts the patches of the burst that got no 429; the server may not have
-    /// handled them concurrently.
+    /// No patch before `resume_at`. `accepted` counts the patches of the burst that got no 429. The server may have
+    /// handled fewer than that at once, so only half as many are sent next.
     Throttled {
         resume_at: ConnectedInstant,
         accepted: usize,

@@ -5,12 +5,13 @@ use rstest::rstest;
 use super::*;
 use crate::core::model::pod::{ContainerState, ContainerTermination, ContainerView};
 
-fn fake_cluster(pods: usize, steps: &str, target: &str, minor: u32) -> FakeCluster {
+fn fake_cluster(pods: usize, steps: &str, target: &str, server_minor: u32) -> FakeCluster {
     let policy = Policy { steps: steps.parse().unwrap(), min_ready: Duration::ZERO, ..Policy::default() };
     let mut cluster = FakeCluster::new(pods, policy.clone());
+    // Replace the default run with one for `target`.
     cluster.appends.clear();
     cluster.start(1, containers(&[("app", target)]), policy, None);
-    cluster.process = Some(Rollout::new(workload(), cluster.record().run.unwrap(), minor));
+    cluster.process = Some(Rollout::new(workload(), cluster.record().run.unwrap(), server_minor));
     cluster
 }
 
@@ -26,6 +27,7 @@ impl FakeCluster {
         }
     }
 
+    /// Changes the container of each pod that `selects` matches.
     fn update(&mut self, selects: fn(&PodView) -> bool, change: impl Fn(&mut ContainerView)) {
         for pod in self.pods.values_mut().filter(|pod| selects(pod)) {
             let container = pod.containers.get_mut("app").unwrap();
@@ -35,6 +37,7 @@ impl FakeCluster {
         }
     }
 
+    /// Makes the pods unready, then ready again.
     fn lose_readiness(&mut self, selects: fn(&PodView) -> bool) {
         for ready in [false, true] {
             self.update(selects, |container| container.state = ContainerState::Running { since: None, ready });
@@ -42,9 +45,10 @@ impl FakeCluster {
         }
     }
 
+    /// Another client reverts up to `limit` of the pods that were patched once (generation 2).
     fn revert(&mut self, limit: usize) {
         for pod in self.pods.values_mut().filter(|pod| pod.generation == 2).take(limit) {
-            pod.containers.get_mut("app").unwrap().desired = containers(BEFORE)["app"];
+            pod.containers.get_mut("app").unwrap().desired = containers(BASELINE)["app"];
             (pod.generation, pod.resized_by) = (3, Some("rightsizer".into()));
         }
     }
@@ -87,8 +91,8 @@ fn start_slowly(container: &mut ContainerView) {
     container.state = ContainerState::Running { since: None, ready: false };
 }
 
-fn crash_looping(target: &str, minor: u32) -> FakeCluster {
-    let mut cluster = fake_cluster(2, "100%", target, minor);
+fn crash_looping(target: &str, server_minor: u32) -> FakeCluster {
+    let mut cluster = fake_cluster(2, "100%", target, server_minor);
     for change in [oom_kill, restart, oom_kill] {
         cluster.update(|_| true, change);
     }
@@ -99,7 +103,7 @@ fn crash_looping(target: &str, minor: u32) -> FakeCluster {
 fn a_higher_limit_recovers_pods_in_any_phase_of_an_oom_loop(
     #[values(oom_kill, back_off, restart, start_slowly)] phase: fn(&mut ContainerView),
 ) {
-    let mut cluster = crash_looping("limits.memory=2Gi", 37);
+    let mut cluster = crash_looping("limits.memory=2Gi", SERVER_MINOR);
     cluster.update(|_| true, phase);
     cluster.run_for(1);
     assert_eq!(cluster.patched(), 2);
@@ -115,7 +119,7 @@ fn a_higher_limit_recovers_pods_in_any_phase_of_an_oom_loop(
 #[case("requests.memory=512Mi,limits.memory=512Mi", "OOMKilled")]
 #[case("limits.memory=2Gi", "Error")]
 fn other_crash_loops_stay_ineligible(#[case] target: &str, #[case] reason: &str) {
-    let mut cluster = crash_looping(target, 37);
+    let mut cluster = crash_looping(target, SERVER_MINOR);
     cluster.update(|_| true, back_off);
     cluster.update(|_| true, |container| container.previous_termination.as_mut().unwrap().reason = reason.into());
     cluster.run_for(30);
@@ -123,14 +127,14 @@ fn other_crash_loops_stay_ineligible(#[case] target: &str, #[case] reason: &str)
 }
 
 #[rstest]
-#[case(37, true, "ran out of memory")]
-#[case(34, false, "pod-level cgroup")]
+#[case::new_limit_in_effect(37, true, "ran out of memory")]
+#[case::pod_cgroup_may_keep_the_old_limit(34, false, "pod-level cgroup")]
 fn a_failed_recovery_rolls_back_without_waiting_for_a_start(
-    #[case] minor: u32,
+    #[case] server_minor: u32,
     #[case] denied: bool,
     #[case] text: &str,
 ) {
-    let mut cluster = crash_looping("limits.memory=2Gi", minor);
+    let mut cluster = crash_looping("limits.memory=2Gi", server_minor);
     cluster.run_for(2);
     cluster.update(is_patched, restart);
     cluster.run_for(8);
@@ -152,14 +156,14 @@ fn a_failed_recovery_rolls_back_without_waiting_for_a_start(
 #[case::three_times_without_control("100%", 0, 3, Some("3 times after the resize"))]
 fn flapping_is_compared_with_untouched_pods(
     #[case] steps: &str,
-    #[case] shared: usize,
-    #[case] canary_only: usize,
+    #[case] shared_losses: usize,
+    #[case] resized_only_losses: usize,
     #[case] want: Option<&str>,
 ) {
-    let mut cluster = fake_cluster(3, steps, "requests.cpu=50m", 37);
+    let mut cluster = fake_cluster(3, steps, "requests.cpu=50m", SERVER_MINOR);
     cluster.run_for(3);
-    (0..shared).for_each(|_| cluster.lose_readiness(|_| true));
-    (0..canary_only).for_each(|_| cluster.lose_readiness(is_patched));
+    (0..shared_losses).for_each(|_| cluster.lose_readiness(|_| true));
+    (0..resized_only_losses).for_each(|_| cluster.lose_readiness(is_patched));
     let want = want.map(|text| (format!("container app lost readiness {text}"), true));
     assert_eq!(cluster.failure().map(|cause| (cause.message(), cause.denies_revision())), want);
 }
@@ -173,24 +177,24 @@ fn flapping_is_compared_with_untouched_pods(
 fn a_reverting_controller_stops_the_first_step(
     #[case] pods: usize,
     #[case] steps: &str,
-    #[case] patched: usize,
-    #[values(1, 20)] period: u64,
+    #[case] want_patched: usize,
+    #[values(1, 20)] seconds_between_reverts: u64,
 ) {
-    let mut cluster = fake_cluster(pods, steps, "requests.cpu=50m", 37);
+    let mut cluster = fake_cluster(pods, steps, "requests.cpu=50m", SERVER_MINOR);
     for _ in 0..pods {
-        cluster.run_for(period);
+        cluster.run_for(seconds_between_reverts);
         cluster.revert(1);
     }
     let cause = cluster.failure().unwrap();
     assert!(cause.to_string().starts_with("field manager \"rightsizer\" reverted the resize of"), "{cause}");
-    assert_eq!((cluster.patched(), cause.denies_revision()), (patched, false));
+    assert_eq!((cluster.patched(), cause.denies_revision()), (want_patched, false));
 }
 
 #[rstest]
 #[case("1,100%", 1)]
 #[case("100%", 2)]
 fn isolated_reverts_do_not_stop_the_run(#[case] steps: &str, #[case] reverts: usize) {
-    let mut cluster = fake_cluster(6, steps, "requests.cpu=50m", 37);
+    let mut cluster = fake_cluster(6, steps, "requests.cpu=50m", SERVER_MINOR);
     cluster.run_for(3);
     cluster.revert(reverts);
     assert_eq!(cluster.failure(), None);

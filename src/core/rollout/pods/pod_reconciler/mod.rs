@@ -1,5 +1,5 @@
-//! Reconciliation of a single pod: derive its progress from the observed status, then apply `transitions`. Independent
-//! of all other pods.
+//! Reconciliation of a single pod: derive its progress from the observed status, then apply the health checks and
+//! timeouts in `transitions`. Independent of all other pods.
 
 mod transitions;
 
@@ -36,18 +36,18 @@ pub(crate) fn reconcile_pod(
     reconciler: PodReconciler<'_>,
     uid: &PodUid,
     view: Option<&PodView>,
-    before: Option<&TrackedRunPod>,
+    previous: Option<&TrackedRunPod>,
 ) -> Option<TrackedRunPod> {
     let has_goal = |recorded: &&RecordedPod| {
         recorded.disposition != PodDisposition::Superseded || reconciler.restores_superseded()
     };
     let Some(recorded) = reconciler.run.pods.get(uid).filter(has_goal) else {
         let view = view.filter(|view| resize::gone_reason(view).is_none())?;
-        return Some(reconciler.reconcile_unselected(uid, view, before));
+        return Some(reconciler.reconcile_unselected(uid, view, previous));
     };
-    let mut pod = reconciler.with_current_goal(recorded, before);
+    let mut pod = reconciler.with_current_goal(recorded, previous);
     if let Some(view) = view {
-        pod.restarts = causes_restart(reconciler.run, recorded, view);
+        pod.needs_restart = causes_restart(reconciler.run, recorded, view);
         pod.observed = reconciler.observe(Some(recorded), view);
         pod.node.clone_from(&view.node);
     }
@@ -62,11 +62,9 @@ pub(crate) fn reconcile_pod(
     if matches!(progress, PodProgress::Resizing(_)) {
         pod.attempt_started.get_or_insert(reconciler.now);
     }
-    if matches!(pod.progress, PodProgress::Resizing(_))
-        && is_resize_unstarted(&pod.progress)
-        && !is_resize_unstarted(&progress)
-    {
-        pod.accepted = Some(reconciler.now);
+    let awaited_kubelet = matches!(pod.progress, PodProgress::Resizing(_)) && is_resize_unstarted(&pod.progress);
+    if awaited_kubelet && !is_resize_unstarted(&progress) {
+        pod.accepted_at = Some(reconciler.now);
     }
     let was_ready = matches!(pod.progress, PodProgress::AtTarget { ready_since: Some(_), .. });
     let is_unready = matches!(progress, PodProgress::AtTarget { ready_since: None, .. });
@@ -78,7 +76,7 @@ pub(crate) fn reconcile_pod(
         && pod.goal == PodGoal::Target
         && reconciler.restart_predates_resize(recorded, view, &pod)
     {
-        pod.observed.restarted = health::restarts(view) != recorded.restarts;
+        pod.observed.restarted_early = health::restart_counts(view) != recorded.restarts;
     }
     Some(reconciler.evaluate(recorded, view, pod))
 }
@@ -89,7 +87,7 @@ impl PodReconciler<'_> {
         let may_lag = matches!(
             pod.progress,
             PodProgress::Resizing(_) | PodProgress::AtTarget { awaiting_ready_since: Some(_), .. }
-        ) && pod.accepted.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
+        ) && pod.accepted_at.is_some_and(|at| self.now.since(at) < recovery::STATUS_LAG);
         is_resize_unstarted(&pod.progress) || may_lag && recovery::is_recovering(self.run, recorded, view)
     }
 
@@ -99,8 +97,8 @@ impl PodReconciler<'_> {
         self.run.is_rolling_back() || matches!(self.run.stage, Stage::Stepping { step } if step > self.run.last_step())
     }
 
-    fn goal(&self, recorded: &RecordedPod, before: Option<&TrackedRunPod>) -> PodGoal {
-        match (&self.run.stage, before.map(|pod| &pod.goal)) {
+    fn goal(&self, recorded: &RecordedPod, previous: Option<&TrackedRunPod>) -> PodGoal {
+        match (&self.run.stage, previous.map(|pod| &pod.goal)) {
             // A pod whose restore was abandoned is not retried.
             (_, Some(goal @ PodGoal::RestoreAbandoned(_)))
                 if self.run.is_rolling_back() || !recorded.disposition.is_selected() =>
@@ -115,9 +113,9 @@ impl PodReconciler<'_> {
     }
 
     /// The pod with its current goal. Progress toward a different goal is discarded.
-    fn with_current_goal(&self, recorded: &RecordedPod, before: Option<&TrackedRunPod>) -> TrackedRunPod {
-        let (disposition, goal) = (Some(recorded.disposition), self.goal(recorded, before));
-        let Some(pod) = before else {
+    fn with_current_goal(&self, recorded: &RecordedPod, previous: Option<&TrackedRunPod>) -> TrackedRunPod {
+        let (disposition, goal) = (Some(recorded.disposition), self.goal(recorded, previous));
+        let Some(pod) = previous else {
             return TrackedRunPod::new(disposition, goal, PodProgress::NEEDS_FIRST_PATCH, self.now);
         };
         if pod.goal == goal {
@@ -167,12 +165,12 @@ impl PodReconciler<'_> {
             resize_outstanding,
             restart_pending: resize_outstanding && !is_infeasible && has_unapplied_restart(view),
             old_template,
-            restarted: false,
+            restarted_early: false,
             spec,
         }
     }
 
-    fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, before: Option<&TrackedRunPod>) -> TrackedRunPod {
+    fn reconcile_unselected(&self, uid: &PodUid, view: &PodView, previous: Option<&TrackedRunPod>) -> TrackedRunPod {
         let progress = match self.workload {
             ObservedWorkload::Gone(_) => PodProgress::Ineligible { temporary: false },
             // A superseded run already checked the pod's eligibility and recorded its baseline. The pod must still be
@@ -186,9 +184,9 @@ impl PodReconciler<'_> {
                 let context = eligibility::EligibilityContext::of(workload, &started.policy, self.server_minor);
                 // Pods created after the plan get the same checks: an irreversible change needs `--allow-one-way`.
                 let is_irreversible = || {
-                    let (before, target) = (view.desired_of(started.target.keys()), &started.target);
+                    let (current, target) = (view.desired_of(started.target.keys()), &started.target);
                     !started.policy.allow_one_way
-                        && !plan::irreversible_changes(view, &before, target, self.server_minor).is_empty()
+                        && !plan::irreversible_changes(view, &current, target, self.server_minor).is_empty()
                 };
                 match eligibility::check_eligibility(view, &started.target, &context) {
                     Ok(_) if is_irreversible() => PodProgress::Ineligible { temporary: false },
@@ -200,28 +198,30 @@ impl PodReconciler<'_> {
             }
         };
         let mut deadlines = Deadlines::at(self.now);
-        // A pod that was observed starting must stay ready before it becomes eligible.
         let min_ready = self.run.started.policy.min_ready;
-        let has_restarted = health::restarts(view).values().any(|count| *count > 0);
+        let has_restarted = health::restart_counts(view).values().any(|count| *count > 0);
         let required_ready_time = if has_restarted { min_ready.max(MIN_READY_AFTER_RESTART) } else { min_ready };
         let recorded = self.run.pods.get(uid);
         let observed = self.observe(recorded, view);
         // Pods of a superseded run are exempt: that run's resize may have restarted them.
         let is_untouched = recorded.is_none() && observed.spec != SpecMatches::Target;
-        let starting = before.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_untouched);
+        let starting =
+            previous.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_untouched);
         let ready_since =
             starting.filter(|_| progress == PodProgress::Eligible).map(|pod| pod.attempt_started.unwrap_or(self.now));
+        // A pod that was observed starting must stay ready before it becomes eligible. Until then, `attempt_started`
+        // holds the time at which it became ready.
         let attempt_started = ready_since.filter(|since| !deadlines.has_elapsed(*since, required_ready_time));
         let progress = if attempt_started.is_some() { PodProgress::Ineligible { temporary: true } } else { progress };
-        let since = before.filter(|pod| pod.progress == progress).map_or(self.now, |pod| pod.since);
+        let since = previous.filter(|pod| pod.progress == progress).map_or(self.now, |pod| pod.since);
         let disposition = recorded.map(|recorded| recorded.disposition);
-        let restarts = recorded.is_some_and(|recorded| causes_restart(self.run, recorded, view));
+        let needs_restart = recorded.is_some_and(|recorded| causes_restart(self.run, recorded, view));
         let mut pod = TrackedRunPod::new(disposition, PodGoal::Unchanged, progress, self.now);
-        if let Some(before) = before.filter(|_| is_untouched) {
-            let lost = before.observed.ready && !observed.ready;
-            pod.losses.before_resize = before.losses.before_resize.saturating_add(lost.into());
+        if let Some(previous) = previous.filter(|_| is_untouched) {
+            let lost_readiness = previous.observed.ready && !observed.ready;
+            pod.losses.before_resize = previous.losses.before_resize.saturating_add(lost_readiness.into());
         }
-        self.with_availability(TrackedRunPod { since, attempt_started, restarts, observed, ..pod }, deadlines)
+        self.with_availability(TrackedRunPod { since, attempt_started, needs_restart, observed, ..pod }, deadlines)
     }
 
     /// The progress implied by the pod's spec and status, ignoring timeouts.
@@ -278,7 +278,7 @@ impl PodReconciler<'_> {
         let is_restored = pod.goal == PodGoal::Baseline
             && recovery::is_recovering(self.run, recorded, view)
             && resize::is_configured(view, &desired);
-        if state == ResizeState::Applied || is_restored || generation_lags && resize::runs_with(view, &desired) {
+        if state == ResizeState::Applied || is_restored || (generation_lags && resize::runs_with(view, &desired)) {
             self.at_target(recorded, view, &pod.progress)
         } else {
             PodProgress::Resizing(state)
@@ -286,14 +286,14 @@ impl PodReconciler<'_> {
     }
 
     /// The state of a pod that has its values, carrying over its readiness timers.
-    fn at_target(&self, recorded: &RecordedPod, view: &PodView, before: &PodProgress) -> PodProgress {
-        // A restored pod keeps its timer, so that it does not count as restarting forever.
-        if *before == PodProgress::Restored {
+    fn at_target(&self, recorded: &RecordedPod, view: &PodView, previous: &PodProgress) -> PodProgress {
+        // A change of state would reset `since`, and an unready restored pod would never stop counting as unavailable.
+        if *previous == PodProgress::Restored {
             return PodProgress::Restored;
         }
         let now = self.now;
         let (ready_since, awaiting_ready_since) =
-            if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = before {
+            if let PodProgress::AtTarget { ready_since, awaiting_ready_since } = previous {
                 (*ready_since, *awaiting_ready_since)
             } else if is_recorded_ready(recorded, view) {
                 // After a resume, rely on the record that the pod was ready for long enough.
@@ -310,7 +310,7 @@ impl PodReconciler<'_> {
 
     /// Sets `unavailable` and the pod's next deadline.
     fn with_availability(&self, mut pod: TrackedRunPod, mut deadlines: Deadlines) -> TrackedRunPod {
-        pod.unavailable = pod.restarts && self.is_unavailable(&pod, &mut deadlines);
+        pod.unavailable = pod.needs_restart && self.is_unavailable(&pod, &mut deadlines);
         pod.deadline = deadlines.next();
         pod
     }
@@ -321,9 +321,9 @@ impl PodReconciler<'_> {
         let policy = &self.run.started.policy;
         match pod.progress {
             PodProgress::PatchSent { .. } | PodProgress::Resizing(_) => true,
-            // Its pending spec may still be applied.
+            // The kubelet may still apply an earlier patch, which would restart a container.
             PodProgress::NeedsPatch { .. } => {
-                !pod.observed.ready || pod.observed.restart_pending && pod.observed.spec != SpecMatches::Baseline
+                !pod.observed.ready || (pod.observed.restart_pending && pod.observed.spec != SpecMatches::Baseline)
             }
             PodProgress::AtTarget { .. } | PodProgress::Failed(..) => !pod.observed.ready,
             PodProgress::Eligible

@@ -60,11 +60,11 @@ impl PodReconciler<'_> {
                 PodTransition::To(progress) if progress.is_same_state(&pod.progress) => pod.progress = progress,
                 PodTransition::To(progress) => (pod.progress, pod.since) = (progress, self.now),
                 PodTransition::AbandonRestore(reason) => {
-                    let TrackedRunPod { lost_patch_until, restarts, mutated, observed, eviction, node, .. } = pod;
+                    let TrackedRunPod { lost_patch_until, needs_restart, mutated, observed, eviction, node, .. } = pod;
                     let goal = PodGoal::RestoreAbandoned(reason);
                     let next = TrackedRunPod::new(pod.disposition, goal, PodProgress::NEEDS_FIRST_PATCH, self.now);
                     let mut pod =
-                        TrackedRunPod { lost_patch_until, eviction, restarts, mutated, observed, node, ..next };
+                        TrackedRunPod { lost_patch_until, eviction, needs_restart, mutated, observed, node, ..next };
                     pod.progress = self.observed_progress(recorded, Some(view), &pod);
                     return self.with_availability(pod, deadlines);
                 }
@@ -73,11 +73,12 @@ impl PodReconciler<'_> {
         self.with_availability(pod, deadlines)
     }
 
+    /// Gives up with `reason` if cancelling the pod's pending resize fails or times out.
     fn evaluate_cancellation(&self, reason: &str, pod: &TrackedRunPod, deadlines: &mut Deadlines) -> PodTransition {
         let timed_out = !matches!(pod.progress, PodProgress::AtTarget { .. })
             && pod
                 .attempt_started
-                .is_some_and(|began| deadlines.has_elapsed(began, self.run.started.policy.resize_timeout));
+                .is_some_and(|since| deadlines.has_elapsed(since, self.run.started.policy.resize_timeout));
         if timed_out || matches!(pod.progress, PodProgress::Failed(..)) {
             PodTransition::To(PodProgress::NotRestored(reason.into()))
         } else {
@@ -85,6 +86,7 @@ impl PodReconciler<'_> {
         }
     }
 
+    /// Health checks and timeouts of a pod whose goal is the target.
     fn evaluate_rollout(
         &self,
         recorded: &RecordedPod,
@@ -102,15 +104,15 @@ impl PodReconciler<'_> {
             let cause = recovery::cause(self.run, recorded, view, unhealthy, self.server_minor);
             return PodTransition::failed(PodState::Unhealthy, cause);
         }
-        let began = pod.attempt_started.unwrap_or(self.now);
+        let attempt_started = pod.attempt_started.unwrap_or(self.now);
         if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
-            && deadlines.has_elapsed(began, policy.resize_timeout)
+            && deadlines.has_elapsed(attempt_started, policy.resize_timeout)
         {
-            let cause = Cause::NotSent { pod: name, waited: self.now.since(began) };
+            let cause = Cause::NotSent { pod: name, waited: self.now.since(attempt_started) };
             return PodTransition::failed(PodState::Chosen, cause);
         }
         if let PodProgress::Resizing(state) = &pod.progress {
-            return self.evaluate_resizing(name, state, (pod.since, began), deadlines);
+            return self.evaluate_resizing(name, state, (pod.since, attempt_started), deadlines);
         }
         // A `NodeCapacity` rejection is equivalent to the kubelet's Infeasible.
         if let PodProgress::Failed(PodState::Infeasible, cause) = &pod.progress {
@@ -132,12 +134,12 @@ impl PodReconciler<'_> {
         PodTransition::Unchanged
     }
 
-    /// Timeouts of a resize in flight. The pod entered `state` at `since`, and the attempt started at `began`.
+    /// Timeouts of a resize in flight. `pod` is the pod's name.
     fn evaluate_resizing(
         &self,
         pod: Box<str>,
         state: &ResizeState,
-        (since, began): (ConnectedInstant, ConnectedInstant),
+        (state_since, attempt_started): (ConnectedInstant, ConnectedInstant),
         deadlines: &mut Deadlines,
     ) -> PodTransition {
         let policy = &self.run.started.policy;
@@ -146,19 +148,19 @@ impl PodReconciler<'_> {
                 self.does_not_fit(PodState::Infeasible, Cause::Infeasible { pod, message: message.to_string() })
             }
             ResizeState::Deferred(message) => {
-                if !deadlines.has_elapsed(since, policy.deferred_timeout) {
+                if !deadlines.has_elapsed(state_since, policy.deferred_timeout) {
                     return PodTransition::Unchanged;
                 }
-                let (message, waited) = (message.to_string(), self.now.since(since));
+                let (message, waited) = (message.to_string(), self.now.since(state_since));
                 self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited })
             }
-            ResizeState::Failed(message) if deadlines.has_elapsed(since, RESIZE_ERROR_GRACE) => {
+            ResizeState::Failed(message) if deadlines.has_elapsed(state_since, RESIZE_ERROR_GRACE) => {
                 PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: message.to_string() })
             }
-            ResizeState::Unsettled(message) if deadlines.has_elapsed(since, resize::DIVERGENCE_GRACE) => {
+            ResizeState::Unsettled(message) if deadlines.has_elapsed(state_since, resize::DIVERGENCE_GRACE) => {
                 PodTransition::failed(PodState::Diverged, Cause::Diverged { pod, message: message.clone() })
             }
-            _ if !deadlines.has_elapsed(began, policy.resize_timeout) => PodTransition::Unchanged,
+            _ if !deadlines.has_elapsed(attempt_started, policy.resize_timeout) => PodTransition::Unchanged,
             ResizeState::Pending
             | ResizeState::InProgress
             | ResizeState::Failed(_)
@@ -167,7 +169,7 @@ impl PodReconciler<'_> {
             | ResizeState::Foreign(_)
             | ResizeState::Gone(_) => {
                 let pod_state = if *state == ResizeState::Pending { PodState::Pending } else { PodState::InProgress };
-                let waited = self.now.since(began);
+                let waited = self.now.since(attempt_started);
                 PodTransition::failed(pod_state, Cause::ResizeTimeout { pod, state: format!("{pod_state:?}"), waited })
             }
         }
@@ -190,6 +192,7 @@ impl PodReconciler<'_> {
         }
     }
 
+    /// Completes or abandons the restore of a pod whose goal is its baseline.
     fn evaluate_restore(
         &self,
         recorded: &RecordedPod,
@@ -198,7 +201,7 @@ impl PodReconciler<'_> {
         deadlines: &mut Deadlines,
     ) -> PodTransition {
         let policy = &self.run.started.policy;
-        let began = pod.attempt_started.unwrap_or(self.now);
+        let attempt_started = pod.attempt_started.unwrap_or(self.now);
         if let PodProgress::AtTarget { .. } = pod.progress {
             let unremovable = unremovable_keys(&recorded.baseline, view);
             return PodTransition::To(if unremovable.is_empty() {
@@ -211,7 +214,7 @@ impl PodReconciler<'_> {
             return PodTransition::AbandonRestore(cause.message().into());
         }
         if matches!(pod.progress, PodProgress::NeedsPatch { tries: 1.., .. })
-            && deadlines.has_elapsed(began, policy.resize_timeout)
+            && deadlines.has_elapsed(attempt_started, policy.resize_timeout)
         {
             return PodTransition::AbandonRestore("the patch could not be applied".into());
         }
@@ -219,7 +222,7 @@ impl PodReconciler<'_> {
             let (since, timeout) = if pod.progress.is_deferred() {
                 (pod.since, policy.deferred_timeout)
             } else {
-                (began, policy.resize_timeout)
+                (attempt_started, policy.resize_timeout)
             };
             if deadlines.has_elapsed(since, timeout) {
                 let (pod_state, message) = (to_pod_state(state), kubelet_message(state));
