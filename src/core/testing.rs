@@ -143,7 +143,7 @@ pub(crate) fn run_spec(workload: &WorkloadRef, target: &ContainerResources) -> R
     }
 }
 
-/// A preflight report with only the pod plan, on 1.37.
+/// A preflight report with only the pod plan, on Kubernetes 1.37.
 pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &RunSpec) -> PreflightReport {
     PreflightReport {
         plan: plan(&workload, pods, spec.recommendation.containers(), &spec.policy, 37),

@@ -33,9 +33,9 @@ impl ConnectedInstant {
         Self(nanoseconds(connected_time))
     }
 
-    /// How long ago `since` was.
-    pub fn since(self, since: Self) -> Duration {
-        Duration::from_nanos(u64::try_from(self.0.saturating_sub(since.0)).unwrap_or(0))
+    /// The time from `earlier` to this instant; zero if `earlier` is later.
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(u64::try_from(self.0.saturating_sub(earlier.0)).unwrap_or(0))
     }
 
     /// The instant `duration` earlier, which may precede the start of this process.
@@ -45,8 +45,8 @@ impl ConnectedInstant {
 
     /// Converts to wall-clock time, given that `now` corresponds to `wall`.
     pub(crate) fn to_wall_time(self, now: Self, wall: Timestamp) -> Timestamp {
-        let remaining = SignedDuration::from_nanos(self.0.saturating_sub(now.0));
-        wall.checked_add(remaining).unwrap_or(Timestamp::MAX)
+        let from_now = SignedDuration::from_nanos(self.0.saturating_sub(now.0));
+        wall.checked_add(from_now).unwrap_or(Timestamp::MAX)
     }
 }
 

@@ -10,8 +10,8 @@ pub(crate) fn split_scheme(url: &str) -> Option<(&str, &str)> {
 pub(crate) fn without_credentials(url: &str) -> String {
     let (scheme, rest) = split_scheme(url).map_or((None, url), |(scheme, rest)| (Some(scheme), rest));
     let (before_query, query) = rest.split_once(['?', '#']).unwrap_or((rest, ""));
-    // A password may contain a slash, so anything before the last @ may be secret. After a `?`, the text on both sides
-    // of an @ may be.
+    // A password may contain a slash, so anything before the last @ may be secret. An @ after a `?` or `#` may end
+    // a password or be part of a secret query, so then neither side is shown.
     let host_and_path = if query.contains('@') { "..." } else { before_query.rsplit('@').next().unwrap_or_default() };
     match scheme {
         Some(scheme) => format!("{scheme}://{host_and_path}"),

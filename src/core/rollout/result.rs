@@ -27,6 +27,8 @@ use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
 
+const SIGINT: i32 = 2;
+
 /// The result of a process that must stop without writing to the record.
 pub(crate) fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observation<'_>) -> RunResult {
     let has_lost_lease = matches!(stop, StopReason::LostLease { .. });
@@ -51,9 +53,10 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
             (pod.state, pod.message) = (PodState::Skipped, "was not resized".to_owned());
         }
     }
-    let (old_values, template_values) = old_values(rollout, conclusion, &pods, observation);
+    let (old_values, template_values) = restored_and_template_values(rollout, conclusion, &pods, observation);
     let restored_policy = rollout.removed_policy.as_ref().filter(|policy| policy.state == RestoreState::Restored);
     let policy_sets_values = restored_policy.is_some_and(|policy| policy.request.mode == Persist::Pods);
+    // Empty if an admission policy overrides the template's values on new pods.
     let new_pod_values = match conclusion {
         Conclusion::Ended(_) if policy_sets_values => ContainerResources::new(),
         Conclusion::Ended(RunOutcome::RolledBack { .. }) => template_values,
@@ -100,6 +103,7 @@ fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> E
     let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
     let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
     match &rollout.adopting.deferred_stop {
+        // A stop that was deferred during the adoption explains why the values were not persisted.
         Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), is_partial),
         _ => match rollout.run.startup.as_ref().filter(|_| validated) {
             None | Some(StartupCheck::Passed) => exit_of(conclusion, is_partial || persist_failed),
@@ -131,17 +135,19 @@ fn values_to_revert(
     (is_startup_cause && contains_values(&current_template(rollout, observation), target)).then_some(old)
 }
 
+/// Whether the run lowered a limit that no container has started with. One of its pods stands for all.
 fn is_startup_untested(rollout: &Rollout, observation: &Observation<'_>) -> bool {
     let run = &rollout.run;
-    let template = match &run.adoption {
+    let old_template = match &run.adoption {
         Some(AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) => {
             block_values(&adoption.previous)
         }
         Some(AdoptionState::Requested { .. }) | None => current_template(rollout, observation),
     };
-    let resized = run.pods.iter().find_map(|(uid, recorded)| Some((observation.pods.get(uid)?, &recorded.baseline)));
+    let target = &run.started.target;
+    let first_pod = run.pods.iter().find_map(|(uid, recorded)| Some((observation.pods.get(uid)?, &recorded.baseline)));
     run.startup != Some(StartupCheck::Passed)
-        && resized.is_some_and(|(pod, baseline)| preflight::is_untested(&run.started.target, &template, baseline, pod))
+        && first_pod.is_some_and(|(pod, baseline)| preflight::is_untested(target, &old_template, baseline, pod))
 }
 
 /// Adds the preempted pods to the final entry and event. They are counted last, when no more preemptions can occur.
@@ -181,7 +187,7 @@ fn placeholder_flags(rollout: &Rollout, cause: &Cause) -> String {
 }
 
 /// The restored values that differ from the template, and the template's values for the same keys.
-fn old_values(
+fn restored_and_template_values(
     rollout: &Rollout,
     conclusion: &Conclusion,
     pods: &[PodResult],
@@ -198,9 +204,9 @@ fn old_values(
     let template = template.collect();
     let restored = rollout.run.pods.values().zip(pods).filter(|(_, pod)| pod.counts_as_restored());
     for (baseline, count) in most_frequent(restored.map(|(recorded, _)| &*recorded.baseline)) {
-        let in_template = template_differences(&restrict_to_keys(&baseline, &rollout.run.started.target), &template);
-        let values = restrict_to_keys(&baseline, &in_template);
-        for (name, resources) in &in_template {
+        let differences = template_differences(&restrict_to_keys(&baseline, &rollout.run.started.target), &template);
+        let values = restrict_to_keys(&baseline, &differences);
+        for (name, resources) in &differences {
             template_values
                 .entry(name.clone())
                 .and_modify(|known| *known = known.overlaid(resources))
@@ -226,9 +232,9 @@ fn next_commands(
     observed: &ObservedWorkload,
 ) -> Vec<String> {
     let managed_by = observed.managed_by();
-    let workload = format!("{} -n {}", rollout.workload, rollout.workload.namespace);
-    let command = |verb: &str| format!("kubectl kapr {verb} {workload}");
-    let history = format!("kubectl kapr history {workload} --run {}", rollout.run.started.run);
+    let workload_args = format!("{} -n {}", rollout.workload, rollout.workload.namespace);
+    let command = |subcommand: &str| format!("kubectl kapr {subcommand} {workload_args}");
+    let history = format!("kubectl kapr history {workload_args} --run {}", rollout.run.started.run);
     match conclusion {
         // The record was deleted with the workload.
         Conclusion::Ended(
@@ -279,11 +285,11 @@ fn next_commands(
             vec![history, format!("{}{}", command("rollout"), set_flags(new_pod_values))]
         }
         Conclusion::Ended(RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. }) => vec![history],
-        Conclusion::Stopped(reason) => verbs_after_stop(reason).iter().map(|verb| command(verb)).collect(),
+        Conclusion::Stopped(reason) => subcommands_after_stop(reason).iter().map(|name| command(name)).collect(),
     }
 }
 
-const fn verbs_after_stop(reason: &StopReason) -> &'static [&'static str] {
+const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] {
     match reason {
         StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. } => &["status"],
         StopReason::Inconclusive { .. } => &["resume", "resume --skip-analysis", "rollback"],
@@ -297,13 +303,13 @@ const fn verbs_after_stop(reason: &StopReason) -> &'static [&'static str] {
 /// The command that keeps validated values.
 fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> String {
     let (run, workload) = (&rollout.run, &rollout.workload);
-    let is_partial = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
+    let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
     match status::persist_verb(workload, managed_by) {
         // `adopt` refuses while the pods beyond the last step lack the values.
-        "adopt" if is_partial => {
+        "adopt" if has_pods_beyond_steps => {
             status::command(&format!("rollout{} --persist=adopt", set_flags(&run.started.target)), workload)
         }
-        verb => status::command(verb, workload),
+        subcommand => status::command(subcommand, workload),
     }
 }
 
@@ -332,11 +338,12 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, recorded: &RecordedPod
     PodResult { name: recorded.name.clone(), uid: uid.0.as_ref().into(), state, message, baseline }
 }
 
-/// Ready pods that the adopted template created with the values, such as the one of `--verify-startup=replace`.
+/// Ready pods that were created from the adopted template, such as the replacement of `--verify-startup=replace`.
+/// Listed only if the startup check passed.
 fn replacements<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) -> impl Iterator<Item = PodResult> + 'a {
-    let is_checked = rollout.run.adoption.is_some() && rollout.run.startup == Some(StartupCheck::Passed);
+    let passed_startup = rollout.run.adoption.is_some() && rollout.run.startup == Some(StartupCheck::Passed);
     let is_new = move |pod: &TrackedRunPod| {
-        is_checked && pod.disposition.is_none() && pod.observed.ready && pod.observed.spec == SpecMatches::Target
+        passed_startup && pod.disposition.is_none() && pod.observed.ready && pod.observed.spec == SpecMatches::Target
     };
     let pods = rollout.pods.iter().filter(move |(_, pod)| is_new(pod)).filter_map(|(uid, _)| observation.pods.get(uid));
     pods.map(|pod| PodResult {
@@ -397,8 +404,7 @@ fn exit_of(conclusion: &Conclusion, is_partial: bool) -> Exit {
         | Conclusion::Stopped(StopReason::Inconclusive { .. }) => Exit::Inconclusive,
         Conclusion::Ended(RunOutcome::RolledBack { .. }) => Exit::RolledBack,
         Conclusion::Ended(RunOutcome::RollbackIncomplete { .. }) => Exit::RollbackIncomplete,
-        // SIGINT.
-        Conclusion::Stopped(StopReason::Interrupted { signal: 2 }) => Exit::Interrupted,
+        Conclusion::Stopped(StopReason::Interrupted { signal: SIGINT }) => Exit::Interrupted,
         Conclusion::Stopped(StopReason::Interrupted { .. }) => Exit::Terminated,
         Conclusion::Stopped(StopReason::TimedOut) => Exit::TimedOut,
         Conclusion::Stopped(StopReason::AwaitingApproval { .. }) => Exit::Paused,

@@ -45,7 +45,7 @@ impl Rollout {
 
     /// Makes one transition, if one is due.
     fn advance(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        // A superseded run may have left the workload paused.
+        // An adoption during the steps belongs to a superseded run, which may have left the workload paused.
         if matches!(self.run.stage, Stage::Stepping { .. }) && self.run.adoption.is_some() {
             return self.restore_template(observation, out).unwrap_or_default();
         }
@@ -92,20 +92,20 @@ impl Rollout {
             return self.wait_for_pods(observation, out);
         }
         self.no_pods_since = None;
-        let is_full = self.counts.touched() >= slots.desired;
+        let all_slots_taken = self.counts.touched() >= slots.desired;
         // A skipped pod frees its slot once it is restored.
-        if self.counts.selected == 0 && is_full && self.counts.restoring == 0 {
+        if self.counts.selected == 0 && all_slots_taken && self.counts.restoring == 0 {
             let message = "no pod is left to validate this step: all were skipped or changed by other clients";
             self.roll_back(Cause::NoPodsLeft { message: message.to_owned() }, observation, out);
             return true;
         }
-        let done = is_full && self.counts.ready == self.counts.selected && self.counts.restoring == 0;
-        if done {
+        let is_at_target = all_slots_taken && self.counts.ready == self.counts.selected && self.counts.restoring == 0;
+        if is_at_target {
             let pods = self.counts.ready;
             self.record(out, Entry::AtTarget { step, pods, generations: self.generations(observation) });
             out.events.push(Event::StepAtTarget { step, pods });
         }
-        done
+        is_at_target
     }
 
     /// Selects pods for the step's free slots and reconciles them at once, so that their patches follow the entry.
@@ -271,6 +271,7 @@ impl Rollout {
         }
         let timeout = self.run.started.policy.resize_timeout;
         let starting = |pod: &&TrackedRunPod| matches!(pod.progress, PodProgress::Ineligible { temporary: true });
+        // A starting pod is awaited only if the last step would include it.
         let mut starting_pods =
             self.pods.values().filter(starting).filter(|_| selection::covers_all_pods(&self.run, &self.counts));
         if self.counts.restoring > 0 || starting_pods.any(|pod| !out.deadlines.has_elapsed(pod.since, timeout)) {
@@ -310,6 +311,7 @@ impl Rollout {
         if observation.outage.is_none() {
             return self.reconcile_pods(self.run.pods.keys().cloned().collect(), observation, out);
         }
+        // Make every pod due, so that it is reconciled as soon as the connection is back.
         self.counts.deadline = Some(observation.connected_now);
         self.pods.values_mut().for_each(|pod| pod.deadline = Some(observation.connected_now));
     }
@@ -317,6 +319,7 @@ impl Rollout {
     /// Ends the run and leaves the pods as they are. Pending resizes are cancelled first, because they reserve node
     /// capacity and might be applied much later.
     pub(super) fn abort(&mut self, by: &str, observation: &Observation<'_>, out: &mut PendingOutput) {
+        // Refresh the pod states, which decide whether anything has to be cancelled.
         self.reconcile_new_goal(observation, out);
         let has_pending_resize = |pod: &TrackedRunPod| {
             let is_in_flight = matches!(
@@ -356,7 +359,7 @@ impl Rollout {
         }
         if !is_policy_restored
             || self.counts.restoring > 0
-            || (!is_abort && !self.is_replacement_wait_over(observation, out))
+            || (!is_abort && !self.finish_replacement_wait(observation, out))
         {
             return false;
         }
@@ -375,9 +378,9 @@ impl Rollout {
         true
     }
 
-    /// Whether the wait for replacements of evicted pods is over. On timeout, the last evicted pod is marked
+    /// Returns whether the wait for replacements of evicted pods is over. On timeout, marks the last evicted pod
     /// `NotRestored`.
-    fn is_replacement_wait_over(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    fn finish_replacement_wait(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
         let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else { return true };
         let uid = awaited.uid.clone();
         let timed_out = out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout);

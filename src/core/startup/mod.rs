@@ -1,5 +1,5 @@
 //! The startup check (`--verify-startup`), which tests that a new pod can start with the values. A resize only tests a
-//! warm process.
+//! process that is already running.
 //!
 //! This module has the recorded state and the rules. `rollout/startup/` runs the check as part of a rollout.
 
@@ -27,11 +27,13 @@ pub enum StartupMode {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "phase", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub enum StartupCheck {
+    /// Requested, with no verdict yet. In `Pod` mode, this includes the time in which the trial pod runs.
     Pending {
         mode: StartupMode,
     },
     /// The trial pod failed. A control pod with the old values decides whether the new ones were the cause.
     Control(StartupFailure),
+    /// `Replace` mode is evicting a pod or watching its replacement.
     Replacing(Replacement),
     Passed,
     Failed(StartupFailure),
@@ -42,9 +44,9 @@ pub enum StartupCheck {
 
 impl StartupCheck {
     /// The control pod did not start either, so `failure` cannot be attributed to the values.
-    pub(crate) fn control_failed(failure: &StartupFailure, control: &str) -> Self {
+    pub(crate) fn control_failed(failure: &StartupFailure, control_problem: &str) -> Self {
         Self::Inconclusive {
-            message: format!("{failure}, but a pod with the old values did not start either: {control}"),
+            message: format!("{failure}, but a pod with the old values did not start either: {control_problem}"),
         }
     }
 }

@@ -14,7 +14,7 @@ const UNRELATED_REASONS: [&str; 5] =
     ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"];
 /// How long an unrelated waiting reason is tolerated: enough for the kubelet to retry a failed image pull twice.
 const UNRELATED_GRACE: Duration = Duration::from_secs(45);
-/// Minimum for `--min-ready`: a container without probes is ready at once, before it has allocated anything.
+/// Lower bound for `--min-ready`: a container without probes is ready at once, before it has allocated any memory.
 const MIN_OBSERVATION: Duration = Duration::from_secs(5);
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -137,6 +137,7 @@ fn crash_message(container: &ContainerView) -> Option<String> {
     match (termination.is_oom_kill(), termination.exit_code) {
         (true, _) => Some("ran out of memory while starting (OOMKilled)".to_owned()),
         (false, 0) if container.role == ContainerRole::Init => None,
+        // SIGKILL or SIGTERM.
         (false, code @ (137 | 143)) => Some(format!(
             "was killed while starting (exit code {code}), typically after a failed startup or liveness probe"
         )),
@@ -164,6 +165,7 @@ mod tests {
         ContainerState::Terminated(ContainerTermination { reason: reason.into(), exit_code, finished_at: None })
     }
 
+    /// `states` holds the second at which the container enters each state, and `at` the second of the verdict.
     #[rstest]
     #[case::ready(vec![(0, running(true))], 10, "Started")]
     #[case::losing_readiness_restarts_the_timer(vec![(0, running(true)), (5, running(false)), (8, running(true))], 18, "Started")]

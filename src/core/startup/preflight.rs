@@ -31,6 +31,7 @@ const BLOCK_VOLUMES: [&str; 9] = [
 pub struct TrialContext {
     pub workload: Value,
     pub services: Vec<Value>,
+    /// The `PersistentVolumeClaim`s that the pod template mounts.
     pub claims: Vec<Value>,
 }
 
@@ -45,7 +46,7 @@ pub(crate) fn claim_names(workload: &Value) -> Vec<&str> {
 /// Why a workload must not, or cannot, run a trial pod.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TrialBlocker {
-    /// A target container that is not in the template.
+    /// A container of the recommendation that is not in the template, such as an injected sidecar.
     InjectedContainer(String),
     StatefulSet,
     DaemonSet,
@@ -248,9 +249,9 @@ mod tests {
     #[case(json!(["ReadOnlyMany"]), false)]
     #[case(json!(["ReadWriteMany"]), false)]
     fn exclusive_claims_are_refused(#[case] modes: Value, #[case] refused: bool) {
-        let blocker =
+        let error =
             refusal(WorkloadKind::Deployment, |context| context.claims.push(json!({"spec": {"accessModes": modes}})));
-        assert_eq!(blocker.is_some(), refused);
+        assert_eq!(error.is_some(), refused);
     }
 
     #[rstest]
@@ -259,8 +260,8 @@ mod tests {
     #[case(json!({"publishNotReadyAddresses": true}), false)]
     #[case(json!({"selector": {"app": "api"}}), false)]
     fn services_that_route_to_unready_pods_are_refused(#[case] spec: Value, #[case] refused: bool) {
-        let blocker = refusal(WorkloadKind::Deployment, |context| context.services.push(json!({"spec": spec})));
-        assert_eq!(blocker.is_some(), refused);
+        let error = refusal(WorkloadKind::Deployment, |context| context.services.push(json!({"spec": spec})));
+        assert_eq!(error.is_some(), refused);
     }
 
     #[rstest]
@@ -270,7 +271,12 @@ mod tests {
     #[case::restarted_by_the_resize("limits.memory=128Mi", "limits.memory=128Mi", true, false)]
     #[case::back_to_the_template("limits.memory=64Mi", "limits.memory=128Mi", false, false)]
     #[case::above_a_limit_range_default("", "limits.memory=32Mi", false, false)]
-    fn untested_limits(#[case] template: &str, #[case] live: &str, #[case] restarts: bool, #[case] warns: bool) {
+    fn a_limit_lowered_without_a_restart_warns(
+        #[case] template: &str,
+        #[case] live: &str,
+        #[case] restarts: bool,
+        #[case] warns: bool,
+    ) {
         let mut pod = pod(&[("app", live)]);
         pod.containers.get_mut("app").unwrap().restarts_on.memory = restarts;
         let message = warning(None, &workload(template), &containers(&[("app", "limits.memory=64Mi")]), &[pod]);

@@ -25,6 +25,7 @@ pub struct Request {
 pub enum Action {
     CreateTrial {
         values: ContainerResources,
+        /// The pod's `activeDeadlineSeconds`.
         deadline: Duration,
     },
     GetTrial,
@@ -52,15 +53,17 @@ pub enum Response {
     Lost(String),
 }
 
-/// One name per workload, so that a second trial pod cannot exist and no name has to be taken from the record.
+/// The trial pod's name. It is fixed per workload, so that a second trial pod cannot exist and no name has to be taken
+/// from the record.
 pub(crate) fn pod_name(workload: &WorkloadRef, workload_uid: &str) -> String {
-    // The name is also the hostname, which has at most 63 characters.
+    // The name is also the hostname, which has at most 63 characters: 46 + 12 for `-kapr-trial-` + 5.
     let prefix = workload.name.chars().take(46).collect::<String>();
     let suffix = workload_uid.chars().filter(char::is_ascii_alphanumeric).take(5).collect::<String>();
     format!("{}-kapr-trial-{suffix}", prefix.trim_end_matches(['.', '-']))
 }
 
-/// The template's labels, which network policies select, without those that would let a ReplicaSet adopt the pod.
+/// The trial pod's labels: `TRIAL`, and the template's, so that network policies apply. The hash labels are removed,
+/// because they would let a ReplicaSet adopt the pod.
 pub(crate) fn labels(workload: &Value) -> Value {
     let mut labels = workload["spec"]["template"]["metadata"]["labels"].as_object().cloned().unwrap_or_default();
     labels.retain(|key, _| !["pod-template-hash", "rollouts-pod-template-hash"].contains(&key.as_str()));

@@ -35,7 +35,7 @@ pub(super) fn pods_blocker(
 }
 
 impl Status {
-    /// The values that `adopt` would write. `None` if the template has them or another tool manages the workload.
+    /// The values that `adopt` would write. `None` if it has nothing to write or is not the suggested subcommand.
     pub(crate) fn values_to_adopt(&self) -> Option<ContainerResources> {
         let validated =
             adoptable_values(&self.record, &self.workload).ok().filter(|validated| !validated.is_persisted)?;

@@ -10,14 +10,15 @@ use crate::core::rollout::types::cause::Cause;
 #[derive(Clone, PartialEq, Debug)]
 pub struct HistoryEntry {
     pub summary: RunSummary,
-    /// `None` for an active run. Its summary's outcome is then a placeholder, and `state` applies.
+    /// `None` for an active run. `summary.outcome` is then a placeholder: use `state` instead.
     pub ended: Option<Timestamp>,
+    /// See [`state_name`].
     pub state: &'static str,
 }
 
 /// Every run of the record, oldest first.
 pub fn history_entries(record: &Record, holder: &LeaseHolder, now: Timestamp) -> Vec<HistoryEntry> {
-    let finished = record.compacted.runs.iter().map(|summary| HistoryEntry {
+    let earlier = record.compacted.runs.iter().map(|summary| HistoryEntry {
         ended: Some(summary.ended),
         state: outcome_name(&summary.outcome),
         summary: summary.clone(),
@@ -26,7 +27,7 @@ pub fn history_entries(record: &Record, holder: &LeaseHolder, now: Timestamp) ->
         let summary = run.summary(record.next_run_number(), now);
         HistoryEntry { ended: run.is_ended().then_some(summary.ended), state: state_name(run, holder), summary }
     });
-    finished.chain(last).collect()
+    earlier.chain(last).collect()
 }
 
 impl HistoryEntry {
@@ -44,7 +45,7 @@ impl HistoryEntry {
         self.first_ended().unwrap_or(now).duration_since(self.summary.at)
     }
 
-    /// Whether every step had passed before the run was rolled back.
+    /// Whether the run was rolled back after every step had passed. `false` for a run that was not rolled back.
     pub(crate) fn was_validated(&self) -> bool {
         self.cause().is_some() && self.summary.validated_at().is_some()
     }

@@ -1,8 +1,9 @@
-//! The read-only status of a workload: its lease holder, its run, and each pod's template, spec, allocated and actual
-//! resources.
+//! The read-only status of a workload: its lease holder, the state of its run, and each pod's template, spec, allocated
+//! and actual resources.
 
 pub(crate) mod adoption;
 pub mod history;
+mod suggestions;
 pub(crate) mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
+pub use self::suggestions::command;
+pub(crate) use self::suggestions::{next_verbs, persist_verb};
 use super::adopt::preflight;
 use super::evidence::Checks;
 use super::evidence::recheck::{self, UnhealthyPod};
@@ -37,7 +40,8 @@ pub struct Status {
     pub parent: Option<WorkloadRef>,
     /// The tool that manages its manifest.
     pub managed_by: Option<ManagedBy>,
-    /// The workload is known not to be paused, even if a run paused it earlier.
+    /// Rules out that an adoption still pauses the workload: it is deleted, or is a Deployment or Rollout that is not
+    /// paused. `false` for the other kinds, where only the record tells.
     pub is_unpaused: bool,
     pub holder: LeaseHolder,
     /// The stored record belongs to a deleted workload of the same name, and is ignored.
@@ -45,7 +49,8 @@ pub struct Status {
     /// Shared, because a watch builds several snapshots per second from one record.
     pub record: Arc<Record>,
     pub inspection: Option<RunInspection>,
-    /// The container and key of each value shown for a pod, in order: the recommendation's, and any that have drifted.
+    /// The (container, key) pairs to show, sorted: the recommendation's, and any that have drifted. The values
+    /// themselves are in `PodStatus::drift`.
     pub values: Vec<(String, ResourceKey)>,
     /// The run's pods in step order, then the others. Ties are sorted by name.
     pub pods: Vec<PodStatus>,
@@ -84,7 +89,7 @@ pub struct PodStatus {
     pub created_at: Option<Timestamp>,
     /// The pod's state in the run; `None` if the run did not select it.
     pub in_run: Option<PodEvent>,
-    /// In the order of `Status::values`.
+    /// One entry per key in `Status::values`, in the same order.
     pub drift: Vec<Drift>,
     /// Pod-level resources (`spec.resources`).
     pub pod_level: Resources,
@@ -149,7 +154,7 @@ impl Status {
         Checks::of_current(run).rechecked(&self.unhealthy)
     }
 
-    /// `OOMKilled` or `CrashLoopBackOff`.
+    /// `OOMKilled` or `CrashLoopBackOff`, if the pod is listed in `unhealthy`.
     pub(crate) fn crash_reason(&self, pod: &PodStatus) -> Option<&'static str> {
         let index = self.unhealthy.binary_search_by(|unhealthy| unhealthy.pod.cmp(&pod.name)).ok()?;
         Some(self.unhealthy[index].reason)
@@ -183,6 +188,14 @@ impl Status {
     }
 }
 
+/// The two sources of a new pod's resources.
+#[derive(Clone, Copy)]
+struct NewPodSources<'a> {
+    template: &'a ContainerResources,
+    /// The overrides of an admission policy.
+    policy: &'a ContainerResources,
+}
+
 /// Builds the snapshot. `ready_since` comes from the previous snapshot.
 pub fn status(
     workload: WorkloadRef,
@@ -200,19 +213,23 @@ pub fn status(
     };
     let target = run.map(|run| run.started.target.clone()).unwrap_or_default();
     let overrides = record.new_pod_overrides().cloned().unwrap_or_default();
-    let values = displayed_keys(&target, &template, observation.pods);
+    let keys = displayed_keys(&target, &template, observation.pods);
+    let sources = NewPodSources { template: &template, policy: &overrides };
     let in_run = |uid: &PodUid| inspection.as_ref().and_then(|inspection| inspection.pods.get(uid).cloned());
-    let status_of = |pod: &PodView| pod_status(pod, in_run(&pod.uid), &values, [&template, &overrides]);
+    let status_of = |pod: &PodView| pod_status(pod, in_run(&pod.uid), &keys, sources);
     let mut pods = observation.pods.values().map(status_of).collect::<Vec<_>>();
     // Deleted pods are listed only while their run is unfinished.
     if let Some(inspection) = inspection.as_ref().filter(|inspection| inspection.result.is_none()) {
-        let gone = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
-        pods.extend(gone.map(|(uid, event)| gone_pod(uid, event, values.len())));
+        let deleted = inspection.pods.iter().filter(|(uid, _)| !observation.pods.contains_key(*uid));
+        pods.extend(deleted.map(|(uid, event)| gone_pod(uid, event, keys.len())));
     }
     pods.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
-    let uses_template = overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage));
-    let new_pod_values =
-        if uses_template { resources::template_differences(&target, &template) } else { ContainerResources::new() };
+    // With an admission policy, new pods get its overrides instead of the template's values.
+    let new_pod_values = if overrides.is_empty() && run.is_some_and(|run| expects_values(&run.stage)) {
+        resources::template_differences(&target, &template)
+    } else {
+        ContainerResources::new()
+    };
     let (managed_by, is_unpaused, parent) = match observation.workload {
         ObservedWorkload::Present(view) => {
             let parent = view.related.first().filter(|_| workload.kind == WorkloadKind::ReplicaSet);
@@ -234,7 +251,7 @@ pub fn status(
         foreign_record: false,
         record,
         inspection,
-        values,
+        values: keys,
         pods,
         new_pod_values,
     }
@@ -270,20 +287,19 @@ fn displayed_keys(
     let recommended =
         target.iter().flat_map(|(name, resources)| resources.present().map(|(key, _)| (name.clone(), key)));
     let mut keys = recommended.collect::<BTreeSet<_>>();
+    let template_only = NewPodSources { template, policy: &ContainerResources::new() };
     for pod in pods.values() {
         for (name, container) in &pod.containers {
-            let differs = ResourceKey::ALL
-                .into_iter()
-                .filter(|key| drift(name, *key, container, [template, &ContainerResources::new()]).differs());
-            keys.extend(differs.map(|key| (name.to_string(), key)));
+            let drifted =
+                ResourceKey::ALL.into_iter().filter(|key| drift(name, *key, container, template_only).differs());
+            keys.extend(drifted.map(|key| (name.to_string(), key)));
         }
     }
     keys.into_iter().collect()
 }
 
-/// `new_pod_sources` holds the template's values and the admission policy's overrides.
-fn drift(name: &str, key: ResourceKey, container: &ContainerView, new_pod_sources: [&ContainerResources; 2]) -> Drift {
-    let [template, policy] = new_pod_sources;
+fn drift(name: &str, key: ResourceKey, container: &ContainerView, sources: NewPodSources<'_>) -> Drift {
+    let NewPodSources { template, policy } = sources;
     // The kubelet reports allocations only for requests.
     let allocated = container.allocated.and_then(|requests| Resources { requests, ..Resources::default() }.get(key));
     Drift {
@@ -298,13 +314,11 @@ fn drift(name: &str, key: ResourceKey, container: &ContainerView, new_pod_source
 fn pod_status(
     pod: &PodView,
     in_run: Option<PodEvent>,
-    values: &[(String, ResourceKey)],
-    new_pod_sources: [&ContainerResources; 2],
+    keys: &[(String, ResourceKey)],
+    sources: NewPodSources<'_>,
 ) -> PodStatus {
     let drift_of = |(name, key): &(String, ResourceKey)| {
-        pod.containers
-            .get(name.as_str())
-            .map_or_else(Drift::default, |container| drift(name, *key, container, new_pod_sources))
+        pod.containers.get(name.as_str()).map_or_else(Drift::default, |container| drift(name, *key, container, sources))
     };
     PodStatus {
         name: pod.name.clone(),
@@ -312,19 +326,19 @@ fn pod_status(
         node: pod.node.clone(),
         created_at: pod.created_at,
         in_run,
-        drift: values.iter().map(drift_of).collect(),
+        drift: keys.iter().map(drift_of).collect(),
         pod_level: pod.pod_level,
     }
 }
 
-fn gone_pod(uid: &PodUid, event: &PodEvent, value_count: usize) -> PodStatus {
+fn gone_pod(uid: &PodUid, event: &PodEvent, key_count: usize) -> PodStatus {
     PodStatus {
         name: event.name.clone(),
         uid: uid.clone(),
         node: None,
         created_at: None,
         in_run: Some(event.clone()),
-        drift: vec![Drift::default(); value_count],
+        drift: vec![Drift::default(); key_count],
         pod_level: Resources::default(),
     }
 }
@@ -397,59 +411,10 @@ pub(crate) fn state_since(run: &Run, holder: &LeaseHolder) -> Timestamp {
         Stage::Ended { at, .. } => *at,
         Stage::Stepping { step } => {
             let record_of = |step: usize| run.steps.iter().find(|record| record.step == step);
-            let passed = step.checked_sub(1).and_then(record_of).and_then(|record| record.passed);
-            record_of(*step).map(|record| record.started).or(passed).unwrap_or(run.at)
+            let previous_passed = step.checked_sub(1).and_then(record_of).and_then(|record| record.passed);
+            record_of(*step).map(|record| record.started).or(previous_passed).unwrap_or(run.at)
         }
     }
-}
-
-/// The command line that runs `verb` on a workload. `verb` may include flags.
-pub fn command(verb: &str, workload: &WorkloadRef) -> String {
-    // A merge patch would replace the whole container list.
-    let verb = if verb == "export" && !workload.kind.merges_containers() { "export --format json6902" } else { verb };
-    let (verb, flags) = verb.split_once(" -").map_or((verb, String::new()), |(verb, rest)| (verb, format!(" -{rest}")));
-    format!("kubectl kapr {verb} {workload} -n {}{flags}", workload.namespace)
-}
-
-/// The verb that persists values which exist only on the running pods.
-pub(crate) const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
-    match (workload.kind, managed_by) {
-        // A ReplicaSet does not roll out template changes, and a Job's template is immutable.
-        (WorkloadKind::ReplicaSet, _) | (WorkloadKind::Job, None) => "export",
-        (_, Some(_)) => "commit",
-        (_, None) => "adopt",
-    }
-}
-
-/// The suggested next verbs, most likely first. `managed_by` is the tool that manages the manifest, if known.
-pub(crate) fn next_verbs(
-    workload: &WorkloadRef,
-    managed_by: Option<ManagedBy>,
-    run: &Run,
-    holder: &LeaseHolder,
-) -> Vec<&'static str> {
-    if !run.is_ended() && holder.may_be_alive() {
-        return vec!["status -w"];
-    }
-    let verbs: &[&str] = match &run.stage {
-        Stage::Ended { outcome, .. } => match outcome {
-            RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, managed_by), "rollback"],
-            RunOutcome::RollbackIncomplete { .. } => &["rollback"],
-            RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],
-            RunOutcome::Persisted => match &run.adoption {
-                None => &["persist status"],
-                Some(_) if run.is_adopted_from_manifest() => &["history", "rollback"],
-                Some(_) => &["commit", "rollback"],
-            },
-            RunOutcome::Aborted { .. } => &["rollback", "history"],
-            RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => &["history"],
-        },
-        Stage::RollingBack { .. } => &["resume"],
-        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => {
-            &["resume", "rollback", "abort"]
-        }
-    };
-    verbs.to_vec()
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@ use crate::core::model::workload::{RelatedWorkload, WorkloadView};
 use crate::core::testing;
 use crate::core::time::after;
 
+const SERVER_MINOR: u32 = 37;
+
 fn reference(kind: WorkloadKind, name: &str) -> WorkloadRef {
     WorkloadRef { kind, namespace: "shop".into(), name: name.into() }
 }
@@ -19,7 +21,7 @@ fn workload_status(workload: WorkloadRef, related: Vec<RelatedWorkload>, templat
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
     let observed = ObservedWorkload::Present(Box::new(view));
     let observation = Observation::new(Timestamp::UNIX_EPOCH, &pods, &observed);
-    status(workload, Arc::default(), LeaseHolder::Vacant, 37, &observation, &BTreeMap::new())
+    status(workload, Arc::default(), LeaseHolder::Vacant, SERVER_MINOR, &observation, &BTreeMap::new())
 }
 
 #[test]
@@ -57,8 +59,8 @@ fn a_holder_with_an_expired_lease_is_not_alive() {
         renewed_at: Some(Timestamp::UNIX_EPOCH),
     };
     let at = |seconds| after(Timestamp::UNIX_EPOCH, Duration::from_secs(seconds));
-    assert!(LeaseHolder::of(Some(lease.clone()), at(60)).is_alive());
-    assert!(!LeaseHolder::of(Some(lease), at(61)).is_alive());
+    assert!(LeaseHolder::of(Some(lease.clone()), at(LEASE_DURATION.as_secs())).is_alive());
+    assert!(!LeaseHolder::of(Some(lease), at(LEASE_DURATION.as_secs() + 1)).is_alive());
     assert_eq!(LeaseHolder::of(None, at(0)), LeaseHolder::Vacant);
 }
 
@@ -67,6 +69,6 @@ fn only_a_replica_set_has_a_parent() {
     let web = RelatedWorkload { reference: reference(WorkloadKind::Deployment, "web"), uid: "w".into() };
     let status = workload_status(reference(WorkloadKind::ReplicaSet, "web-1"), vec![web.clone()], "", Vec::new());
     assert_eq!(status.parent, Some(web.reference));
-    let old = RelatedWorkload { reference: reference(WorkloadKind::ReplicaSet, "web-1"), uid: "r".into() };
-    assert_eq!(workload_status(reference(WorkloadKind::Deployment, "web"), vec![old], "", Vec::new()).parent, None);
+    let child = RelatedWorkload { reference: reference(WorkloadKind::ReplicaSet, "web-1"), uid: "r".into() };
+    assert_eq!(workload_status(reference(WorkloadKind::Deployment, "web"), vec![child], "", Vec::new()).parent, None);
 }

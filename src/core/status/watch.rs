@@ -18,7 +18,7 @@ use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 /// Turns snapshots of a run into events. Its fields hold what has been reported so far.
 #[derive(Debug, Default)]
 pub(crate) struct RunWatcher {
-    run: Option<u32>,
+    run_number: Option<u32>,
     /// When the run was last resumed.
     resumed: Option<Timestamp>,
     steps: Vec<StepRecord>,
@@ -29,7 +29,7 @@ pub(crate) struct RunWatcher {
     ended: bool,
 }
 
-/// The workload context of a watched run.
+/// What the `Started` event needs besides the run. `context` is the kubeconfig context.
 #[derive(Clone, Debug)]
 pub(crate) struct WatchedWorkload {
     pub workload: WorkloadRef,
@@ -52,13 +52,14 @@ impl RunWatcher {
         now: Timestamp,
     ) -> Vec<(Timestamp, Event)> {
         let mut events = Vec::new();
-        let is_known = self.run == Some(run.started.run);
-        if !is_known || run.resumed != self.resumed {
+        let is_same_run = self.run_number == Some(run.started.run);
+        if !is_same_run || run.resumed != self.resumed {
             // A resumed run is reported from the start, because the previous process's state no longer applies.
-            *self = Self { run: Some(run.started.run), resumed: run.resumed, ..Self::default() };
-            let at = run.resumed.filter(|_| is_known).unwrap_or(run.at);
+            *self = Self { run_number: Some(run.started.run), resumed: run.resumed, ..Self::default() };
+            let at = run.resumed.filter(|_| is_same_run).unwrap_or(run.at);
             events.push((at, Event::Started(Box::new(started(watched, run)))));
         }
+        // `Started` stays first.
         let first_to_sort = events.len();
         self.report_steps(run, now, &mut events);
         if let Stage::RollingBack { cause, since, .. } = &run.stage
@@ -86,7 +87,7 @@ impl RunWatcher {
             self.ended = true;
             events.push((now, Event::Result(Box::new(result.clone()))));
         }
-        // Keep timestamps monotonic, since the record may use another clock.
+        // Recorded times may come from another machine's clock: cap them at `now`, and never let them decrease.
         events[first_to_sort..].sort_by_key(|(at, _)| (*at).min(now));
         let mut latest = Timestamp::MIN;
         for (at, _) in &mut events {
@@ -127,10 +128,10 @@ impl RunWatcher {
         for record in &run.steps {
             let reported = self.steps.iter().find(|reported| reported.step == record.step);
             let share = share(run, record.step);
-            let new = run.pods.iter().filter(|(uid, recorded)| {
+            let unreported = run.pods.iter().filter(|(uid, recorded)| {
                 recorded.disposition == PodDisposition::Selected { step: record.step } && !self.pods.contains_key(*uid)
             });
-            let pods = new.map(|(_, recorded)| recorded.name.clone()).collect::<Vec<_>>();
+            let pods = unreported.map(|(_, recorded)| recorded.name.clone()).collect::<Vec<_>>();
             if reported.is_none() || !pods.is_empty() {
                 let eligible = run.started.eligible;
                 let wanted = share.of(eligible);
@@ -344,6 +345,7 @@ mod tests {
     fn a_resumed_run_is_replayed_without_the_earlier_stop() {
         let (mut watcher, in_progress) = (RunWatcher::default(), inspection_of(&[PodState::InProgress]));
         let record = write(started_record(), 3, vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
+        // The watcher first sees the run before it stops.
         let _ = reported(&mut watcher, &started_record(), &in_progress, 2);
         let stopped = [
             "4: the process stopped on signal 2; the run can be resumed",

@@ -14,7 +14,7 @@ const GAP_TOLERANCE: f64 = 0.02;
 /// With data for less than this share of the period, usage counts as unknown.
 const MIN_COVERAGE: f64 = 0.75;
 
-/// Peak usage per chart column, whatever the length of the period.
+/// The data of a usage chart: the peak of each column.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PeakSeries {
@@ -54,6 +54,7 @@ pub enum UsageRisk {
 #[serde(rename_all = "camelCase")]
 pub struct UsageHistory {
     pub container: String,
+    /// The length of the period.
     #[serde(with = "duration_text")]
     pub span: Duration,
     /// How much of `span` has data.
@@ -69,8 +70,10 @@ pub struct UsageHistory {
     /// Number of those samples above the new CPU limit.
     pub above_limit: Option<u64>,
     pub cpu: Option<Peak>,
+    /// The CPU chart.
     pub cpu_line: PeakSeries,
     pub memory: Option<Peak>,
+    /// The memory chart.
     pub memory_line: PeakSeries,
     pub restarts: Option<u64>,
     /// Number of pods that were OOM-killed.
@@ -84,14 +87,14 @@ impl UsageHistory {
         let limit = self.new_value(ResourceKey::LimitsMemory);
         match (&self.memory, limit) {
             (Some(peak), Some(limit)) if peak.value > limit => UsageRisk::Memory,
-            _ if self.incomplete.is_some() || self.is_too_short() => UsageRisk::Unknown,
+            _ if self.incomplete.is_some() || self.has_low_coverage() => UsageRisk::Unknown,
             (None, Some(_)) => UsageRisk::Unknown,
             _ if self.above_limit.is_some_and(|above| above > 0) => UsageRisk::Cpu,
             _ => UsageRisk::None,
         }
     }
 
-    fn is_too_short(&self) -> bool {
+    fn has_low_coverage(&self) -> bool {
         self.covered < self.span.mul_f64(MIN_COVERAGE)
     }
 
@@ -103,26 +106,27 @@ impl UsageHistory {
     /// Findings for the user, worst first. `true` marks a warning.
     pub fn findings(&self) -> Vec<(bool, String)> {
         let span = short_duration(self.span);
-        let mut unknown = self.incomplete.iter().map(|reason| (true, reason.clone())).collect::<Vec<_>>();
+        let mut data_warnings = self.incomplete.iter().map(|reason| (true, reason.clone())).collect::<Vec<_>>();
         if self.covered.is_zero() && self.memory.is_none() {
-            unknown.push((true, format!("no data for the last {span}: usage is unknown")));
-            return unknown;
+            data_warnings.push((true, format!("no data for the last {span}: usage is unknown")));
+            return data_warnings;
         }
-        if self.is_too_short() {
+        if self.has_low_coverage() {
             let covered = if self.covered.is_zero() {
                 "almost none".to_owned()
             } else {
                 format!("only {}", short_duration(self.covered))
             };
-            unknown.push((true, format!("the data covers {covered} of the last {span}")));
+            data_warnings.push((true, format!("the data covers {covered} of the last {span}")));
         }
         let memory = vec![self.memory_finding()];
-        let mut out = if self.risk() == UsageRisk::Memory { [memory, unknown] } else { [unknown, memory] }.concat();
+        let groups = if self.risk() == UsageRisk::Memory { [memory, data_warnings] } else { [data_warnings, memory] };
+        let mut out = groups.concat();
         out.extend(self.cpu_finding(ResourceKey::LimitsCpu, self.above_limit));
         out.extend(self.cpu_finding(ResourceKey::RequestsCpu, self.above_request));
         out.push(self.restarts_finding());
         let missing = self.span.saturating_sub(self.covered);
-        if !is_fully_covered(self.covered, self.span) && !self.is_too_short() {
+        if !is_fully_covered(self.covered, self.span) && !self.has_low_coverage() {
             out.push((true, format!("no data for {} of {span}", short_duration(missing))));
         }
         out.sort_by_key(|(is_warning, _)| !is_warning);
@@ -130,14 +134,14 @@ impl UsageHistory {
     }
 
     fn restarts_finding(&self) -> (bool, String) {
-        let count = |count: Option<u64>, one: &str, many: &str| match count {
+        let describe = |count: Option<u64>, one: &str, many: &str| match count {
             None => format!("{many} were not measured"),
             Some(0) => format!("no {many}"),
             Some(1) => format!("1 {one}"),
             Some(count) => format!("{count} {many}"),
         };
-        let restarts = count(self.restarts, "restart", "restarts");
-        let kills = count(self.oom_kills, "OOM-killed pod", "OOM-killed pods");
+        let restarts = describe(self.restarts, "restart", "restarts");
+        let kills = describe(self.oom_kills, "OOM-killed pod", "OOM-killed pods");
         (self.oom_kills.is_some_and(|kills| kills > 0), format!("{restarts}, {kills}"))
     }
 
@@ -159,6 +163,7 @@ impl UsageHistory {
         let wanted = key.display(self.new_value(key)?);
         let kind = if key.is_limit() { "limit" } else { "request" };
         let (Some(samples), Some(above)) = (self.samples, above) else {
+            // The finding for the limit has the same text.
             let is_already_reported = !key.is_limit() && self.new_value(ResourceKey::LimitsCpu).is_some();
             return (!is_already_reported).then(|| (true, "its CPU was not measured".to_owned()));
         };

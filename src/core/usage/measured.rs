@@ -10,6 +10,8 @@ use crate::core::analysis::series::{Point, Series, round_to_u64};
 use crate::core::model::policy::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
 
+const MILLICORES_PER_CORE: f64 = 1e3;
+
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadUsage {
     pub period: Period,
@@ -30,7 +32,7 @@ pub struct UsageSummary {
     /// The 95th percentile of the intervals' peaks.
     pub memory_steady: Option<u64>,
     pub memory_peak: Option<u64>,
-    /// The 95th percentile of the intervals' shares of throttled CFS periods.
+    /// The share of CFS periods that were throttled: the 95th percentile over all intervals.
     pub throttled_percent: Option<u64>,
     /// The highest CPU limit at which a pod was heavily throttled.
     pub throttled_limit: Option<u64>,
@@ -42,10 +44,12 @@ pub struct UsageSummary {
 
 #[derive(Clone, PartialEq, Debug, Default)]
 struct ContainerUsage {
-    /// The figures that the server computes.
+    /// The figures that the server computes. `WorkloadUsage::summary` fills in the rest.
     summary: UsageSummary,
     restarts: Option<u64>,
+    /// See [`UsageQuery::ChildOomKills`].
     child_oom_kills: Option<u64>,
+    /// The number of intervals with CPU data.
     cpu_intervals: Option<u64>,
     memory: IntervalPeaks,
     cpu: IntervalPeaks,
@@ -143,15 +147,15 @@ impl WorkloadUsage {
             }
             UsageQuery::CpuSamples => {
                 for (index, point) in points.filter_map(|point| Some((period.index_of(point.at)?, point))) {
-                    let millicores = round_to_u64(point.value * 1e3);
+                    let millicores = round_to_u64(point.value * MILLICORES_PER_CORE);
                     usage.cpu.add(period, index, millicores, pod);
                     *usage.cpu_histogram.entry(millicores).or_default() += 1;
                 }
             }
-            UsageQuery::CpuPercentile => keep_highest(&mut usage.summary.cpu_p95, 1e3),
-            UsageQuery::CpuPeak => keep_highest(&mut usage.summary.cpu_peak, 1e3),
+            UsageQuery::CpuPercentile => keep_highest(&mut usage.summary.cpu_p95, MILLICORES_PER_CORE),
+            UsageQuery::CpuPeak => keep_highest(&mut usage.summary.cpu_peak, MILLICORES_PER_CORE),
             UsageQuery::Throttling => keep_highest(&mut usage.summary.throttled_percent, 100.0),
-            UsageQuery::ThrottledLimit => keep_highest(&mut usage.summary.throttled_limit, 1e3),
+            UsageQuery::ThrottledLimit => keep_highest(&mut usage.summary.throttled_limit, MILLICORES_PER_CORE),
             UsageQuery::OomLimit => keep_highest(&mut usage.summary.oom_limit, 1.0),
             UsageQuery::CpuCoverage => add_count(&mut usage.cpu_intervals),
             UsageQuery::ChildOomKills => add_count(&mut usage.child_oom_kills),

@@ -1,7 +1,7 @@
 //! Usage history from Prometheus, for `recommend`, `plan --history` and `--require-history`.
 //!
-//! [`UsageReader`] decides which queries to send, `queries` writes them, and `measured` folds their results. The server
-//! aggregates each workload's pods, so the size of a result does not depend on their number.
+//! [`UsageReader`] decides which queries to send, `queries` builds their `PromQL`, and `measured` accumulates their
+//! results. The server aggregates each workload's pods, so the size of a result does not depend on their number.
 
 mod history;
 mod measured;

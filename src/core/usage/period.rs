@@ -7,18 +7,20 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::CPU_RATE_WINDOW;
 
-/// The width of a chart.
+/// The most columns that a usage chart has.
 const MAX_COLUMNS: u64 = 28;
 
-/// With 28 columns, a 14-day history has one-hour intervals.
+/// Chosen so that a 14-day history with 28 columns has one-hour intervals.
 const MAX_INTERVALS_PER_COLUMN: u64 = 12;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Period {
-    /// In whole seconds.
+    /// Truncated to whole seconds.
     pub end: Timestamp,
     pub span: Duration,
+    /// The length of one interval.
     pub(super) interval: Duration,
+    /// The number of intervals.
     pub(super) intervals: usize,
     pub(super) intervals_per_column: usize,
 }

@@ -14,8 +14,8 @@ use crate::core::analysis::source::{LabelNames, PrometheusSource};
 const CPU: &str = "container_cpu_usage_seconds_total";
 const MEMORY: &str = "container_memory_working_set_bytes";
 const OOM_EVENTS: &str = "container_oom_events_total";
-const PERIODS: &str = "container_cpu_cfs_periods_total";
-const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
+const CFS_PERIODS: &str = "container_cpu_cfs_periods_total";
+const THROTTLED_CFS_PERIODS: &str = "container_cpu_cfs_throttled_periods_total";
 const RESTARTS: &str = "kube_pod_container_status_restarts_total";
 const LAST_TERMINATION: &str = "kube_pod_container_status_last_terminated_reason";
 const LIMITS: &str = "kube_pod_container_resource_limits";
@@ -24,8 +24,8 @@ const CREATED: &str = "kube_pod_created";
 /// The step at which restarts are matched with their termination reason.
 const RESTART_STEP: &str = "120s";
 
-/// What a query returns for each container of each workload. The busiest pod is the one with the highest usage at a
-/// time.
+/// What a query returns for each container of each workload. The busiest pod is the one with the highest usage at
+/// each point in time.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum UsageQuery {
     /// The highest raw sample in each interval, with its pod.
@@ -71,8 +71,8 @@ pub struct Batch {
 pub(super) struct QueryWriter<'a> {
     batch: &'a Batch,
     period: &'a Period,
-    names: &'a LabelNames,
-    /// Matches the batch's pods, and captures the stem of each name.
+    label_names: &'a LabelNames,
+    /// Matches the batch's pods, and captures the prefix of each name that identifies its workload.
     pod_regex: String,
     pod_matchers: String,
     /// `pod_matchers`, plus a matcher that excludes the pod-level cgroup, which sums its containers.
@@ -95,10 +95,10 @@ impl<'a> QueryWriter<'a> {
         let namespaces = workloads().map(|workload| workload.namespace.clone()).collect::<BTreeSet<_>>();
         let operator = if namespaces.len() == 1 { "=" } else { "=~" };
         let (namespaces, extra) = (quoted(&any_of(namespaces)), extra_matchers(source));
-        let names @ LabelNames { namespace, pod, container } = &source.label_names;
+        let label_names @ LabelNames { namespace, pod, container } = &source.label_names;
         let pod_matchers = format!("{namespace}{operator}{namespaces},{pod}=~{pod_regex}{extra}");
         let matchers = format!("{pod_matchers},{container}!=\"\"");
-        Self { batch, period, names, pod_regex, pod_matchers, matchers }
+        Self { batch, period, label_names, pod_regex, pod_matchers, matchers }
     }
 
     pub(super) fn evaluation_time(&self) -> Timestamp {
@@ -112,16 +112,17 @@ impl<'a> QueryWriter<'a> {
     }
 
     pub(super) fn expression(&self) -> String {
-        let (matchers, LabelNames { pod, container, .. }) = (&self.matchers, self.names);
+        let (matchers, LabelNames { pod, container, .. }) = (&self.matchers, self.label_names);
         let span = format!("{}s", self.period.length(self.batch.intervals.len()).as_secs());
         let (interval, window) =
             (format!("{}s", self.period.interval.as_secs()), format!("{}s", CPU_RATE_WINDOW.as_secs()));
         let over = |function: &str, metric: &str, range: &str| format!("{function}({metric}{{{matchers}}}[{range}])");
         let cpu = over("rate", CPU, &window);
         let oom_reason = format!("{LAST_TERMINATION}{{{matchers},reason=\"OOMKilled\"}}");
-        // Only active periods are counted. With less than one per second, a single burst would dominate the ratio.
-        let throttled_share =
-            format!("{} / clamp_min({}, 1)", over("rate", THROTTLED, &interval), over("rate", PERIODS, &interval));
+        // CFS counts only active periods. The divisor is at least one per second, so that a single burst of an idle
+        // container does not dominate the ratio.
+        let throttled_rate = over("rate", THROTTLED_CFS_PERIODS, &interval);
+        let throttled_share = format!("{throttled_rate} / clamp_min({}, 1)", over("rate", CFS_PERIODS, &interval));
         match &self.batch.query {
             UsageQuery::Memory => {
                 let alignment = self.period.alignment().as_secs();
@@ -179,7 +180,7 @@ impl<'a> QueryWriter<'a> {
     /// disappears with the container. The reason stays set long after the kill, so it counts only with a recent
     /// restart, or in a new pod, which may restart before its first scrape.
     fn oom_kill(&self, reason: &str) -> String {
-        let Self { matchers, pod_matchers, names: LabelNames { namespace, pod, .. }, .. } = self;
+        let Self { matchers, pod_matchers, label_names: LabelNames { namespace, pod, .. }, .. } = self;
         let (by, window) = (self.pod_labels(), CPU_RATE_WINDOW.as_secs());
         let restarted = format!("{reason} > 0 and on ({by}) changes({RESTARTS}{{{matchers}}}[{window}s]) > 0");
         let new = format!("{reason} > 0 and on ({namespace},{pod}) {CREATED}{{{pod_matchers}}} > time() - {window}");
@@ -197,30 +198,32 @@ impl<'a> QueryWriter<'a> {
     }
 
     fn pod_labels(&self) -> String {
-        let LabelNames { namespace, pod, container } = self.names;
+        let LabelNames { namespace, pod, container } = self.label_names;
         format!("{namespace},{pod},{container}")
     }
 
     fn workload_labels(&self) -> String {
-        format!("{},{WORKLOAD_LABEL},{}", self.names.namespace, self.names.container)
+        format!("{},{WORKLOAD_LABEL},{}", self.label_names.namespace, self.label_names.container)
     }
 
     fn with_workload_label(&self, expression: &str) -> String {
-        format!("label_replace({expression}, \"{WORKLOAD_LABEL}\", \"$1\", \"{}\", {})", self.names.pod, self.pod_regex)
+        let (pod, regex) = (&self.label_names.pod, &self.pod_regex);
+        format!("label_replace({expression}, \"{WORKLOAD_LABEL}\", \"$1\", \"{pod}\", {regex})")
     }
 
     fn by_workload(&self, operator: &str, expression: &str) -> String {
         format!("{operator} by ({}) ({})", self.workload_labels(), self.with_workload_label(expression))
     }
 
-    /// Counts each pod once, although replicated servers or scrape jobs duplicate its series.
+    /// Counts each pod once, even if replicated servers or scrape jobs duplicate its series.
     fn sum_over_pods(&self, expression: &str) -> String {
         self.by_workload("sum", &format!("max by ({}) ({expression})", self.pod_labels()))
     }
 
-    /// The maximum across pods, with the name of the pod. `cluster` is kept to detect a store that holds several.
+    /// The maximum across pods, with the name of the pod. The `cluster` label is kept to detect series from several
+    /// clusters.
     fn busiest_pod(&self, expression: &str) -> String {
-        let (by, pod) = (self.workload_labels(), &self.names.pod);
+        let (by, pod) = (self.workload_labels(), &self.label_names.pod);
         format!("max by ({by},cluster,{pod}) (topk by ({by},cluster) (1, {}))", self.with_workload_label(expression))
     }
 }

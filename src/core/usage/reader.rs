@@ -18,7 +18,7 @@ const MAX_PODS_PER_BATCH: usize = 200;
 /// Every workload counts as at least this many pods, which bounds the length of a query and of its result.
 const MIN_PODS_PER_WORKLOAD: usize = 8;
 
-/// Batches shrink in proportion for a longer span.
+/// The longest span for which `MAX_PODS_PER_BATCH` applies. Batches shrink in proportion for a longer one.
 const FULL_BATCH_SPAN: Duration = Duration::from_hours(14 * 24);
 
 /// The period of a single workload is split into at most this many parts.
@@ -55,6 +55,7 @@ pub struct UsageReader<'a> {
     /// A stack, so that the parts of a split batch go first and a failing server is noticed early.
     pending: Vec<Batch>,
     usage: Vec<WorkloadUsage>,
+    /// The indices of the targets that could not be read even in the smallest parts.
     failed: BTreeSet<usize>,
 }
 
@@ -98,6 +99,7 @@ impl<'a> UsageReader<'a> {
         self.pending.pop()
     }
 
+    /// The number of queued batches.
     pub const fn pending(&self) -> usize {
         self.pending.len()
     }
@@ -119,17 +121,18 @@ impl<'a> UsageReader<'a> {
         if let Some(warning) = result.warnings.first() {
             self.mark_incomplete(batch, &format!("Prometheus returned a partial result: {warning}"));
         }
-        let mut max_percent = BTreeMap::<usize, u64>::new();
+        let mut max_by_target = BTreeMap::<usize, u64>::new();
         for index in &batch.targets {
             let (workload, usage) = (&self.targets[*index].workload, &mut self.usage[*index]);
             let (stem, mut clusters) = (PodNames::of(workload).stem, BTreeSet::new());
             for (position, series) in result.series.iter().enumerate() {
+                // Raw samples have no workload label, but their query selects a single pod.
                 let is_for_workload = matches!(batch.query, UsageQuery::MemoryPeakTime { .. })
                     || (*series.labels.namespace == workload.namespace && *series.labels.workload == stem);
                 if is_for_workload {
                     usage.add(&batch.query, series, result.points.get(position).map_or(&[], Vec::as_slice));
-                    let percent = max_percent.entry(*index).or_default();
-                    *percent = round_to_u64(series.summary.max * 100.0).max(*percent);
+                    let hundredths = max_by_target.entry(*index).or_default();
+                    *hundredths = round_to_u64(series.summary.max * 100.0).max(*hundredths);
                     clusters.extend(Some(&series.labels.cluster).filter(|cluster| !cluster.is_empty()));
                 }
             }
@@ -138,23 +141,25 @@ impl<'a> UsageReader<'a> {
                 usage.incomplete = Some(reason.to_owned());
             }
         }
-        self.follow_up(batch, &max_percent);
+        self.follow_up(batch, &max_by_target);
     }
 
-    /// Queues the queries that only some results call for. `max_percent` is each target's maximum, times 100.
-    fn follow_up(&mut self, batch: &Batch, max_percent: &BTreeMap<usize, u64>) {
-        let (query, min_percent) = match (&batch.query, &self.usage[..]) {
-            (UsageQuery::OomReason, _) => (UsageQuery::OomKills, 1),
-            (UsageQuery::OomKills, _) => (UsageQuery::OomLimit, 1),
+    /// Queues the queries that only some results call for. `max_by_target` holds each target's highest value in
+    /// hundredths, so that a ratio is in percent.
+    fn follow_up(&mut self, batch: &Batch, max_by_target: &BTreeMap<usize, u64>) {
+        const NONZERO: u64 = 1;
+        let (query, threshold) = match (&batch.query, &self.usage[..]) {
+            (UsageQuery::OomReason, _) => (UsageQuery::OomKills, NONZERO),
+            (UsageQuery::OomKills, _) => (UsageQuery::OomLimit, NONZERO),
             (UsageQuery::Throttling, _) => (UsageQuery::ThrottledLimit, HEAVY_THROTTLING),
             // Finding the peak's time takes one query per container, so it is done only when reading a single workload.
             (UsageQuery::Memory, [usage]) => {
-                let in_interval = |(query, peak)| Batch { query, targets: vec![0], intervals: peak..peak + 1 };
+                let in_interval = |(query, index)| Batch { query, targets: vec![0], intervals: index..index + 1 };
                 return self.pending.extend(usage.peak_time_queries().map(in_interval));
             }
             _ => return,
         };
-        let targets = max_percent.iter().filter(|(_, value)| **value >= min_percent).map(|(index, _)| *index);
+        let targets = max_by_target.iter().filter(|(_, value)| **value >= threshold).map(|(index, _)| *index);
         let next = Batch { query, targets: targets.collect(), intervals: batch.intervals.clone() };
         self.pending.extend((!next.targets.is_empty()).then_some(next));
     }

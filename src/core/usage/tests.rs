@@ -13,8 +13,9 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::testing::parse_resources;
 
 const HOUR: i64 = 3600;
-/// Not a multiple of the interval.
+/// Not a multiple of the one-hour interval, so a memory query is evaluated 2900 seconds later, at `ALIGNED_NOW`.
 const NOW: i64 = 1000 * HOUR + 700;
+const ALIGNED_NOW: i64 = 1001 * HOUR;
 
 fn period(days: u64) -> Period {
     Period::new(Timestamp::from_second(NOW).unwrap(), Duration::from_hours(days * 24))
@@ -29,7 +30,8 @@ fn targets(count: usize, pods: usize, query: &UsageQuery) -> Vec<UsageTarget> {
     (0..count).map(target).collect()
 }
 
-/// A result with one series of container `app` for each of `(namespace, workload, cluster)`.
+/// A result with one series of container `app` for each `(namespace, workload, cluster)`. Every series has the
+/// same `points`, given as `(second, value)`.
 fn result(series: &[(&str, &str, &str)], points: &[(i64, f64)]) -> QueryResult {
     let point = |(second, value): &(i64, f64)| Point { at: Timestamp::from_second(*second).unwrap(), value: *value };
     let points = points.iter().map(point).collect::<Vec<_>>();
@@ -60,7 +62,7 @@ fn batches_are_bounded(#[case] count: usize, #[case] pods: usize, #[case] days: 
     assert_eq!(UsageReader::new(&targets, &source, period(days)).pending(), batches);
 }
 
-/// The server only accepts one workload for half of the period.
+/// The simulated server accepts at most one workload and half of the period (168 intervals) per query.
 #[test]
 fn an_expensive_batch_is_split_by_workload_and_then_by_time() {
     let (targets, source) = (targets(3, 2, &UsageQuery::CpuPercentile), PrometheusSource::default());
@@ -103,8 +105,8 @@ fn memory_intervals_give_the_peak_the_steady_usage_and_the_coverage() {
     let mut reader = UsageReader::new(&targets, &source, period(14));
     let batch = reader.next_batch().unwrap();
     let (expression, at) = reader.query(&batch);
-    assert!(expression.contains("[3600s] offset 2900s") && at.as_second() == 1001 * HOUR, "{expression} at {at}");
-    // The last 48 hours, and a point before the period, which Prometheus 2 includes.
+    assert!(expression.contains("[3600s] offset 2900s") && at.as_second() == ALIGNED_NOW, "{expression} at {at}");
+    // The last 48 hours with a peak at hour 960, and one point just before the period, as Prometheus 2 returns it.
     let recent = (954..=1001).map(|hour| (hour * HOUR, if hour == 960 { 900.0 } else { 100.0 }));
     let points = std::iter::once((665 * HOUR, 5000.0)).chain(recent).collect::<Vec<_>>();
     reader.record(&batch, &result(&[("shop", "w0", ""), ("other", "w1", "")], &points));
@@ -127,7 +129,7 @@ fn unreliable_results_are_marked(#[case] clusters: &[&str], #[case] warnings: &[
     let series = clusters.iter().map(|cluster| ("shop", "w0", *cluster)).collect::<Vec<_>>();
     let warnings = warnings.iter().map(|warning| (*warning).to_owned()).collect();
     let batch = reader.next_batch().unwrap();
-    reader.record(&batch, &QueryResult { warnings, ..result(&series, &[(1001 * HOUR, 1.0)]) });
+    reader.record(&batch, &QueryResult { warnings, ..result(&series, &[(ALIGNED_NOW, 1.0)]) });
     let incomplete = reader.finish().remove(0).incomplete;
     assert_eq!(incomplete.is_some(), reason.is_some());
     assert!(incomplete.unwrap_or_default().contains(reason.unwrap_or_default()));
@@ -169,6 +171,6 @@ fn read_one(query: &UsageQuery, value: f64) -> WorkloadUsage {
     let (targets, source) = (targets(1, 2, query), PrometheusSource::default());
     let mut reader = UsageReader::new(&targets, &source, period(14));
     let batch = reader.next_batch().unwrap();
-    reader.record(&batch, &result(&[("shop", "w0", "")], &[(1001 * HOUR, value)]));
+    reader.record(&batch, &result(&[("shop", "w0", "")], &[(ALIGNED_NOW, value)]));
     reader.finish().remove(0)
 }

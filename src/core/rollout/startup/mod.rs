@@ -30,7 +30,7 @@ pub(super) struct StartupState {
     /// The last request, and when it was sent.
     last_request: Option<(Action, ConnectedInstant)>,
     response: Option<Response>,
-    /// The time until which a create that got no response may still take effect.
+    /// A create request that got no response may still take effect until this time.
     lost_create_until: Option<ConnectedInstant>,
     phase: PhaseState,
 }
@@ -74,7 +74,7 @@ impl Rollout {
     pub(super) fn advance_startup(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let is_present = matches!(observation.workload, ObservedWorkload::Present(_));
         let check = self.run.startup.clone().filter(|_| is_present && !self.run.is_rolling_back());
-        // `adopt --verify-startup` for values that are in the template already.
+        // True when `adopt --verify-startup` checks values that are in the template already.
         let is_adopted = matches!(self.run.adoption, Some(AdoptionState::Finished(_)));
         match check {
             Some(StartupCheck::Pending { mode: StartupMode::Pod }) => {
@@ -107,7 +107,7 @@ impl Rollout {
         self.record(out, Entry::Startup { check });
     }
 
-    /// Sends a request. An identical request is repeated at most once per poll interval.
+    /// Sends a request, unless one is in flight or an identical one was sent within `POLL_INTERVAL`.
     fn request(&mut self, action: Action, observation: &Observation<'_>, out: &mut PendingOutput) {
         let last = self.startup.last_request.as_ref();
         if self.startup.in_flight
@@ -152,12 +152,12 @@ impl Rollout {
 /// A message if the pod was not created with `values`, for example because of a mutating webhook. Such a pod cannot
 /// test them.
 fn values_mismatch(pod: &PodView, values: &ContainerResources) -> Option<String> {
-    let actual = pod.desired_of(values.keys());
-    (!contains_values(&actual, values)).then(|| {
+    let in_spec = pod.desired_of(values.keys());
+    (!contains_values(&in_spec, values)).then(|| {
         format!(
             "pod {} was created with other values ({})",
             pod.name,
-            format_values(&restrict_to_keys(&actual, values))
+            format_values(&restrict_to_keys(&in_spec, values))
         )
     })
 }

@@ -30,7 +30,7 @@ pub(super) fn new_pods<'a>(replacement: &Replacement, observation: &Observation<
     pods
 }
 
-fn target(pod: &PodView) -> Target {
+fn eviction_target(pod: &PodView) -> Target {
     Target { name: pod.name.clone(), uid: pod.uid.clone() }
 }
 
@@ -40,7 +40,7 @@ impl Rollout {
         if self.run.startup != Some(StartupCheck::Pending { mode: StartupMode::Replace }) {
             return self.end(RunOutcome::Persisted, out);
         }
-        // A signal that was deferred while the workload was paused.
+        // Honor a stop that was deferred while the workload was paused, before a pod is evicted.
         if let Some(stop) = self.adopting.deferred_stop.take() {
             return self.stop(stop, observation);
         }
@@ -62,21 +62,20 @@ impl Rollout {
     ) -> bool {
         let (policy, now) = (self.run.started.policy.clone(), observation.connected_now);
         let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
-        let old = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
-        let verdict = match (new_pods(replacement, observation).first(), old) {
+        let original = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
+        let verdict = match (new_pods(replacement, observation).first(), original) {
             (Some(pod), _) => match values_mismatch(pod, &self.run.started.target) {
                 Some(message) => Some(StartupVerdict::Blocked(message)),
                 None => self.startup.monitor(pod, now).observe(pod, &policy, now, &mut out.deadlines),
             },
-            (None, Some(old)) if !self.startup.phase.has_acted => {
+            (None, Some(original)) if !self.startup.phase.has_acted => {
                 self.startup.phase.has_acted = true;
-                out.events.push(notice(&format!("evicting pod {}", old.name)));
-                out.evictions.push(target(old));
+                out.events.push(notice(&format!("evicting pod {}", original.name)));
+                out.evictions.push(eviction_target(original));
                 None
             }
-            (None, Some(old)) => {
-                timed_out.then(|| StartupVerdict::Blocked(format!("pod {} could not be evicted in time", old.name)))
-            }
+            (None, Some(original)) => timed_out
+                .then(|| StartupVerdict::Blocked(format!("pod {} could not be evicted in time", original.name))),
             (None, None) => timed_out.then(|| {
                 StartupVerdict::Blocked(format!("no replacement for pod {} was created in time", replacement.pod))
             }),
@@ -121,6 +120,7 @@ impl Rollout {
         let Cause::StartupFailed(failure) = cause else { return None };
         let Some(check) = self.attribute_failure(failure, pod, observation, out) else { return Some(false) };
         if let StartupCheck::Inconclusive { message } = &check {
+            // Replace the cause of the rollback, because the values are not to blame.
             let cause = Cause::StartupInconclusive { message: message.clone() };
             self.record(out, Entry::RollbackStarted { cause, is_abort });
         } else {
@@ -164,9 +164,10 @@ impl Rollout {
     ) -> bool {
         if let Some(Response::Rejected(error)) = self.startup.response.take() {
             out.warn(format!("cannot delete pod {}: {error}", pod.name));
+            // Forget the request, so that it is not repeated below.
             self.startup.last_request = None;
         }
-        let action = Action::DeleteReplacement(target(pod));
+        let action = Action::DeleteReplacement(eviction_target(pod));
         if !self.startup.phase.has_acted {
             let had_new_values = self.run.pods.contains_key(&pod.uid) || self.has_new_values(pod);
             let is_template_restored = !contains_values(&current_template(self, observation), &self.run.started.target);
@@ -210,8 +211,8 @@ impl Rollout {
             StartupVerdict::Blocked(message) => message,
         };
         // A pending resize is left to its own timeout, which cancels it.
-        if let Some(state) = self.pods.get_mut(&pod.uid).filter(|_| is_resized && pod.resize_pending.is_none()) {
-            state.progress =
+        if let Some(tracked) = self.pods.get_mut(&pod.uid).filter(|_| is_resized && pod.resize_pending.is_none()) {
+            tracked.progress =
                 PodProgress::NotRestored("still down after the resize; delete it once the template is reverted".into());
         }
         // An older kubelet may keep the lower memory limit of a crash-looping pod (docs/internals/resize.md), so its

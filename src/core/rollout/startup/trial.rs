@@ -54,8 +54,8 @@ impl Rollout {
         true
     }
 
-    /// Each phase first deletes any earlier trial pod, so that the verdict is about a start that this process has
-    /// watched.
+    /// Handles the last response and sends the next request; `None` until there is a verdict. Each phase first deletes
+    /// any earlier trial pod, so that the verdict is about a start that this process has watched.
     fn poll_trial(
         &mut self,
         is_control: bool,
@@ -64,6 +64,7 @@ impl Rollout {
     ) -> Option<StartupVerdict> {
         let (policy, name) = (self.run.started.policy.clone(), self.trial_pod_name());
         let timed_out = self.startup.timed_out(policy.resize_timeout, observation, out);
+        // The monitor exists once a response has shown the pod.
         let is_created = self.startup.phase.monitor.is_some();
         let blocked = |message| Some(StartupVerdict::Blocked(message));
         match self.startup.response.take() {
@@ -116,14 +117,14 @@ impl Rollout {
     /// What a new pod would get after `adopt`: the recommendation, and what earlier runs left on the same containers.
     fn trial_values(&self, observation: &Observation<'_>) -> ContainerResources {
         let (target, template) = (&self.run.started.target, current_template(self, observation));
-        let live = observation
+        let pod_specs = observation
             .pods
             .values()
             .filter(|pod| !pod.terminating)
             .map(|pod| pod.desired_of(target.keys()))
             .collect::<Vec<_>>();
         with_live_requests(
-            with_earlier_values(target, &live, &self.earlier_values),
+            with_earlier_values(target, &pod_specs, &self.earlier_values),
             &template,
             observation.pods.values(),
         )
@@ -131,8 +132,8 @@ impl Rollout {
 
     /// The control pod's overrides: none, or the pods' baseline if the template already has the new values.
     fn control_values(&self, observation: &Observation<'_>) -> ContainerResources {
-        let is_adopted = contains_values(&current_template(self, observation), &self.run.started.target);
-        self.run.distinct_baselines().into_iter().next().filter(|_| is_adopted).unwrap_or_default()
+        let is_in_template = contains_values(&current_template(self, observation), &self.run.started.target);
+        self.run.distinct_baselines().into_iter().next().filter(|_| is_in_template).unwrap_or_default()
     }
 
     /// Waits until the pod is gone, because it holds quota and node capacity that the resize may need.

@@ -140,7 +140,7 @@ impl Cause {
         }
     }
 
-    /// The kubelet's or API server's message, shown next to the pod name.
+    /// The detail shown next to the pod name, usually the kubelet's or API server's message. Empty if there is none.
     pub fn message(&self) -> String {
         if let Self::Infeasible { message, .. }
         | Self::DeferredTooLong { message, .. }

@@ -39,10 +39,10 @@ pub struct Resize {
     pub name: Box<str>,
     /// Only the keys that differ from the pod's current spec.
     pub changes: ContainerResources,
-    /// The matching pod-level resources, see [`pod_level`].
+    /// The changes to `spec.resources` that `changes` require, see [`pod_level`].
     pub pod_level: Resources,
-    /// The changed `containers`, in spec order. The API server reorders containers to match a strategic merge patch and
-    /// then returns 422 `containers may not be renamed or reordered on resize`.
+    /// The changed `containers`, in spec order. With any other order, the API server would reorder the containers to
+    /// match the strategic merge patch, and return 422 `containers may not be renamed or reordered on resize`.
     pub regular: Vec<String>,
     /// The changed `initContainers`, in spec order.
     pub sidecars: Vec<String>,
@@ -65,21 +65,21 @@ impl Resize {
             })
             .collect::<Vec<_>>();
         positions.sort();
-        let names = |regular: bool| {
+        let names = |want_regular: bool| {
             positions
                 .iter()
-                .filter(|(_, is_regular, _)| *is_regular == regular)
+                .filter(|(_, is_regular, _)| *is_regular == want_regular)
                 .map(|(_, _, name)| name.clone())
                 .collect()
         };
         let (regular, sidecars) = (names(true), names(false));
-        let after = |name: &str, container: &ContainerView| {
+        let patched = |name: &str, container: &ContainerView| {
             let changes = changes.get(name).copied().unwrap_or_default();
             container.desired.overlaid(&changes).with_implied_requests()
         };
-        let expected = view.containers.iter().map(|(name, container)| (name.to_string(), after(name, container)));
+        let expected = view.containers.iter().map(|(name, container)| (name.to_string(), patched(name, container)));
         let (expected, pod_level) =
-            (expected.collect(), pod_level::after(view, template, after).changes_from(&view.pod_level));
+            (expected.collect(), pod_level::after(view, template, patched).changes_from(&view.pod_level));
         let (uid, name, generation) = (view.uid.clone(), view.name.clone(), view.generation);
         Self { uid, name, changes, pod_level, regular, sidecars, expected, generation, restarts: false }
     }

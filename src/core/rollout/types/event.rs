@@ -91,6 +91,7 @@ pub struct Started {
     pub revision: Revision,
     /// The kubeconfig context, if any.
     pub context: Option<String>,
+    /// The `user@host` that last worked on the run.
     pub operator: String,
     /// Resumed from the record of an earlier process.
     pub resumed: bool,
@@ -107,6 +108,7 @@ pub struct Started {
     /// Progress of the steps that began before a resume. No step events are replayed for them.
     #[serde(rename = "begun")]
     pub resumed_steps: Vec<ResumedStep>,
+    /// The number of eligible pods.
     pub eligible: usize,
     /// Ineligible pods, with the reason.
     #[serde(rename = "refused")]
@@ -162,11 +164,13 @@ pub enum PodState {
     InProgress,
     Deferred,
     Infeasible,
+    /// The API server rejected the patch, or the kubelet failed to apply it.
     Failed,
-    /// Resized, but not yet ready for `--min-ready`.
+    /// Resized, but has not yet stayed ready for `--min-ready`.
     Applied,
-    /// Resized and ready for `--min-ready`.
+    /// Resized, and has stayed ready for `--min-ready`.
     Ready,
+    /// The actual resources differ from those that the kubelet allocated.
     Diverged,
     Gone,
     /// Another client changed its resources, so the run leaves it alone.

@@ -37,7 +37,7 @@ pub struct Observation<'a> {
     pub persist_outcome: Option<PersistOutcome>,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
-    /// Set while the API server is unreachable: the start time and the error. No timeout expires meanwhile.
+    /// Set while the API server is unreachable: when the outage began, and the error. No timeout expires meanwhile.
     pub outage: Option<(Timestamp, String)>,
     pub budget: DisruptionBudget,
     /// Pods preempted for this run's resizes, as `namespace/name`.
@@ -87,7 +87,7 @@ impl<'a> Observation<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ObservedWorkload {
     Present(Box<WorkloadView>),
-    /// Deleted, terminating or recreated, with a description.
+    /// Deleted, terminating or recreated. The message says which.
     Gone(String),
 }
 
@@ -132,7 +132,7 @@ impl DisruptionBudget {
     }
 }
 
-/// An external command to a running process.
+/// An external event that stops the process or changes the run's goal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
     /// A signal: send nothing new, wait for pending responses, then stop.

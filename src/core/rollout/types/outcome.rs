@@ -1,4 +1,4 @@
-//! The outcome of a run, and the result that reporters receive as the final event.
+//! How a run ends (`RunOutcome`) or its process stops early (`StopReason`), and the final event's `RunResult`.
 
 use std::sync::Arc;
 
@@ -138,7 +138,7 @@ pub struct RunResult {
     pub next: Vec<String>,
 }
 
-/// Restored values, limited to the keys in the recommendation.
+/// Values that a rollback restored, limited to the keys of the recommendation that differ from the template.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OldValues {

@@ -38,7 +38,7 @@ pub enum WaitReason {
     Readiness { pods: usize, pod: Box<str> },
     /// Pods have a startup CPU boost that another controller will revert.
     Boosted { pods: usize, pod: Box<str> },
-    /// At target and ready, but not yet for `--min-ready`.
+    /// Pods are at target and ready, but have not yet stayed ready for `--min-ready`.
     StayingReady {
         pods: usize,
         #[serde(with = "duration_text")]
@@ -50,7 +50,7 @@ pub enum WaitReason {
     Settling { pod: Box<str> },
     /// A Prometheus query is in flight.
     Metrics,
-    /// The evaluator failed once. The failure must repeat in a non-overlapping window.
+    /// The evaluator failed once. The run fails only if that repeats in a non-overlapping window.
     #[serde(rename = "SecondLook")]
     SecondMeasurement { evaluator: String },
     /// The last measurement was inconclusive and will be repeated.
@@ -63,7 +63,7 @@ pub enum WaitReason {
     Unavailable { max_unavailable: usize },
     /// Pods that do not fit on their nodes are being evicted; `pod` is one of them.
     Evicting { pods: usize, pod: Box<str> },
-    /// The replacement of this evicted pod is not ready.
+    /// This pod was evicted because it did not fit on its node, and its replacement is not ready.
     #[serde(rename = "Successor")]
     EvictedReplacement { pod: Box<str> },
     /// The trial pod or the replacement pod of the startup check is starting.
@@ -100,7 +100,7 @@ pub enum WaitReason {
 }
 
 impl WaitReason {
-    /// Whether `until` is a timeout rather than the expected end.
+    /// Whether `WaitingOn::until` is a timeout rather than the expected end.
     pub(crate) const fn has_timeout(&self) -> bool {
         matches!(
             self,

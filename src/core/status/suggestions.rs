@@ -1,0 +1,57 @@
+//! Suggested `kubectl kapr` commands: which subcommand to run next on a workload, and its command line.
+
+use super::LeaseHolder;
+use crate::core::journal::{Run, Stage};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::persist::ManagedBy;
+use crate::core::rollout::types::outcome::RunOutcome;
+
+/// The command line that runs `subcommand` on a workload. Flags in `subcommand` are moved to the end.
+pub fn command(subcommand: &str, workload: &WorkloadRef) -> String {
+    // The default patch format would replace the whole container list of a custom resource.
+    let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
+    let subcommand = if needs_json_patch { "export --format json6902" } else { subcommand };
+    let (name, flags) = subcommand.split_at(subcommand.find(" -").unwrap_or(subcommand.len()));
+    format!("kubectl kapr {name} {workload} -n {}{flags}", workload.namespace)
+}
+
+/// The subcommand that persists values which exist only on the running pods.
+pub(crate) const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
+    match (workload.kind, managed_by) {
+        // A ReplicaSet does not roll out template changes, and a Job's template is immutable.
+        (WorkloadKind::ReplicaSet, _) | (WorkloadKind::Job, None) => "export",
+        (_, Some(_)) => "commit",
+        (_, None) => "adopt",
+    }
+}
+
+/// The subcommands to suggest, most likely first. `managed_by` is the tool that manages the manifest, if known.
+pub(crate) fn next_verbs(
+    workload: &WorkloadRef,
+    managed_by: Option<ManagedBy>,
+    run: &Run,
+    holder: &LeaseHolder,
+) -> Vec<&'static str> {
+    if !run.is_ended() && holder.may_be_alive() {
+        return vec!["status -w"];
+    }
+    let subcommands: &[&str] = match &run.stage {
+        Stage::Ended { outcome, .. } => match outcome {
+            RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, managed_by), "rollback"],
+            RunOutcome::RollbackIncomplete { .. } => &["rollback"],
+            RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],
+            RunOutcome::Persisted => match &run.adoption {
+                None => &["persist status"],
+                Some(_) if run.is_adopted_from_manifest() => &["history", "rollback"],
+                Some(_) => &["commit", "rollback"],
+            },
+            RunOutcome::Aborted { .. } => &["rollback", "history"],
+            RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => &["history"],
+        },
+        Stage::RollingBack { .. } => &["resume"],
+        Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => {
+            &["resume", "rollback", "abort"]
+        }
+    };
+    subcommands.to_vec()
+}
