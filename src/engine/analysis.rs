@@ -12,17 +12,17 @@ pub(crate) async fn measure(metrics: Option<&dyn Metrics>, query_sets: Vec<Query
     join_all(query_sets.into_iter().map(|query_set| run_query_set(metrics, query_set))).await
 }
 
-async fn run_query_set(metrics: Option<&dyn Metrics>, query: QuerySet) -> CompletedQuery {
-    // This evaluator reads only pod status.
-    if query.queries.is_empty() {
-        return CompletedQuery { query, response: Ok(QueryResult::default()) };
+async fn run_query_set(metrics: Option<&dyn Metrics>, query_set: QuerySet) -> CompletedQuery {
+    // An evaluator without queries reads only pod status, so it needs no Prometheus.
+    if query_set.queries.is_empty() {
+        return CompletedQuery { query: query_set, response: Ok(QueryResult::default()) };
     }
     let Some(metrics) = metrics else {
         let message = "no Prometheus specified: use --prometheus-url or --prometheus-service".to_owned();
-        return CompletedQuery { query, response: Err(QueryFailure { message, is_permanent: true }) };
+        return CompletedQuery { query: query_set, response: Err(QueryFailure { message, is_permanent: true }) };
     };
-    let response = metrics.query_all(&query.queries, query.at).await;
+    let response = metrics.query_all(&query_set.queries, query_set.at).await;
     let response =
         response.map_err(|error| QueryFailure { is_permanent: error.is_permanent(), message: error.to_string() });
-    CompletedQuery { query, response }
+    CompletedQuery { query: query_set, response }
 }

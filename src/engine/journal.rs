@@ -18,12 +18,13 @@ pub struct Journal {
     pub record: Record,
     /// The precondition for the next write.
     pub version: Version,
-    by: String,
+    /// `user@host`, the name under which this process writes.
+    operator: String,
     /// A pending warning that a write removed secrets from the record.
     redaction_warning: Option<String>,
 }
 
-/// The result of an append.
+/// The result of an append, or of merging a polled record.
 #[derive(Debug, PartialEq, Eq)]
 pub enum AppendResult {
     Done,
@@ -34,26 +35,27 @@ pub enum AppendResult {
 }
 
 impl Journal {
-    /// Reads the record. `by` is `user@host`, the name under which this process writes.
-    pub async fn open(store: &impl Store, subject: RecordOwner, by: &str) -> Result<Self, StoreError> {
+    /// Reads the record.
+    pub async fn open(store: &impl Store, subject: RecordOwner, operator: &str) -> Result<Self, StoreError> {
         let stored = store.read(&subject).await?;
-        Ok(Self::from_stored(subject, stored, by))
+        Ok(Self::from_stored(subject, stored, operator))
     }
 
     /// Uses an earlier read. If that is stale, the next write detects it.
-    pub(crate) fn from_stored(subject: RecordOwner, StoredRecord { record, version }: StoredRecord, by: &str) -> Self {
-        Self { subject, record, version, by: by.to_owned(), redaction_warning: None }
+    pub(crate) fn from_stored(subject: RecordOwner, stored: StoredRecord, operator: &str) -> Self {
+        let StoredRecord { record, version } = stored;
+        Self { subject, record, version, operator: operator.to_owned(), redaction_warning: None }
     }
 
-    /// Writes entries exactly once. An unknown outcome is retried until it is known.
+    /// Writes entries exactly once. After an unknown outcome, calls `on_retry` and retries until the outcome is known.
     pub async fn append(
         &mut self,
         store: &impl Store,
         entries: Vec<Entry>,
         at: Timestamp,
-        mut on_error: impl FnMut(&StoreError),
+        mut on_retry: impl FnMut(&StoreError),
     ) -> Result<AppendResult, StoreError> {
-        let append = Append::new(at, self.by.clone(), entries).with_schema_for(&self.record);
+        let append = Append::new(at, self.operator.clone(), entries).with_schema_for(&self.record);
         let new_run = match append.entries.first() {
             Some(Entry::RunStarted(started)) => Some((started.run, started.supersedes)),
             _ => None,
@@ -84,7 +86,7 @@ impl Journal {
                 Ok(None) => {}
                 // Retrying is safe: if the write succeeded, the retry returns a conflict.
                 Err(error @ StoreError::Unknown { .. }) => {
-                    on_error(&error);
+                    on_retry(&error);
                     tokio::time::sleep(WRITE_RETRY_DELAY).await;
                 }
                 Err(error) => return Err(error),
@@ -175,10 +177,14 @@ impl Journal {
             (self.record, self.version) = (stored.record, stored.version);
             return Ok(Some(AppendResult::Done));
         }
+        // The write conflicted although the version is unchanged, so a retry would conflict again.
         if stored.version == self.version {
             return Ok(Some(AppendResult::Lost));
         }
-        Ok(Some(self.merge_read(stored)).filter(|result| *result != AppendResult::Done))
+        match self.merge_read(stored) {
+            AppendResult::Done => Ok(None),
+            failure => Ok(Some(failure)),
+        }
     }
 
     /// Whether the record existed and no longer does.
@@ -199,7 +205,7 @@ fn only_lease_free_changes(before: &Record, after: &Record) -> bool {
         if let Some(run) = &mut run {
             run.last_entry_at = Timestamp::UNIX_EPOCH;
             if let Stage::Ended { outcome, .. } = &mut run.stage {
-                *outcome = before_persistence(outcome);
+                *outcome = without_persistence(outcome);
             }
         }
         run
@@ -207,7 +213,7 @@ fn only_lease_free_changes(before: &Record, after: &Record) -> bool {
     let comparable_history = |record: &Record| {
         let mut runs = record.compacted.runs.clone();
         for run in &mut runs {
-            run.outcome = before_persistence(&run.outcome);
+            run.outcome = without_persistence(&run.outcome);
         }
         runs
     };
@@ -220,7 +226,7 @@ fn only_lease_free_changes(before: &Record, after: &Record) -> bool {
 }
 
 /// The outcome without its persistence state, which any process may update.
-fn before_persistence(outcome: &RunOutcome) -> RunOutcome {
+fn without_persistence(outcome: &RunOutcome) -> RunOutcome {
     match outcome {
         RunOutcome::ValidatedAwaitingPersistence | RunOutcome::Persisted => RunOutcome::ValidatedWithoutPersistence,
         outcome => outcome.clone(),

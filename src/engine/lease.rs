@@ -18,7 +18,7 @@ use crate::store::{LeaseClaim, RecordOwner, Store, StoreError};
 pub struct ProcessIdentity {
     /// `user@host`.
     pub operator: String,
-    /// `user@host:pid:uuid`.
+    /// The lease's `holderIdentity`: `user@host:pid:uuid`.
     pub identity: String,
 }
 
@@ -36,6 +36,7 @@ impl ProcessIdentity {
 pub(crate) struct HeldLease {
     owner: RecordOwner,
     identity: String,
+    /// The lease's resourceVersion.
     version: String,
     /// Shared by all clones, so that a request in the background sees later renewals.
     renewed_at: Arc<Mutex<DualInstant>>,
@@ -53,11 +54,17 @@ pub enum LeaseError {
 /// How long to retry acquiring a free lease while its writes have unknown outcomes.
 const ACQUIRE_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Timeout for releasing the lease, including retries.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(LEASE_DURATION.as_secs() / 10);
+
 /// The delay between release attempts.
 const RELEASE_RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The polling interval for a lease held by another process.
 const LEASE_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often paused work checks whether the lease has been renewed.
+const PAUSE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// What acquisition is waiting for.
 pub(crate) enum AcquireWait<'a> {
@@ -72,7 +79,7 @@ pub(crate) enum AcquireWait<'a> {
 pub(crate) async fn acquire(
     store: &impl Store,
     owner: &RecordOwner,
-    holder: &ProcessIdentity,
+    process: &ProcessIdentity,
     mut expected_claim: Option<LeaseClaim<'static>>,
     mut on_wait: impl FnMut(AcquireWait<'_>),
 ) -> Result<HeldLease, LeaseError> {
@@ -80,7 +87,7 @@ pub(crate) async fn acquire(
     let mut watch = LeaseWatch::default();
     let held = |version: String, renewed_at: DualInstant| HeldLease {
         owner: owner.clone(),
-        identity: holder.identity.clone(),
+        identity: process.identity.clone(),
         version,
         renewed_at: Arc::new(Mutex::new(renewed_at)),
     };
@@ -92,7 +99,7 @@ pub(crate) async fn acquire(
         match (watch.observe(lease.as_ref(), started.instant.elapsed()), &lease) {
             (LeaseLiveness::Free | LeaseLiveness::Stale, _) => {
                 let sent_at = DualInstant::now();
-                match store.acquire_lease(owner, expected_claim.unwrap_or(claim), &holder.identity).await {
+                match store.acquire_lease(owner, expected_claim.unwrap_or(claim), &process.identity).await {
                     Ok(version) => return Ok(held(version, sent_at)),
                     // Another process won, or our own write succeeded and its response was lost. Read again.
                     Err(StoreError::Conflict { .. }) => watch = LeaseWatch::default(),
@@ -106,7 +113,7 @@ pub(crate) async fn acquire(
                 }
             }
             // Our own write succeeded and its response was lost.
-            (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&holder.identity) => {
+            (LeaseLiveness::Watching { .. }, Some(lease)) if lease.holder.as_deref() == Some(&process.identity) => {
                 return Ok(held(lease.version.clone(), started));
             }
             (LeaseLiveness::Watching { left }, Some(lease)) => {
@@ -129,8 +136,8 @@ pub(crate) async fn acquire(
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum RenewResult {
     Renewed,
-    /// Another process holds the lease.
-    Lost(String),
+    /// Another process took the lease over, with its identity; `None` if it has released the lease since.
+    Lost(Option<String>),
     /// Forbidden or denied, with the server's message. Not retryable.
     Refused(String),
     /// The namespace is terminating.
@@ -179,7 +186,7 @@ impl HeldLease {
             }
             let renewal = async {
                 while !self.is_valid() {
-                    tokio::time::sleep(Duration::from_millis(200)).await;
+                    tokio::time::sleep(PAUSE_POLL_INTERVAL).await;
                 }
             };
             if tokio::time::timeout(max_pause, renewal).await.is_err() {
@@ -218,9 +225,9 @@ impl HeldLease {
                 let renewed = store.acquire_lease(&self.owner, LeaseClaim::Renew(&lease.version), &self.identity).await;
                 renewed.map_err(|error| RenewResult::failed(&error))
             }
-            Ok(Some(lease)) => Err(RenewResult::Lost(lease.holder.unwrap_or_else(|| "nobody".to_owned()))),
-            // Deleted with its workload or by hand, so it has no other holder. A 403 may mean that the namespace and
-            // its RBAC are being deleted.
+            Ok(Some(lease)) => Err(RenewResult::Lost(lease.holder)),
+            // The lease was deleted with its workload or by hand, so recreate it. A 403 is not final here: it may
+            // mean that the namespace and its RBAC are being deleted.
             Ok(None) => match store.acquire_lease(&self.owner, LeaseClaim::New, &self.identity).await {
                 Err(error @ StoreError::Forbidden { .. }) => Err(RenewResult::Unknown(error.to_string())),
                 result => result.map_err(|error| RenewResult::failed(&error)),
@@ -231,7 +238,7 @@ impl HeldLease {
 
     /// Releases the lease, best effort. If that fails, the lease expires.
     pub(crate) async fn release(self, store: &impl Store) {
-        let _ = tokio::time::timeout(LEASE_DURATION / 10, self.release_with_retry(store)).await;
+        let _ = tokio::time::timeout(RELEASE_TIMEOUT, self.release_with_retry(store)).await;
     }
 
     /// Retries conflicts, since an abandoned renewal may still change the version, and unknown outcomes, since an
@@ -268,9 +275,10 @@ mod tests {
     struct FakeLeaseStore(Mutex<(Option<String>, u32)>);
 
     impl FakeLeaseStore {
-        fn change(&self, version: Option<&str>, holder: Option<&str>) -> Result<String, StoreError> {
+        /// Increments the version. Tests pass no precondition to simulate a write that `HeldLease` has not seen.
+        fn set_holder(&self, precondition: Option<&str>, holder: Option<&str>) -> Result<String, StoreError> {
             let mut lease = self.0.lock().unwrap();
-            if version.is_some_and(|version| version != lease.1.to_string()) {
+            if precondition.is_some_and(|version| version != lease.1.to_string()) {
                 return Err(StoreError::Conflict { what: "the lease".to_owned() });
             }
             *lease = (holder.map(str::to_owned), lease.1 + 1);
@@ -317,11 +325,11 @@ mod tests {
             let (LeaseClaim::Acquire(version) | LeaseClaim::Renew(version)) = claim else {
                 unreachable!("the lease always exists")
             };
-            self.change(Some(version), Some(holder))
+            self.set_holder(Some(version), Some(holder))
         }
 
         async fn release_lease(&self, _: &RecordOwner, version: &str) -> Result<(), StoreError> {
-            self.change(Some(version), None).map(drop)
+            self.set_holder(Some(version), None).map(drop)
         }
 
         async fn list(
@@ -335,34 +343,34 @@ mod tests {
     async fn acquired_lease() -> (FakeLeaseStore, HeldLease, ProcessIdentity) {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".to_owned(), name: "web".to_owned() };
-        let (store, holder) = (FakeLeaseStore::default(), ProcessIdentity::new("ann", "desk"));
+        let (store, process) = (FakeLeaseStore::default(), ProcessIdentity::new("ann", "desk"));
         let lease =
-            acquire(&store, &RecordOwner { workload, uid: "uid".to_owned() }, &holder, None, |_| {}).await.unwrap();
-        assert_eq!(store.holder().as_ref(), Some(&holder.identity));
-        (store, lease, holder)
+            acquire(&store, &RecordOwner { workload, uid: "uid".to_owned() }, &process, None, |_| {}).await.unwrap();
+        assert_eq!(store.holder().as_ref(), Some(&process.identity));
+        (store, lease, process)
     }
 
     #[tokio::test]
     async fn release_retries_after_an_abandoned_renewal() {
-        let (store, lease, holder) = acquired_lease().await;
-        store.change(None, Some(&holder.identity)).unwrap();
+        let (store, lease, process) = acquired_lease().await;
+        store.set_holder(None, Some(&process.identity)).unwrap();
         lease.release(&store).await;
         assert_eq!(store.holder(), None);
     }
 
     #[tokio::test]
     async fn a_renewal_after_a_lost_response_writes_the_lease() {
-        let (store, mut lease, holder) = acquired_lease().await;
-        store.change(None, Some(&holder.identity)).unwrap();
-        let lost_renewal = store.read_lease(&lease.owner).await.unwrap().unwrap().version;
+        let (store, mut lease, process) = acquired_lease().await;
+        store.set_holder(None, Some(&process.identity)).unwrap();
+        let unseen_version = store.read_lease(&lease.owner).await.unwrap().unwrap().version;
         assert!(matches!(lease.renew(&store).await, RenewResult::Renewed));
-        assert_ne!(lease.version, lost_renewal);
+        assert_ne!(lease.version, unseen_version);
     }
 
     #[tokio::test]
     async fn release_leaves_a_lease_held_by_another_process() {
         let (store, lease, _) = acquired_lease().await;
-        store.change(None, Some("bob@laptop:1:2")).unwrap();
+        store.set_holder(None, Some("bob@laptop:1:2")).unwrap();
         lease.release(&store).await;
         assert_eq!(store.holder().as_deref(), Some("bob@laptop:1:2"));
     }

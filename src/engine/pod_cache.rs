@@ -14,10 +14,11 @@ use crate::core::rollout::types::observation::ObservedWorkload;
 pub(super) struct PodCache {
     workload_uid: String,
     pub workload: ObservedWorkload,
+    /// The pods that the workload owns.
     pub pods: BTreeMap<PodUid, PodView>,
     /// Pods added, changed or deleted since the last reconcile; `None` means all.
     changed: Option<BTreeSet<PodUid>>,
-    /// Pods that match the selector but have an unknown owner, such as a new ReplicaSet.
+    /// Pods that match the selector but whose owner is not known yet, for example a new ReplicaSet's pods.
     unowned: BTreeMap<PodUid, PodView>,
     /// A pod was added to `unowned` since the workload was last read.
     pub has_new_unowned: bool,
@@ -50,14 +51,14 @@ impl PodCache {
     pub(super) fn apply(&mut self, change: WatchEvent, now: Timestamp) {
         match change {
             WatchEvent::Listed(pods) => {
-                let mut before = std::mem::take(&mut self.pods);
+                let mut cached_pods = std::mem::take(&mut self.pods);
                 self.unowned.clear();
                 self.changed = None;
                 for pod in pods {
                     // A patch response may be newer than the list.
-                    let known = before.remove(&pod.uid);
-                    let was_owned = known.is_some();
-                    let pod = known.filter(|known| pod.is_older_than(known)).unwrap_or(pod);
+                    let cached = cached_pods.remove(&pod.uid);
+                    let was_owned = cached.is_some();
+                    let pod = cached.filter(|cached| pod.is_older_than(cached)).unwrap_or(pod);
                     // Ownership cannot be resolved once the workload is deleted, so keep the pods that were known.
                     if was_owned && matches!(self.workload, ObservedWorkload::Gone(_)) {
                         self.pods.insert(pod.uid.clone(), pod);
@@ -92,12 +93,12 @@ impl PodCache {
         }
         let map = if owned { &mut self.pods } else { &mut self.unowned };
         match map.get(&pod.uid) {
-            Some(known) if pod.is_older_than(known) => {}
-            known => {
+            Some(cached) if pod.is_older_than(cached) => {}
+            cached => {
                 let became_unready =
-                    owned && known.is_some_and(PodView::is_ready) && (pod.terminating || !pod.is_ready());
+                    owned && cached.is_some_and(PodView::is_ready) && (pod.terminating || !pod.is_ready());
                 self.disruptions += usize::from(became_unready);
-                self.has_new_unowned |= known.is_none() && !owned;
+                self.has_new_unowned |= cached.is_none() && !owned;
                 map.insert(pod.uid.clone(), pod);
             }
         }
@@ -127,6 +128,7 @@ impl PodCache {
         self.changed.replace(BTreeSet::new())
     }
 
+    /// The workload, unless it is gone.
     pub(super) fn known_workload(&self) -> Option<WorkloadView> {
         match &self.workload {
             ObservedWorkload::Present(workload) => Some((**workload).clone()),

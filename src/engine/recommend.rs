@@ -26,31 +26,32 @@ impl PreflightRunner<'_> {
             self.cluster.limit_ranges(&reference.namespace),
             self.record(&candidate.workload, PreflightDepth::Recommendation)
         );
-        let record = match record {
+        let (stored, _warnings) = match record {
             Err(error @ StoreError::Unreadable { .. }) => {
                 let reason = SkipReason::UnreadableRecord(error.to_string());
-                return Ok(WorkloadRecommendation::new(reference.clone(), 0, Some(reason)));
+                let pod_count = 0;
+                return Ok(WorkloadRecommendation::new(reference.clone(), pod_count, Some(reason)));
             }
-            record => record?.0.record,
+            record => record?,
         };
-        let unreadable = [hpas.as_ref().err(), limit_ranges.as_ref().err()].into_iter().flatten();
-        let notes = unreadable.map(|error| format!("not checked: {error}")).collect::<Vec<_>>();
+        let read_errors = [hpas.as_ref().err(), limit_ranges.as_ref().err()].into_iter().flatten();
+        let notes = read_errors.map(|error| format!("not checked: {error}")).collect::<Vec<_>>();
         candidate.workload.conflicting_controllers.extend(hpas.into_iter().flatten().map(ConflictingController::Hpa));
         let constraints = Constraints {
             margins,
-            record: &record,
+            record: &stored.record,
             limit_ranges: limit_ranges.unwrap_or_default(),
             heaps: &[],
             server_minor: self.version.minor,
         };
-        let mut recommendation = self.verify(&candidate, usage, &constraints).await?;
+        let mut recommendation = self.draft_and_verify(&candidate, usage, &constraints).await?;
         recommendation.notes.extend(notes);
         Ok(recommendation)
     }
 
     /// Drafts a recommendation and runs preflight on it. Only preflight reads heap settings, so the draft is then
     /// revised with them and checked again if it changed.
-    async fn verify(
+    async fn draft_and_verify(
         &self,
         candidate: &Candidate,
         usage: &WorkloadUsage,

@@ -88,8 +88,9 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
         let mut changes = self.cluster.watch(&workload, None);
         let mut cache = PodCache::new(workload);
         let mut stored = self.read_record_and_lease(&owner, None).await?;
-        // When and why reads of the record began to fail. `cache.outage` is the same for the pod watch.
+        // When and why reads of the record began to fail. `cache.outage` tracks the pod watch separately.
         let mut record_outage = None;
+        // When each pod was first seen ready at target. The record does not have it, so each snapshot passes it on.
         let mut ready_since = BTreeMap::new();
         let (mut record_due, mut workload_due) =
             (Instant::now() + RECORD_POLL_INTERVAL, Instant::now() + WORKLOAD_POLL_INTERVAL);
@@ -146,8 +147,9 @@ impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
         owner: &RecordOwner,
         previous: Option<&RecordAndLease>,
     ) -> Result<RecordAndLease, StoreError> {
-        let known = previous.map_or(&Version::Absent, |stored| &stored.version);
-        let (changed, lease) = tokio::join!(self.store.read_changed(owner, known), self.store.read_lease(owner));
+        let known_version = previous.map_or(&Version::Absent, |stored| &stored.version);
+        let (changed, lease) =
+            tokio::join!(self.store.read_changed(owner, known_version), self.store.read_lease(owner));
         let (record, version) = match (changed?, previous) {
             (Some(StoredRecord { record, version }), _) => (Arc::new(record), version),
             (None, Some(stored)) => (Arc::clone(&stored.record), stored.version.clone()),

@@ -22,7 +22,7 @@ const CONCURRENCY: usize = 4;
 /// Applies the limit across the concurrent runs of a fleet.
 static QUERY_PERMITS: Semaphore = Semaphore::const_new(CONCURRENCY);
 
-/// Receives the number of finished queries and the current total.
+/// Receives the number of finished queries and the total, which grows when a query is split.
 pub(crate) type QueryProgress<'a> = &'a (dyn Fn(usize, usize) + Sync);
 
 impl PreflightRunner<'_> {
@@ -103,11 +103,11 @@ pub async fn read_usage(
             Err(error) => error,
         };
         // A multi-tenant proxy accepts one namespace per query.
-        let needs_namespace =
+        let needs_single_namespace =
             matches!(error.kind, MetricsErrorKind::Forbidden { .. }) && reader.namespace(&batch).is_none();
         if error.kind == MetricsErrorKind::Partial {
             reader.mark_incomplete(&batch, &error.to_string());
-        } else if error.is_too_expensive() || needs_namespace {
+        } else if error.is_too_expensive() || needs_single_namespace {
             reader.split(&batch, &error.to_string());
             if reader.has_failed() {
                 return Err(error);

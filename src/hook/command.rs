@@ -42,6 +42,7 @@ impl Hook for Command {
         };
         let group = ProcessGroup::of(&child);
         let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+        // Only stdout is reported to the cluster; stderr is `local_only`.
         let mut reading = Box::pin(async {
             tokio::join!(forward_lines(stdout, false, &output), forward_lines(stderr, true, &output))
         });
@@ -49,21 +50,21 @@ impl Hook for Command {
         let mut stopping = Box::pin(async {
             let _ = stop.await;
             let _ = stopped_at.set(Instant::now());
-            group.signal(false);
+            group.signal(StopSignal::Term);
             tokio::time::sleep(GRACE_PERIOD).await;
-            group.signal(true);
+            group.signal(StopSignal::Kill);
             std::future::pending::<()>().await;
         });
-        // `Some` once both streams have ended.
+        // `Some` once both streams have ended, with the last line on stderr if there was one.
         let mut read_result = None;
         let status = loop {
             tokio::select! {
                 status = child.wait() => break status,
-                (_, line) = &mut reading, if read_result.is_none() => read_result = Some(line),
+                (_, last_stderr) = &mut reading, if read_result.is_none() => read_result = Some(last_stderr),
                 () = &mut stopping => {}
             }
         };
-        // The shell exits before its children, which may still be cleaning up.
+        // A stopped shell may exit before its children, so they get the rest of the grace period to clean up.
         let remaining_grace = stopped_at.get().map_or(Duration::ZERO, |at| GRACE_PERIOD.saturating_sub(at.elapsed()));
         let group_exited = tokio::time::timeout(remaining_grace, group.wait_empty());
         let read_output = async {
@@ -127,6 +128,12 @@ async fn forward_lines(
     }
 }
 
+#[derive(Clone, Copy)]
+enum StopSignal {
+    Term,
+    Kill,
+}
+
 /// The command's process group, killed on drop.
 struct ProcessGroup {
     #[cfg(unix)]
@@ -154,21 +161,21 @@ impl ProcessGroup {
         }
     }
 
-    /// Sends SIGTERM, or SIGKILL if `force` is set.
-    fn signal(&self, force: bool) {
+    fn signal(&self, signal: StopSignal) {
         #[cfg(unix)]
         if let Some(leader) = self.leader {
             use rustix::process::{Signal, kill_process_group};
+            let signal = if matches!(signal, StopSignal::Kill) { Signal::KILL } else { Signal::TERM };
             // An error means that the group is empty.
-            let _ = kill_process_group(leader, if force { Signal::KILL } else { Signal::TERM });
+            let _ = kill_process_group(leader, signal);
         }
         #[cfg(not(unix))]
-        let _ = force;
+        let _ = signal;
     }
 }
 
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
-        self.signal(true);
+        self.signal(StopSignal::Kill);
     }
 }

@@ -77,7 +77,8 @@ impl Hook for Endpoint {
     }
 }
 
-/// Follows only redirects that repeat the POST. The others become a GET, so a login page would count as done.
+/// Follows only redirects that repeat the POST. Any other would become a GET, and a login page's 200 would then count
+/// as success.
 fn follow_as_post(attempt: redirect::Attempt<'_>) -> redirect::Action {
     match attempt.status() {
         StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT => {

@@ -1,6 +1,7 @@
 //! A line splitter with bounded memory.
 
-/// Maximum line length in bytes; the rest is dropped. A status message has at most 4000 characters.
+/// Maximum line length in bytes; the rest is dropped. A status message has at most 4000 characters, of up to
+/// 4 bytes each.
 const MAX_LINE_LEN: usize = 4000 * 4;
 
 /// Splits bytes into lines. A carriage return also ends a line, because progress bars use it.
@@ -23,7 +24,7 @@ impl Lines {
         complete_lines
     }
 
-    /// Returns the unterminated last line.
+    /// Ends the current line and returns it trimmed, unless it is empty.
     pub(super) fn flush(&mut self) -> Option<String> {
         let bytes = std::mem::take(&mut self.partial);
         let line = String::from_utf8_lossy(&bytes).trim().to_owned();

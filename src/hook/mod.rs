@@ -27,7 +27,7 @@ pub trait Hook: Send + Sync {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HookLine {
     pub text: String,
-    /// Logged locally and not reported to the cluster, like stderr.
+    /// Logged locally and not reported to the cluster. Set for stderr and for the body of an HTTP error.
     pub local_only: bool,
 }
 

@@ -102,6 +102,7 @@ impl PrometheusCandidate {
             apps.iter().flatten().any(|app| product.apps.contains(app)).then_some((product, rank))
         })?;
         let is_web = |name: &str| matches!(name, "web" | "http-web" | "http" | "http-metrics" | "query");
+        // Prefer a port with a well-known name, then Prometheus's default port.
         let (port_name, number) = (service.ports.iter().find(|(name, _)| is_web(name)))
             .or_else(|| service.ports.iter().find(|(_, number)| *number == 9090))
             .or_else(|| service.ports.first())?;
@@ -119,18 +120,18 @@ impl PrometheusCandidate {
         }
     }
 
-    /// The settings for querying this candidate. Of `given`, it keeps only what is not a credential: labels, and
-    /// headers that redaction leaves unchanged, such as the tenant.
-    fn source(&self, given: &PrometheusSource) -> PrometheusSource {
-        let mut headers = given.redacted().headers;
-        headers.retain(|name, value| given.headers.get(name) == Some(value));
+    /// The settings for querying this candidate. Of the user's settings, only those without credentials are kept:
+    /// labels, and headers that redaction leaves unchanged, such as the tenant.
+    fn source(&self, configured: &PrometheusSource) -> PrometheusSource {
+        let mut headers = configured.redacted().headers;
+        headers.retain(|name, value| configured.headers.get(name) == Some(value));
         PrometheusSource {
             service: Some(self.service.clone()),
             via: ServiceTransport::Proxy,
             path_prefix: self.product.path_prefix.to_owned(),
             headers,
-            labels: given.labels.clone(),
-            label_names: given.label_names.clone(),
+            labels: configured.labels.clone(),
+            label_names: configured.label_names.clone(),
             ..PrometheusSource::default()
         }
     }
@@ -254,12 +255,14 @@ mod tests {
         assert_eq!(flags, path.map(|path| format!("--prometheus-service monitoring/{name}:http{path}")));
     }
 
+    /// A result with one series. Equal fingerprints mean the same series.
     fn with_series(fingerprint: u64) -> QueryResult {
         let summary = SeriesSummary::new(Point { at: Timestamp::UNIX_EPOCH, value: 1.0 });
         let labels = Labels { pod: "web-0".into(), fingerprint, ..Labels::default() };
         QueryResult { series: vec![Series { labels, summary }], ..QueryResult::default() }
     }
 
+    /// Each case describes a second Service. An expected error is the number of servers that the failure lists.
     #[rstest]
     #[case::replicas("a", "prometheus", Ok(with_series(1)), Ok("first"))]
     #[case::no_series("a", "vmsingle", Ok(QueryResult::default()), Ok("first"))]
@@ -282,9 +285,9 @@ mod tests {
     fn a_candidate_gets_the_tenant_but_no_credentials() {
         let headers = [("X-Scope-OrgID", "team-a"), ("X-Api-Key", "hunter2")];
         let headers = BTreeMap::from(headers.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        let given =
+        let configured =
             PrometheusSource { headers, bearer_token_file: Some("token".into()), ..PrometheusSource::default() };
-        let source = candidates(&[service("a", "mimir", "mimir/gateway")])[0].source(&given);
+        let source = candidates(&[service("a", "mimir", "mimir/gateway")])[0].source(&configured);
         assert_eq!(source.headers.keys().collect::<Vec<_>>(), ["X-Scope-OrgID"]);
         assert!(!source.needs_local_credentials());
     }

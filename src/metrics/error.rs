@@ -1,4 +1,4 @@
-//! Errors from querying the metrics server.
+//! Errors from querying Prometheus, and the redaction of secrets from their messages.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub enum MetricsErrorKind {
     /// 404, with the server's message.
     #[error("no query API at this URL (404): check the path prefix; server response: {0}")]
     NoApi(String),
-    /// `VictoriaMetrics` is missing a storage node, so any pod's data could be absent.
+    /// A `VictoriaMetrics` storage node is unavailable, so any pod's data could be absent.
     #[error("returned a partial result (isPartial): a storage node is unavailable")]
     Partial,
     /// 400, 401, 403.

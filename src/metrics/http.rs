@@ -1,5 +1,5 @@
-//! Direct HTTP transport, with bearer token, basic authentication, client certificate, custom CA and headers. Files are
-//! reread for each request or connection, because tokens rotate during a run.
+//! Direct HTTP transport, with bearer token, basic authentication, client certificate, custom CA and headers. Token,
+//! password and header files are reread for each request, because tokens rotate during a run.
 
 use std::time::Duration;
 
@@ -121,7 +121,7 @@ pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
     let files = source.header_files.values().chain(&source.bearer_token_file).chain(&source.basic_password_file);
     let mut secrets = source.secrets();
     secrets.extend(files.filter_map(|file| read_secret(file).ok()));
-    // The encoded form sent in the header.
+    // Basic credentials, from a file or from the URL, are sent in Base64, so that form is a secret too.
     if let (Some(user), Some(file)) = (&source.basic_user, &source.basic_password_file) {
         secrets.extend(read_secret(file).ok().map(|password| STANDARD.encode(format!("{user}:{password}"))));
     }
@@ -160,7 +160,8 @@ fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
     builder.tls_danger_accept_invalid_certs(source.insecure_skip_tls_verify).build().map_err(tls_error)
 }
 
-/// TLS configuration that verifies as for a kubeconfig: the file may hold a CA or the server's own certificate.
+/// A TLS configuration that trusts `file`, which, as in a kubeconfig, may hold a CA or the server's own certificate.
+/// `identity` is the client certificate and key, in PEM.
 fn tls_config_with_ca(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientConfig, MetricsErrorKind> {
     let tls_error = |error: rustls::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {error}"));
     let missing = |what: &str| MetricsErrorKind::Settings(format!("no {what}"));

@@ -1,4 +1,5 @@
-//! The adoption loop: read the state, get the next write from the core, perform it.
+//! The adoption loop (read the state, get the next write from the core, perform it), and the gate that tells the deploy
+//! command when it may run.
 
 pub(crate) mod preflight;
 
@@ -25,7 +26,7 @@ const CONTROLLER_TIMEOUT: Duration = Duration::from_mins(1);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The poll interval while a manifest is awaited, which can take minutes for hundreds of workloads.
+/// The poll interval while waiting for another tool to apply the manifest, which can take minutes in a large fleet.
 const MANIFEST_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The delay before a failed request is retried.
@@ -48,7 +49,7 @@ const MAX_ROUNDS: usize = 20;
 pub struct DeployGate {
     /// Whether applying the manifest is safe; `None` until that is known.
     readiness: watch::Sender<Option<bool>>,
-    cancel: watch::Sender<bool>,
+    cancelled: watch::Sender<bool>,
 }
 
 impl DeployGate {
@@ -69,11 +70,11 @@ impl DeployGate {
 
     /// Cancels the wait for the manifest.
     pub fn cancel(&self) {
-        self.cancel.send_replace(true);
+        self.cancelled.send_replace(true);
     }
 
     pub(crate) fn is_cancelled(&self) -> bool {
-        *self.cancel.borrow()
+        *self.cancelled.borrow()
     }
 }
 
@@ -88,17 +89,18 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     pub(crate) async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
         match &request.task {
             AdoptionTask::Plan { until } => self.plan(request, *until).await,
-            AdoptionTask::PlanUndo(earlier) => {
-                self.plan_when_observed(request, |snapshot| plan_undo(earlier, snapshot)).await
+            AdoptionTask::PlanUndo(adoption) => {
+                self.plan_when_observed(request, |snapshot| plan_undo(adoption, snapshot)).await
             }
             AdoptionTask::Perform(adoption) => {
                 let outcome = match self.perform(request, adoption).await {
                     AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(request, adoption, why).await,
                     outcome => outcome,
                 };
-                if !adoption.strategy.is_null()
-                    && !matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied)
-                {
+                let changes_strategy = !adoption.strategy.is_null();
+                let may_still_be_held =
+                    matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied);
+                if changes_strategy && !may_still_be_held {
                     // Best effort: if this write fails, a later apply reports a field conflict whose message says how
                     // to resolve it.
                     let manager = self.cluster.workload_manager();
@@ -152,10 +154,11 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         adoption: Adoption,
         snapshot: &WorkloadSnapshot,
     ) -> AdoptionOutcome {
+        let is_dry_run = true;
         for write in &dry_run_writes(&adoption, snapshot) {
             let started = Instant::now();
             let response = loop {
-                match self.cluster.write(&request.workload, write, true).await {
+                match self.cluster.write(&request.workload, write, is_dry_run).await {
                     Err(ClusterError::Unknown { .. })
                         if started.elapsed() < CONTROLLER_TIMEOUT && !self.gate.is_cancelled() =>
                     {
@@ -223,7 +226,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                     let why = format!("a controller or webhook keeps reverting the changes to {workload}");
                     return AdoptionOutcome::Stuck(why);
                 }
-                AdoptionStep::Write(writes) => match self.write(request, writes).await {
+                AdoptionStep::Write(writes) => match self.try_write(request, writes).await {
                     Ok(true) => (progress_at, rounds) = (Instant::now(), rounds + 1),
                     Ok(false) if progress_at.elapsed() < CONTROLLER_TIMEOUT => tokio::time::sleep(POLL_INTERVAL).await,
                     Ok(false) => return AdoptionOutcome::Stuck(format!("updates of {workload} keep failing")),
@@ -249,9 +252,10 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         next_write: impl Fn(&WorkloadSnapshot) -> Option<AdoptionWrite>,
     ) -> Result<WorkloadSnapshot, AdoptionOutcome> {
         for _ in 0..MAX_ROUNDS {
+            // This loop is bounded by rounds, so it has no timer to shift.
             let snapshot = self.snapshot(request, &mut Instant::now()).await?;
             let Some(write) = next_write(&snapshot) else { return Ok(snapshot) };
-            if !self.write(request, vec![write]).await.map_err(AdoptionOutcome::Stuck)? {
+            if !self.try_write(request, vec![write]).await.map_err(AdoptionOutcome::Stuck)? {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }
@@ -273,10 +277,11 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         }
     }
 
-    /// Returns `false` if a write has to be retried.
-    async fn write(&self, request: &AdoptionRequest, writes: Vec<AdoptionWrite>) -> Result<bool, String> {
-        let write = |write| async move { self.cluster.write(&request.workload, &write, false).await };
-        let mut responses = iter(writes).map(write).buffer_unordered(MAX_IN_FLIGHT);
+    /// Returns `true` if all writes succeeded, and `false` if one has to be retried. An error is not retryable.
+    async fn try_write(&self, request: &AdoptionRequest, writes: Vec<AdoptionWrite>) -> Result<bool, String> {
+        let is_dry_run = false;
+        let send = |write| async move { self.cluster.write(&request.workload, &write, is_dry_run).await };
+        let mut responses = iter(writes).map(send).buffer_unordered(MAX_IN_FLIGHT);
         let mut all_done = true;
         while let Some(response) = responses.next().await {
             match response {
@@ -294,8 +299,8 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
         Ok(all_done)
     }
 
-    /// Reads the state, retrying during an outage. Shifts `timer`, the start or end of the controller timeout, by the
-    /// time taken, so that an outage does not count.
+    /// Reads the state, retrying during an outage. Moves `timer`, from which the caller computes its controller
+    /// timeout, forward by the time taken, so that an outage does not count toward that timeout.
     async fn snapshot(
         &self,
         request: &AdoptionRequest,

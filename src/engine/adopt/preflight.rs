@@ -24,7 +24,7 @@ use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 pub struct Adoptable {
     pub workload: WorkloadView,
     pub validated: AdoptableValues,
-    /// Pods that were created since the run, and are resized first.
+    /// The number of pods that were created since the run and must be resized before the adoption.
     pub new_pods: usize,
     pub warnings: Vec<String>,
 }
@@ -49,16 +49,16 @@ impl PreflightRunner<'_> {
         if let Some(refusal) = recheck::refusal(reference, &record, &unhealthy).filter(|_| !options.allow_unhealthy) {
             return Err(PreflightFailure::Refused(refusal));
         }
-        // Unhealthy pods have the values, but would be reported as ineligible.
-        let owned = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
-        let plan = plan(&workload, owned.clone(), target, &Policy::default(), self.version.minor);
-        let created_since_run = owned.filter(|pod| adoption::is_created_since(&record, pod));
+        // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.
+        let healthy = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
+        let plan = plan(&workload, healthy.clone(), target, &Policy::default(), self.version.minor);
+        let created_since_run = healthy.filter(|pod| adoption::is_created_since(&record, pod));
         let new_uids = created_since_run.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
         let new_pods = adoption::check_pods(&plan, reference, &validated, |uid| new_uids.contains(uid))
             .map_err(PreflightFailure::Refused)?;
-        let is_startup_verified = options.verify_startup.is_none() && has_passed_startup(&record, &validated.revision);
+        let was_verified_by_run = options.verify_startup.is_none() && has_passed_startup(&record, &validated.revision);
         let startup_warning =
-            startup::warning(options.verify_startup, &workload, target, &pods).filter(|_| !is_startup_verified);
+            startup::warning(options.verify_startup, &workload, target, &pods).filter(|_| !was_verified_by_run);
         let mut warnings = startup_warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
         if options.until.is_some() {
             warnings.extend(adoption::hold_warnings(&workload, &validated.values, &pods));
@@ -70,15 +70,16 @@ impl PreflightRunner<'_> {
         }
     }
 
-    /// Why the template cannot get these values without replacing pods.
+    /// Why the template cannot get these values without replacing pods. `hold_until` is set if another tool applies
+    /// the manifest.
     pub(crate) async fn adoption_refusal(
         &self,
         reference: &WorkloadRef,
         target: &ContainerResources,
-        until: Option<Timestamp>,
+        hold_until: Option<Timestamp>,
     ) -> Result<Option<PreflightError>, ClusterError> {
         let snapshot = self.cluster.snapshot(reference).await?;
-        Ok(snapshot.and_then(|snapshot| adoption::check_workload(&snapshot, reference, target, until)))
+        Ok(snapshot.and_then(|snapshot| adoption::check_workload(&snapshot, reference, target, hold_until)))
     }
 
     pub(crate) async fn require_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {

@@ -12,21 +12,24 @@ use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::testing::run_started;
 use crate::store::LeaseClaim;
 
-/// One record in memory, written by compare-and-swap.
+/// One record in memory and its number of writes, which is the version for compare-and-swap.
 #[derive(Default)]
 struct FakeRecordStore(Mutex<(Record, u32)>);
 
 impl FakeRecordStore {
-    fn version(number: u32) -> Version {
-        let keys = (1..=number).map(|n| n.to_string()).collect();
-        Version::Present { resource_version: number.to_string(), keys }
+    fn version(writes: u32) -> Version {
+        if writes == 0 {
+            return Version::Absent;
+        }
+        let keys = (1..=writes).map(|n| n.to_string()).collect();
+        Version::Present { resource_version: writes.to_string(), keys }
     }
 }
 
 impl Store for FakeRecordStore {
     async fn read(&self, _: &RecordOwner) -> Result<StoredRecord, StoreError> {
-        let (record, number) = self.0.lock().unwrap().clone();
-        Ok(StoredRecord { record, version: if number == 0 { Version::Absent } else { Self::version(number) } })
+        let (record, writes) = self.0.lock().unwrap().clone();
+        Ok(StoredRecord { record, version: Self::version(writes) })
     }
 
     async fn append(
@@ -37,13 +40,13 @@ impl Store for FakeRecordStore {
         compacted: Option<&CompactedHistory>,
     ) -> Result<Version, StoreError> {
         let mut stored = self.0.lock().unwrap();
-        let (record, number) = stored.clone();
-        if *version != (if number == 0 { Version::Absent } else { Self::version(number) }) {
+        let (record, writes) = stored.clone();
+        if *version != Self::version(writes) {
             return Err(StoreError::Conflict { what: "the record".to_owned() });
         }
         let base = compacted.map_or(record, |history| Record::replay(history.clone(), []).unwrap());
-        *stored = (base.append(append.clone()).unwrap(), number + 1);
-        Ok(Self::version(number + 1))
+        *stored = (base.append(append.clone()).unwrap(), writes + 1);
+        Ok(Self::version(writes + 1))
     }
 
     async fn read_lease(&self, _: &RecordOwner) -> Result<Option<LeaseView>, StoreError> {
@@ -72,19 +75,19 @@ fn revision(digit: char) -> Revision {
     Revision::try_from(digit.to_string().repeat(64)).unwrap()
 }
 
-fn started(run: u32, digit: char) -> Entry {
+fn started(run: u32, revision_digit: char) -> Entry {
     Entry::RunStarted(Box::new(RunStarted {
         run,
-        revision: revision(digit),
+        revision: revision(revision_digit),
         workload_uid: "uid".into(),
         ..run_started()
     }))
 }
 
-fn denied(digit: char) -> Vec<Entry> {
+fn denied_and_rolled_back(revision_digit: char) -> Vec<Entry> {
     let cause = Cause::Infeasible { pod: "web-0".into(), message: "too large".into() };
     vec![
-        Entry::Denied { revision: revision(digit), cause: cause.clone() },
+        Entry::Denied { revision: revision(revision_digit), cause: cause.clone() },
         Entry::Ended { ending: RunOutcome::RolledBack { cause }, not_restored: Vec::new(), preempted: Vec::new() },
     ]
 }
@@ -97,7 +100,7 @@ async fn write(journal: &mut Journal, store: &FakeRecordStore, entries: Vec<Entr
 async fn two_journals(store: &FakeRecordStore) -> (Journal, Journal) {
     let mut holder = Journal::open(store, subject(), "ana@laptop").await.unwrap();
     assert_eq!(write(&mut holder, store, vec![started(1, 'a')]).await, AppendResult::Done);
-    assert_eq!(write(&mut holder, store, denied('a')).await, AppendResult::Done);
+    assert_eq!(write(&mut holder, store, denied_and_rolled_back('a')).await, AppendResult::Done);
     let other = Journal::open(store, subject(), "bo@desk").await.unwrap();
     (holder, other)
 }

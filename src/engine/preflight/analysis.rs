@@ -82,29 +82,31 @@ impl PreflightRunner<'_> {
         spec: &RunSpec,
         pods: Vec<PodView>,
     ) -> Result<Option<ServerTiming>, PreflightError> {
-        let mut server = ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO };
+        let mut timing = ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO };
         if !spec.policy.analysis.needs_prometheus() {
-            return Ok(spec.policy.analysis.is_enabled().then_some(server));
+            return Ok(spec.policy.analysis.is_enabled().then_some(timing));
         }
         let unusable = PreflightError::AnalysisUnusable;
         let query_failed = |error: MetricsError| unusable(error.to_string());
         let mut policy = self.with_prometheus(spec, "the analysis", &mut report.notices).await?.policy.analysis;
         let metrics = connect(&policy.prometheus, self.connection, &spec.recommendation.workload.namespace);
         let metrics = metrics.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))?;
+        // The scrape interval is not known yet, so this checks the lookback against the collection lag only.
         check_lookback(&policy, Duration::ZERO).map_err(unusable)?;
         let sent_at = self.clock.now();
-        let reported = metrics.time().await.map_err(query_failed)?;
+        let server_time = metrics.time().await.map_err(query_failed)?;
         let now = self.clock.now();
-        server.skew = skew(reported, sent_at, now);
-        check_skew(server.skew).map_err(unusable)?;
+        timing.skew = skew(server_time, sent_at, now);
+        check_skew(timing.skew).map_err(unusable)?;
         let probe =
-            SeriesProbe { metrics: &metrics, expected: &expected_pods(report, spec, pods), now, skew: server.skew };
+            SeriesProbe { metrics: &metrics, expected: &expected_pods(report, spec, pods), now, skew: timing.skew };
+        // Only the probe below may set this.
         policy.http_metrics = None;
         if policy.selects(auto::NAME) || policy.uses_request_metrics() {
             policy.http_metrics = probe.http_source(&policy).await.map_err(query_failed)?.map(HttpSource::to_stored);
         }
         let mut merge_result = |checked: &MetricsPreflight, warnings: &mut Vec<String>| {
-            server.interval = server.interval.max(checked.server.interval);
+            timing.interval = timing.interval.max(checked.server.interval);
             let new =
                 checked.warnings.iter().filter(|warning| !warnings.contains(warning)).cloned().collect::<Vec<_>>();
             warnings.extend(new);
@@ -134,7 +136,7 @@ impl PreflightRunner<'_> {
             policy.http_metrics = None;
         }
         report.resolved_analysis = Some(policy);
-        Ok(Some(server))
+        Ok(Some(timing))
     }
 }
 
@@ -144,7 +146,8 @@ fn expected_pods(report: &PreflightReport, spec: &RunSpec, pods: Vec<PodView>) -
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect::<BTreeMap<_, _>>();
     let (workload, target) = (&report.workload.reference, spec.recommendation.containers());
     let targeted = target.keys().map(|name| name.as_str().into()).collect();
-    ExpectedPods::new(workload, &targeted, &BTreeMap::new(), &eligible, &pods).with_memory_requests(target)
+    let no_canaries = BTreeMap::new();
+    ExpectedPods::new(workload, &targeted, &no_canaries, &eligible, &pods).with_memory_requests(target)
 }
 
 /// Asks Prometheus which series the workload's pods have.
@@ -166,19 +169,19 @@ impl SeriesProbe<'_> {
         find_http_source(self.metrics, &self.selector(policy), self.now, |pod| pods.contains(pod)).await
     }
 
-    /// Runs the queries of the evaluators that `spec` stands for. An inner error says why one is unusable.
+    /// Runs the queries of each evaluator that `spec` expands to. An inner error says why that evaluator is unusable.
     async fn check(
         &self,
         policy: &AnalysisPolicy,
         spec: &EvaluatorSpec,
     ) -> Result<Vec<Result<MetricsPreflight, String>>, MetricsError> {
-        let single = AnalysisPolicy { evaluators: vec![spec.clone()], ..policy.clone() };
-        if single.uses_request_metrics() && single.http_metrics.is_none() {
+        let spec_policy = AnalysisPolicy { evaluators: vec![spec.clone()], ..policy.clone() };
+        if spec_policy.uses_request_metrics() && spec_policy.http_metrics.is_none() {
             return Ok(vec![Err(preflight::NO_REQUEST_METRICS.to_owned())]);
         }
         let mut results = Vec::new();
-        for evaluator in evaluators(&single) {
-            let queries = evaluator.queries(&self.selector(&single));
+        for evaluator in evaluators(&spec_policy) {
+            let queries = evaluator.queries(&self.selector(&spec_policy));
             if !queries.is_empty() {
                 let response = self.metrics.query_all(&queries, self.now).await?;
                 results.push(preflight::preflight(policy, &*evaluator, self.expected, &response, self.skew));
@@ -204,8 +207,8 @@ pub(crate) async fn find_http_source(
     Ok(None)
 }
 
-/// The offset of the server's clock from the midpoint of the request.
-pub fn skew(reported: Timestamp, sent_at: Timestamp, now: Timestamp) -> Duration {
+/// The absolute offset of the server's clock from the local time at the midpoint of the request.
+pub fn skew(server_time: Timestamp, sent_at: Timestamp, now: Timestamp) -> Duration {
     let middle = after(sent_at, elapsed(sent_at, now) / 2);
-    elapsed(reported, middle).max(elapsed(middle, reported))
+    elapsed(server_time, middle).max(elapsed(middle, server_time))
 }

@@ -130,7 +130,8 @@ impl PreflightRunner<'_> {
             self.record(&workload, depth)
         );
         workload.conflicting_controllers.extend(controllers);
-        let (pods, (StoredRecord { record, version }, mut warnings)) = (pods?, record?);
+        let pods = pods?;
+        let (StoredRecord { record, version: record_version }, mut warnings) = record?;
         let owned = pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(&workload, owned, spec.recommendation.containers(), &spec.policy, self.version.minor);
         let (read, namespace) = (&self.connection.read, &reference.namespace);
@@ -172,9 +173,9 @@ impl PreflightRunner<'_> {
             preflight.usage_history = histories.map_err(PreflightFailure::Refused)?.concat();
         }
         if is_plan_or_run && preflight.has_work(spec) && preflight.errors(spec).is_empty() {
-            self.check_requirements(&mut preflight, spec, pods, depth).await?;
+            self.final_checks(&mut preflight, spec, pods, depth).await?;
         }
-        Ok((preflight, version))
+        Ok((preflight, record_version))
     }
 
     async fn node_capacity(&self, namespace: &str, plan: &Plan) -> Vec<NodeCapacity> {
@@ -189,13 +190,13 @@ impl PreflightRunner<'_> {
         let (read, namespace) = (&self.connection.read, &preflight.workload.reference.namespace);
         let pod = preflight.surge_candidate()?;
         let name = &preflight.plan.pods.iter().find(|planned| planned.uid == pod.uid)?.name;
-        let nodes = self.cluster.capacity.list(read, surge::MAX_NODES).await?;
+        let all_nodes = self.cluster.capacity.list(read, surge::MAX_NODES).await?;
         let manifest = pod_config::pod(read, namespace, name).await.ok()??;
-        let nodes = nodes.iter().filter(|node| surge::is_schedulable(&manifest, node));
-        let names = nodes.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
+        let candidates = all_nodes.iter().filter(|node| surge::is_schedulable(&manifest, node));
+        let names = candidates.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
         let candidate_count = names.len();
-        let nodes = self.cluster.capacity.read(read, namespace, names, NodeDetail::Pods).await;
-        surge::warning(&pod, &preflight.plan.changes(), &nodes).filter(|_| nodes.len() == candidate_count)
+        let capacities = self.cluster.capacity.read(read, namespace, names, NodeDetail::Pods).await;
+        surge::warning(&pod, &preflight.plan.changes(), &capacities).filter(|_| capacities.len() == candidate_count)
     }
 
     /// Checks node capacity for a rollback of the run.
@@ -213,7 +214,7 @@ impl PreflightRunner<'_> {
         Ok(RollbackCapacity::new(&workload.reference, &changes, &nodes, detail == NodeDetail::Preemption))
     }
 
-    /// Gets the workload. If its template has received validated values, also records that.
+    /// Gets the workload. If its template has received the validated values, also marks the run as persisted.
     pub async fn find(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         let found = self.cluster.get_cached(reference).await?;
         if let Some(workload) =
@@ -225,6 +226,7 @@ impl PreflightRunner<'_> {
         Ok(found)
     }
 
+    /// Like [`Self::find`], but a missing workload is an error.
     pub async fn workload(&self, reference: &WorkloadRef) -> Result<WorkloadView, PreflightFailure> {
         match self.find(reference).await? {
             Some(workload) => Ok(workload),
@@ -271,8 +273,8 @@ impl PreflightRunner<'_> {
             Err(error @ StoreError::Forbidden { .. })
                 if matches!(depth, PreflightDepth::Plan | PreflightDepth::Recommendation) =>
             {
-                let unknown = StoredRecord { record: Record::default(), version: Version::Absent };
-                Ok((unknown, vec![format!("cannot check whether the revision is denied: {error}")]))
+                let empty = StoredRecord { record: Record::default(), version: Version::Absent };
+                Ok((empty, vec![format!("cannot check whether the revision is denied: {error}")]))
             }
             Err(error) => Err(error),
         }
@@ -292,7 +294,7 @@ impl PreflightRunner<'_> {
             Some((shape, Resize::new(view, (*eligible.changes).clone(), &workload.pod_level)))
         });
         let namespace = &workload.reference.namespace;
-        let responses = join_all(resizes.map(|(pods, resize)| async move {
+        let responses = join_all(resizes.map(|(shape, resize)| async move {
             match self.dry_run(namespace, &resize).await {
                 ResizePatchResult::Forbidden { message } => {
                     Err(PreflightFailure::Refused(PreflightError::ResizeForbidden(message)))
@@ -303,7 +305,7 @@ impl PreflightRunner<'_> {
                     let operation = "dry-run the resize".to_owned();
                     Err(PreflightFailure::Failure(OperationError { operation, reason: message }))
                 }
-                response => Ok(DryRunResult { pod: resize.name, pods, response }),
+                response => Ok(DryRunResult { pod: resize.name, pods: shape, response }),
             }
         }));
         responses.await.into_iter().collect()
@@ -324,7 +326,7 @@ impl PreflightRunner<'_> {
     }
 
     /// The checks that only matter if the run can otherwise start. For a plan, only `--analyze auto` is resolved.
-    async fn check_requirements(
+    async fn final_checks(
         &self,
         preflight: &mut PreflightReport,
         spec: &RunSpec,
@@ -342,6 +344,7 @@ impl PreflightRunner<'_> {
         Ok(())
     }
 
+    /// Checks what the run needs for evictions, container restarts and persistence.
     async fn check_run_requirements(
         &self,
         preflight: &mut PreflightReport,
@@ -349,13 +352,14 @@ impl PreflightRunner<'_> {
     ) -> Result<(), PreflightFailure> {
         let namespace = &preflight.workload.reference.namespace;
         if spec.policy.evicts() {
-            let is_served = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
-            let mode = if is_served { Mode::Request } else { Mode::Api };
+            let has_lifecycle_api = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
+            let mode = if has_lifecycle_api { Mode::Request } else { Mode::Api };
             let missing =
                 self.check_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
             preflight.missing_permissions.extend(missing);
-            let drive_permissions = if is_served { permissions_to_evict(Mode::Drive) } else { Vec::new() };
-            // Only the first eviction reveals whether the cluster has eviction controllers.
+            let drive_permissions = if has_lifecycle_api { permissions_to_evict(Mode::Drive) } else { Vec::new() };
+            // Without eviction controllers, kapr needs these permissions to act in their place. Only the first eviction
+            // reveals whether the cluster has any, so this is a warning.
             if let Some(first) = self.missing_permissions(namespace, &drive_permissions).await?.first() {
                 preflight.warnings.push(format!(
                     "evictions will fail unless the cluster runs eviction controllers: no permission to {first}"
@@ -388,7 +392,8 @@ impl PreflightRunner<'_> {
         let (workload, reference) = (&preflight.workload, &preflight.workload.reference);
         let Some(template) = self.cluster.template(reference).await? else { return Ok(None) };
         let adopt_error = if preflight.needs_adopt_check(spec) {
-            self.adoption_refusal(reference, spec.recommendation.containers(), None).await?
+            let hold_until = None;
+            self.adoption_refusal(reference, spec.recommendation.containers(), hold_until).await?
         } else {
             None
         };
@@ -400,7 +405,8 @@ impl PreflightRunner<'_> {
             self.cluster.dry_run_create_pod(reference, owner, Some(&desired)),
             self.cluster.dry_run_create_pod(reference, owner, None)
         );
-        // Skipped if creating pods is forbidden. The resize's dry run has already checked the LimitRange.
+        // A rejection counts only if the unchanged pod is admitted. So nothing is checked if creating pods is
+        // forbidden, but the resize's dry run has already covered the LimitRange.
         let rejection = match (with_values, unchanged) {
             (Ok(Err(AdmissionRejection(reason))), Ok(Ok(_))) => Some(reason),
             _ => None,

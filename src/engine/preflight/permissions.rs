@@ -43,6 +43,7 @@ impl PreflightRunner<'_> {
         })
     }
 
+    /// Like [`Self::require_permissions`], but returns what is missing instead of failing.
     pub(super) async fn check_permissions(
         &self,
         namespace: &str,
@@ -67,7 +68,7 @@ impl PreflightRunner<'_> {
         missing: &[Permission],
         needed_for: PermissionPurpose,
     ) -> MissingPermissions {
-        // RBAC needs the authenticated user name, not the kubeconfig's.
+        // The binding needs the authenticated user name, not the kubeconfig's. `NAME` is a placeholder to fill in.
         let user = user_name(&self.connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
         let permissions =
             missing.iter().map(|permission| format!("{} {}", permission.verb, permission.resource_path())).collect();

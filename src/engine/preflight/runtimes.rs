@@ -23,7 +23,7 @@ const CONCURRENCY: usize = 8;
 const MAX_GROUPS: usize = 32;
 
 impl PreflightRunner<'_> {
-    /// Reads one pod of each group and the `ConfigMap`s that it references. A failed read becomes a warning.
+    /// Reads one pod of each group and the `ConfigMap`s that it references. A failed pod read becomes a warning.
     pub(super) async fn runtimes(
         &self,
         workload: &WorkloadView,
@@ -40,26 +40,25 @@ impl PreflightRunner<'_> {
                 "heap settings and volumes were checked for only {MAX_GROUPS} of {total} distinct pod configurations"
             ));
         }
-        let names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
-        let reads = iter(names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
+        let pod_names = groups.iter().take(MAX_GROUPS).map(|group| group.pod.name.clone()).collect::<Vec<_>>();
+        let reads = iter(pod_names).map(|name| async move { pod_config::pod(read, namespace, &name).await });
         let manifests = reads.buffered(CONCURRENCY).try_collect::<Vec<_>>().await;
         let manifests = manifests.unwrap_or_else(|error| {
             warnings.push(format!("cannot check heap settings and memory-backed volumes: {error}"));
             Vec::new()
         });
-        let manifests = groups.iter().zip(&manifests).filter_map(|(group, manifest)| Some((group, manifest.as_ref()?)));
-        let manifests = manifests.collect::<Vec<_>>();
-        let names = manifests.iter().flat_map(|(group, manifest)| group.containers(manifest));
-        let names = names.flat_map(|(container, _)| config_maps(container)).collect::<BTreeSet<_>>();
-        let reads = iter(names).map(|name| async move {
+        let samples = groups.iter().zip(&manifests).filter_map(|(group, manifest)| Some((group, manifest.as_ref()?)));
+        let samples = samples.collect::<Vec<_>>();
+        let containers = samples.iter().flat_map(|(group, manifest)| group.containers(manifest));
+        let map_names = containers.flat_map(|(container, _)| config_maps(container)).collect::<BTreeSet<_>>();
+        let reads = iter(map_names).map(|name| async move {
             let map = pod_config::config_map(read, namespace, &name).await;
             map.map(|map| (name, map))
         });
         let maps = reads.buffered(CONCURRENCY).filter_map(ready).collect::<ConfigMaps>().await;
         let runs = record.summaries(self.clock.now());
-        let heaps =
-            manifests.iter().flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs));
-        let volumes = manifests.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest));
+        let heaps = samples.iter().flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs));
+        let volumes = samples.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest));
         (heaps.collect(), volumes.collect())
     }
 }

@@ -1,4 +1,4 @@
-//! Preflight reads for the startup check: permissions, and what makes a mode unsafe.
+//! Preflight for the startup check (its permissions, and whether its mode is safe) and for the health recheck.
 
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::eviction::Lifecycle as _;
@@ -42,6 +42,7 @@ impl PreflightRunner<'_> {
         let mut permissions = permissions_for(RbacFeature::VerifyStartup);
         if mode == StartupMode::Replace {
             let has_lifecycle_api = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
+            // This mode evicts a pod instead of creating a trial pod, and deletes a replacement that does not start.
             permissions.retain(|permission| permission.verb == "delete");
             permissions.extend(permissions_to_evict(if has_lifecycle_api { Mode::Request } else { Mode::Api }));
         }

@@ -71,8 +71,8 @@ impl<H: Hook> Responder<'_, H> {
                     if let Some(message) = watch_warning(&change, &mut last_error) {
                         on_event(self.clock.now(), &Event::Notice { level: Level::Warning, message });
                     }
-                    let is_running = *shutdown.borrow() == ShutdownPhase::Running;
-                    let needs_task = |new: &Assignment| is_running && is_active_responder(&new.eviction, self.name);
+                    let may_start = *shutdown.borrow() == ShutdownPhase::Running;
+                    let needs_task = |new: &Assignment| may_start && is_active_responder(&new.eviction, self.name);
                     for assignment in dispatcher.dispatch(change).into_iter().filter(needs_task) {
                         let (sender, updates) = watch::channel(Some(assignment.eviction.clone()));
                         dispatcher.running.insert(assignment.eviction.uid.clone(), sender);

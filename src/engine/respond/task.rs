@@ -21,6 +21,9 @@ use crate::hook::{Hook, HookInput, HookLine, HookResult};
 /// Retry interval for reading the pod.
 const POD_READ_RETRY: Duration = Duration::from_secs(2);
 
+/// How long to wait when the task has no deadline.
+const IDLE_WAIT: Duration = Duration::from_hours(1);
+
 /// Maximum length of a field manager name.
 const MAX_FIELD_MANAGER_LEN: usize = 128;
 
@@ -87,6 +90,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
         None
     }
 
+    /// Performs the task's actions until it exits. Returns its last state, or `None` if there was nothing to do.
     async fn serve(
         &self,
         pod: TargetPod,
@@ -174,8 +178,8 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
         shutdown: &mut watch::Receiver<ShutdownPhase>,
         until: Option<Timestamp>,
     ) -> Wakeup {
-        let wait = until.map_or(Duration::from_hours(1), |until| elapsed(self.responder.clock.now(), until));
-        let wake = Instant::now() + wait;
+        let timeout = until.map_or(IDLE_WAIT, |until| elapsed(self.responder.clock.now(), until));
+        let wake_at = Instant::now() + timeout;
         let hook_wakeup = async {
             match running {
                 Some(RunningHook { future, lines, .. }) => tokio::select! {
@@ -191,7 +195,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
             // `changed` marks the update as seen, but `serve` still has to read it.
             _ = updates.changed() => { updates.mark_changed(); Wakeup::Reconcile }
             _ = shutdown.changed() => Wakeup::Reconcile,
-            () = tokio::time::sleep_until(wake) => Wakeup::Reconcile,
+            () = tokio::time::sleep_until(wake_at) => Wakeup::Reconcile,
         }
     }
 
@@ -231,7 +235,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
 
     async fn report(&self, task: &mut ResponderTask, report: ResponderReport) {
         let Some(eviction) = task.eviction() else { return };
-        // Without a version, the apply does not force conflicts.
+        // Omit the version, so that the apply cannot take fields from another field manager.
         let reference = EvictionObjectRef { name: eviction.name.clone(), uid: eviction.uid.clone(), version: None };
         let manager: String = self.responder.name.chars().take(MAX_FIELD_MANAGER_LEN).collect();
         let written = self.responder.lifecycle.report(&self.assignment.namespace, &reference, &report, &manager).await;

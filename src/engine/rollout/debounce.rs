@@ -1,4 +1,5 @@
-//! Debouncing between reconciles, because reconciling 10,000 pods takes milliseconds.
+//! A delay between reconciles that bounds their CPU use: one reconcile of 10,000 pods takes milliseconds, too long to
+//! run for every watch event.
 
 use std::time::Duration;
 
@@ -39,12 +40,12 @@ mod tests {
     #[case::capped(&[50_000, 50_000], 100)]
     #[case::one_slow_reconcile(&[100, 9_000], 4)]
     #[case::after_a_slow_reconcile(&[100, 9_000, 100], 4)]
-    fn the_delay_scales_with_reconcile_time(#[case] reconcile_micros: &[u64], #[case] millis: u64) {
+    fn the_delay_scales_with_reconcile_time(#[case] reconcile_micros: &[u64], #[case] delay_millis: u64) {
         let now = Instant::now();
         let mut debounce = Debounce::new(now);
         for reconcile_time in reconcile_micros {
             debounce.begin(now, Duration::from_micros(*reconcile_time));
         }
-        assert_eq!(debounce.until - now, Duration::from_millis(millis));
+        assert_eq!(debounce.until - now, Duration::from_millis(delay_millis));
     }
 }

@@ -1,6 +1,6 @@
 //! API server health probe: a small read every two seconds. A watch stays open and idle when etcd or the network fails,
-//! so only a request can distinguish an outage from a quiet cluster. Record writes block the probe, so they report
-//! outages themselves.
+//! so only a request can distinguish an outage from a quiet cluster. No probe runs during a record write, so
+//! `append_reporting_outage` detects an outage there.
 
 use std::cell::RefCell;
 use std::time::Duration;
@@ -57,7 +57,7 @@ impl ApiHealthProbe {
         self.sent_at = None;
         self.due = Instant::now() + PROBE_INTERVAL;
         match response {
-            // The error may not have come from the API server.
+            // This error may come from the network or a proxy, so it does not show that the API server is reachable.
             Err(error @ StoreError::Unknown { .. }) => {
                 self.outage.get_or_insert_with(|| (now, error.to_string()));
             }

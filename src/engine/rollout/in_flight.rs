@@ -16,7 +16,7 @@ impl InFlightByNode {
     /// The resizes in flight for other workloads.
     pub fn others(&self, workload: &WorkloadRef) -> ResizesPerNode {
         let workloads = self.lock();
-        let others = workloads.iter().filter(|(run, _)| *run != workload).flat_map(|(_, in_flight)| in_flight);
+        let others = workloads.iter().filter(|(key, _)| *key != workload).flat_map(|(_, in_flight)| in_flight);
         others.fold(ResizesPerNode::new(), |mut sum, (node, count)| {
             *sum.entry(Arc::clone(node)).or_default() += count;
             sum

@@ -20,7 +20,7 @@ pub(crate) struct PdbCache {
     requested_at: Instant,
     /// The times of recent and imminent disruptions.
     disruptions: Vec<Instant>,
-    read: PeriodicTask,
+    refresh: PeriodicTask,
 }
 
 impl PdbCache {
@@ -30,11 +30,11 @@ impl PdbCache {
             cached: DisruptionBudget::Unknown,
             requested_at: now,
             disruptions: Vec::new(),
-            read: PeriodicTask::at(now),
+            refresh: PeriodicTask::at(now),
         }
     }
 
-    /// Records that these pods became unavailable, or are about to.
+    /// Records that this many pods became unavailable, or are about to.
     pub(crate) fn record_disruptions(&mut self, pods: usize) {
         self.disruptions.retain(|at| at.elapsed() < CONTROLLER_LAG + CACHE_TTL);
         self.disruptions.extend(std::iter::repeat_n(Instant::now(), pods));
@@ -42,12 +42,13 @@ impl PdbCache {
 
     /// Whether to start a read now. If so, it counts as in flight.
     pub(crate) fn try_start_read(&mut self) -> bool {
-        !self.is_fresh() && self.read.try_start(Instant::now())
+        !self.is_fresh() && self.refresh.try_start(Instant::now())
     }
 
     /// Stores the result of a read; `None` if it failed.
     pub(crate) fn store(&mut self, requested_at: Instant, budget: Option<DisruptionBudget>) {
-        self.read.finish(if budget.is_some() { Duration::ZERO } else { CACHE_TTL });
+        let backoff = if budget.is_some() { Duration::ZERO } else { CACHE_TTL };
+        self.refresh.finish(backoff);
         if let Some(budget) = budget {
             (self.cached, self.requested_at) = (budget, requested_at);
         }
@@ -57,10 +58,10 @@ impl PdbCache {
         self.cached != DisruptionBudget::Unknown && self.requested_at.elapsed() < CACHE_TTL
     }
 
+    /// The cached budget, less the disruptions that it may not include yet. An expired limit allows no disruptions.
     pub(crate) fn current(&self) -> DisruptionBudget {
         match &self.cached {
             DisruptionBudget::Limited { name, allowed } => {
-                // The controller may not have counted these disruptions at the time of the read.
                 let uncounted = self.disruptions.iter().filter(|at| **at + CONTROLLER_LAG > self.requested_at).count();
                 let allowed = if self.is_fresh() { allowed.saturating_sub(uncounted) } else { 0 };
                 DisruptionBudget::Limited { name: name.clone(), allowed }

@@ -14,25 +14,27 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(crate) struct PreemptionTracker {
-    /// Pods that were preempted before this process resized anything and do not count; `None` until read.
+    /// Pods that were preempted before this process resized anything, and so do not count. `None` if that read failed:
+    /// the first `update` then takes its place.
     ignored: Option<BTreeSet<PodUid>>,
     /// Preemption events before this time belong to other runs.
     pub since: Timestamp,
     /// The pods that the run has resized.
     pub resized: Vec<PodUid>,
+    /// The `namespace/name` of each preempted pod that counts.
     preempted: BTreeMap<PodUid, String>,
 }
 
 impl PreemptionTracker {
-    /// Starts tracking. If preemption is allowed, pods preempted for an earlier process of the same run are counted
-    /// too.
+    /// Starts tracking. If preemption is allowed, every preemption since the start of the run counts, even from before
+    /// a resume. If it is forbidden, only those after this call count.
     pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, workload_pods: &[PodUid]) -> Self {
         let resized = rollout.run.pods.keys().cloned().collect();
-        // Event timestamps may have a resolution of one second.
+        // Round down, because event timestamps may have a resolution of one second.
         let started = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
         let (since, ignored) = if rollout.forbids_preemption() {
-            let before = cluster.preempted(&rollout.workload.namespace, workload_pods, Timestamp::MIN).await;
-            (Timestamp::MIN, before.ok().map(|pods| pods.into_keys().collect()))
+            let earlier = cluster.preempted(&rollout.workload.namespace, workload_pods, Timestamp::MIN).await;
+            (Timestamp::MIN, earlier.ok().map(|pods| pods.into_keys().collect()))
         } else {
             (started, Some(BTreeSet::new()))
         };
@@ -51,8 +53,8 @@ impl PreemptionTracker {
         pods
     }
 
-    /// Refreshes the list and returns it.
-    pub(crate) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
+    /// Reads the preempted pods a last time, best effort, and returns them.
+    pub(crate) async fn final_read(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
         let lookup = cluster.preempted(namespace, &self.resized, self.since);
         if !self.resized.is_empty()
             && let Ok(Ok(preempted)) = tokio::time::timeout(FINAL_READ_TIMEOUT, lookup).await

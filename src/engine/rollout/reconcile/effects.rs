@@ -29,7 +29,7 @@ use crate::store::{Store, StoreError};
 /// How long a stopping process waits for its last write.
 const FINAL_WRITE_GRACE: Duration = Duration::from_secs(2);
 
-/// The retry reason for a request that is held back.
+/// The retry reason for a request that is not sent because the lease may have expired.
 const LEASE_NOT_RENEWED: &str = "the lease must be renewed first";
 
 /// How long an adoption waits to learn whether an expired lease was taken over. It then continues, because it must
@@ -71,21 +71,21 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 Effect::StopAwaitingDeploy => self.runner.deploy_gate.cancel(),
                 Effect::QueryMetrics(query_sets) => {
                     let metrics = self.runner.metrics;
-                    self.inputs.push(async move { Input::Measured(measure(metrics, query_sets).await) }.boxed());
+                    self.requests.push(async move { Input::Measured(measure(metrics, query_sets).await) }.boxed());
                 }
             }
         }
         Ok(true)
     }
 
-    /// Appends entries to the record. Returns `false` if the process must stop.
+    /// Performs `Effect::Record`, and recreates the record if it was deleted. Returns `false` if the process must stop.
     async fn record(
         &mut self,
         entries: Vec<Entry>,
         journal: &mut Journal,
         report: RunEventSink<'_>,
     ) -> Result<bool, EngineError> {
-        match self.write(entries.clone(), journal, report).await {
+        match self.try_append(entries.clone(), journal, report).await {
             None => return Ok(false),
             Some(Ok(AppendResult::Done)) => {}
             Some(Ok(AppendResult::Lost)) => self.stop = Some(lost_to_unknown_holder()),
@@ -98,9 +98,9 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         Ok(self.stop.is_none())
     }
 
-    /// Writes entries. Returns `None` if the process had to stop or lost its lease first; the next process finds out
-    /// whether the write succeeded.
-    async fn write(
+    /// Appends entries while renewing the lease. Returns `None` if the process had to stop or lost its lease first; the
+    /// next process finds out whether the write succeeded.
+    async fn try_append(
         &mut self,
         entries: Vec<Entry>,
         journal: &mut Journal,
@@ -111,7 +111,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             report(now, &Event::Waiting { on: Some(on.clone()) });
             reported_wait = Some(on);
         };
-        let (mut deferred, mut first_command) = (Vec::new(), None::<(Instant, Command)>);
+        let (mut queued_inputs, mut first_command) = (Vec::new(), None::<(Instant, Command)>);
         let written = {
             let append = append_reporting_outage(journal, store, entries, now, OnWebhookOutage::Wait, report_wait);
             tokio::pin!(append);
@@ -123,15 +123,16 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     Some(command) = self.commands.recv() => {
                         first_command.get_or_insert((Instant::now(), command));
                     }
-                    Some(input) = self.inputs.next(), if !self.inputs.is_empty() => match input {
+                    Some(input) = self.requests.next(), if !self.requests.is_empty() => match input {
                         Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
-                        other => deferred.push(other),
+                        other => queued_inputs.push(other),
                     },
                     () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
                 }
-                if let Some(passed) = self.deadline.take_if(|deadline| Instant::now() >= *deadline) {
-                    first_command.get_or_insert((passed, Command::TimedOut));
+                if let Some(deadline) = self.deadline.take_if(|deadline| Instant::now() >= *deadline) {
+                    first_command.get_or_insert((deadline, Command::TimedOut));
                 }
+                // Abandon the write once a command to stop has waited for the grace period.
                 let overdue = first_command.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
                 self.stop = self.stop.take().or_else(|| overdue.and_then(|(_, command)| command.stop_reason()));
                 if self.stop.is_some() {
@@ -145,7 +146,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         if let Some((_, command)) = first_command {
             self.command = Some(command);
         }
-        for input in deferred {
+        for input in queued_inputs {
             self.handle_input(input, journal);
         }
         written
@@ -185,7 +186,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         }
         journal.recreate_on_next_append();
         // This process has the only copy of the baselines, so the write is retried without a time limit.
-        let written = self.write(entries, journal, report).await;
+        let written = self.try_append(entries, journal, report).await;
         let now = self.runner.clock.now();
         let mut warn =
             |message: &str| report(now, &Event::Notice { level: Level::Warning, message: message.to_owned() });
@@ -210,7 +211,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 let renewed = lease.renew(store).await;
                 Input::Renewed(lease, renewed)
             };
-            self.inputs.push(renew.boxed());
+            self.requests.push(renew.boxed());
         }
     }
 
@@ -218,14 +219,14 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         let (cluster, lease) = (self.runner.cluster, self.lease.clone());
         let install =
             async move { lease.pause_while_expired(Duration::MAX, install_policies(cluster, &request)).await };
-        self.inputs.push(install.map(Input::Persisted).boxed());
+        self.requests.push(install.map(Input::Persisted).boxed());
     }
 
     fn adopt(&mut self, request: Box<AdoptionRequest>) {
         let (runner, lease) = (self.runner, self.lease.clone());
         let executor = AdoptionExecutor { cluster: runner.cluster, clock: runner.clock, gate: runner.deploy_gate };
         let adopt = async move { lease.pause_while_expired(MAX_ADOPTION_PAUSE, executor.execute(&request)).await };
-        self.inputs.push(adopt.map(|outcome| Input::Persisted(PersistOutcome::Template(outcome))).boxed());
+        self.requests.push(adopt.map(|outcome| Input::Persisted(PersistOutcome::Template(outcome))).boxed());
     }
 
     fn send_startup_request(&mut self, request: trial::Request) {
@@ -237,15 +238,16 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 trial::Response::Retry(LEASE_NOT_RENEWED.to_owned())
             }
         };
-        self.inputs.push(send.map(Input::Startup).boxed());
+        self.requests.push(send.map(Input::Startup).boxed());
     }
 
     fn read_budgets(&mut self) {
         if let Some(workload) = self.cache.known_workload()
             && self.pdb_cache.try_start_read()
         {
-            let (cluster, requested) = (self.runner.cluster, Instant::now());
-            self.inputs.push(async move { Input::Budget(requested, cluster.budget(&workload).await.ok()) }.boxed());
+            let (cluster, requested_at) = (self.runner.cluster, Instant::now());
+            let read = async move { Input::Budget(requested_at, cluster.budget(&workload).await.ok()) };
+            self.requests.push(read.boxed());
         }
     }
 
@@ -275,6 +277,6 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 result => Input::Resized(resize.uid, result, pod),
             }
         };
-        self.inputs.push(send.boxed());
+        self.requests.push(send.boxed());
     }
 }

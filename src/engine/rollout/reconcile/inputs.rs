@@ -49,7 +49,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                     self.cache.update_workload(workload);
                     let has_outlived_record = self.record_gone && self.cache.known_workload().is_some();
                     if has_outlived_record && self.namespace_terminating {
-                        // The workload is about to be deleted too.
+                        // The workload is about to be deleted too, so read it again soon.
                         self.workload_poll.due = Instant::now() + RECONCILE_INTERVAL;
                     } else if has_outlived_record {
                         let message = "the record was deleted during the run".to_owned();
@@ -95,6 +95,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         }
     }
 
+    /// Checks for an overdue probe and an expired lease, then advances the connected clock.
     pub(super) fn detect_outage(&mut self) {
         let now = self.runner.clock.now();
         self.probe.check_overdue(now);
@@ -124,6 +125,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
 
     pub(super) fn handle_renewal(&mut self, lease: HeldLease, renewed: RenewResult) {
         self.lease = lease;
+        // A failed renewal is retried soon.
         let mut next = Instant::now() + RECONCILE_INTERVAL;
         match renewed {
             RenewResult::Renewed => {
@@ -138,7 +140,8 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
             RenewResult::Unknown(message) => {
                 self.renewal_outage.get_or_insert((self.runner.clock.now(), message));
             }
-            RenewResult::Lost(holder) => {
+            RenewResult::Lost(None) => self.stop = Some(lost_to_unknown_holder()),
+            RenewResult::Lost(Some(holder)) => {
                 self.stop = Some(StopReason::LostLease { holder: format_holder(&holder), takeover: None });
             }
         }

@@ -46,10 +46,11 @@ use crate::engine::pod_cache::PodCache;
 use crate::engine::{EngineError, RunEventSink};
 use crate::store::{Store, StoreError, StoredRecord, Version};
 
-/// Maximum interval between reconciles, which is where timeouts are evaluated.
+/// Maximum interval between reconciles. Timeouts are evaluated only during a reconcile.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The debounce ends early after this many responses, or after the last pending one, to keep a fast server busy.
+/// The debounce ends early after this many resize responses, or after the last pending one, so that the next patches
+/// are not delayed.
 const RESPONSE_BATCH: usize = 25;
 
 /// A longer gap between reconciles means that the process was suspended (SIGSTOP, system sleep) or blocked on a write.
@@ -81,8 +82,9 @@ pub trait PodEvictor: Send + Sync {
 
 /// The result of a background request.
 enum Input {
+    /// The result of a resize patch, and the pod from its response.
     Resized(PodUid, ResizePatchResult, Option<PodView>),
-    /// The pod, read again after a lost response and before any retry.
+    /// A resize patch whose response was lost: the error message, and the pod as read before any retry.
     ReadAgain(PodUid, String, Result<Option<PodView>, ClusterError>),
     Renewed(HeldLease, RenewResult),
     /// The workload and, if readable, the pods preempted for the run.
@@ -108,7 +110,7 @@ struct ReconcileLoop<'a, C, S> {
     commands: mpsc::UnboundedReceiver<Command>,
     cache: PodCache,
     /// The requests in flight.
-    inputs: FuturesUnordered<BoxFuture<'a, Input>>,
+    requests: FuturesUnordered<BoxFuture<'a, Input>>,
     // The results and the command that are queued for the next reconcile.
     responses: Vec<(PodUid, ResizePatchResult)>,
     measured: Option<Vec<CompletedQuery>>,
@@ -132,11 +134,13 @@ struct ReconcileLoop<'a, C, S> {
     relist_grace_until: Option<Instant>,
     workload_poll: PeriodicTask,
     record_poll: PeriodicTask,
+    /// When `--timeout` expires.
     deadline: Option<Instant>,
+    /// When the core asked to be reconciled again.
     wake_at: Option<Instant>,
     debounce: Debounce,
     connected_clock: ConnectedClock,
-    /// The record was deleted, and its workload has not been checked yet.
+    /// The record was deleted, and `restore_record` has not yet checked whether its workload still exists.
     record_needs_restore: bool,
     /// The record was deleted with its workload. Nothing more is written or patched; the pods are watched until they
     /// are gone.
@@ -191,19 +195,19 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
         let started = Instant::now();
         let observed =
             Observation { changed, measured, persist_outcome, startup, ..state.observation(command, responses) };
-        let outcome = reconcile(rollout, &observed);
+        let output = reconcile(rollout, &observed);
         state.debounce.begin(Instant::now(), started.elapsed());
-        let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = outcome;
+        let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = output;
         rollout = next;
         if let Some(in_flight) = runner.in_flight {
             in_flight.set(&state.reference, rollout.in_flight());
         }
-        // A pending eviction would delete a restored pod.
+        // During a rollback, a pending eviction would delete a pod that has its old values again.
         if let Some(evictor) = runner.evictor.filter(|_| rollout.run.is_rolling_back()) {
             evictor.cancel_all();
         }
         if let Some(preemptions) = state.preemptions.as_mut().filter(|_| conclusion.is_some() && connected) {
-            let pods = preemptions.refresh(runner.cluster, &state.reference.namespace).await;
+            let pods = preemptions.final_read(runner.cluster, &state.reference.namespace).await;
             add_preempted(&mut effects, &mut events, &pods);
         }
         if !state.perform(effects, journal, report).await? {
@@ -232,7 +236,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             pod_watch: runner.cluster.watch(&workload, Some(listing)),
             commands,
             cache: PodCache::new(workload),
-            inputs: FuturesUnordered::new(),
+            requests: FuturesUnordered::new(),
             responses: Vec::new(),
             measured: None,
             persist_outcome: None,
@@ -268,7 +272,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         tokio::select! {
             biased;
             Some(command) = self.commands.recv() => self.command = Some(command),
-            Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
+            Some(input) = self.requests.next(), if !self.requests.is_empty() => self.handle_input(input, journal),
             Some(change) = self.pod_watch.next() => self.handle_pod_change(change),
             () = tokio::time::sleep_until(until) => {}
         }
@@ -278,7 +282,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         loop {
             tokio::select! {
                 biased;
-                Some(input) = self.inputs.next(), if !self.inputs.is_empty() => self.handle_input(input, journal),
+                Some(input) = self.requests.next(), if !self.requests.is_empty() => self.handle_input(input, journal),
                 Some(change) = self.pod_watch.next() => self.handle_pod_change(change),
                 () = &mut debounced => break,
                 () = std::future::ready(()), if self.has_response_batch() => break,
@@ -298,7 +302,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
     }
 
     fn has_response_batch(&self) -> bool {
-        self.responses.len() >= RESPONSE_BATCH || (!self.responses.is_empty() && self.inputs.is_empty())
+        self.responses.len() >= RESPONSE_BATCH || (!self.responses.is_empty() && self.requests.is_empty())
     }
 
     fn next_reconcile(&self) -> Instant {
@@ -313,7 +317,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         self.renew_when_due();
         if self.probe.try_start() {
             let subject = journal.subject.clone();
-            self.inputs.push(async move { Input::Probe(send_probe(store, &subject).await) }.boxed());
+            self.requests.push(async move { Input::Probe(send_probe(store, &subject).await) }.boxed());
         }
         if self.cache.has_new_unowned {
             self.workload_poll.due = now;
@@ -336,7 +340,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
                 };
                 Input::Workload(Box::new(workload), preempted)
             };
-            self.inputs.push(read.boxed());
+            self.requests.push(read.boxed());
         }
         if !self.record_gone && self.record_poll.try_start(now) {
             let (subject, version) = (journal.subject.clone(), journal.version.clone());
@@ -344,7 +348,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
                 let changed = store.read_changed(&subject, &version).await;
                 Input::Record(version, Box::new(changed))
             };
-            self.inputs.push(read.boxed());
+            self.requests.push(read.boxed());
         }
     }
 
@@ -387,7 +391,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
     }
 }
 
-/// The stop reason for a lost lease whose new holder has not been read.
+/// The stop reason for a lost lease when the process that took it over is not known.
 fn lost_to_unknown_holder() -> StopReason {
     StopReason::LostLease { holder: "another operator".to_owned(), takeover: None }
 }

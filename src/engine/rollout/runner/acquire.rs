@@ -39,9 +39,9 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         }
         let mut reported = None::<WaitReason>;
         loop {
-            let waiting = |on: AcquireWait<'_>| {
+            let report_wait = |wait: AcquireWait<'_>| {
                 let now = self.clock.now();
-                let on = match on {
+                let on = match wait {
                     AcquireWait::Server(error) => WaitingOn::api_server(error.to_string(), now),
                     AcquireWait::Holder(lease, left) => {
                         let holder = format_holder(lease.holder.as_deref().unwrap_or_default());
@@ -55,7 +55,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                     report(now, &Event::Waiting { on: Some(on) });
                 }
             };
-            match acquire(self.store, owner, self.holder, expected_claim.take(), waiting).await {
+            match acquire(self.store, owner, self.holder, expected_claim.take(), report_wait).await {
                 Ok(acquired) => {
                     if reported.is_some() {
                         report(self.clock.now(), &Event::Waiting { on: None });
@@ -64,7 +64,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 }
                 Err(error @ LeaseError::Held { .. }) => {
                     let Some(revision) = supersede else { return Err(RunError::Lease(error)) };
-                    // Another requester won the lease and cleared all supersede requests, including ours.
+                    // If the request is gone, another process won the lease and cleared it, so request again.
                     if self.store.read(owner).await?.record.supersede_request.is_none() {
                         self.request_supersede(owner, revision, first_entries, report).await?;
                         requested_at = Instant::now();
@@ -87,7 +87,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     ) -> Result<(), RunError<E>> {
         loop {
             let mut journal = Journal::open(self.store, owner.clone(), &self.holder.operator).await?;
-            // Read the lease after the record: any later holder starts with a write that clears the request.
+            // Read the lease after the record, so that the request reaches only this holder: a later one starts with
+            // a write, which conflicts with the request or clears it.
             let Some(lease) = self.store.read_lease(owner).await? else { return Ok(()) };
             let Some(holder) = &lease.holder else { return Ok(()) };
             // Check that the new run could start before stopping the current one. The entries are not written yet.

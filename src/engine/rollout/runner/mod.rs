@@ -43,6 +43,7 @@ pub struct Runner<'a, C, S> {
     pub in_flight: Option<&'a InFlightByNode>,
     /// Evicts pods that do not fit on their node.
     pub evictor: Option<&'a dyn PodEvictor>,
+    /// This process, as a lease holder.
     pub holder: &'a ProcessIdentity,
     /// The API server's minor version.
     pub server_minor: u32,
@@ -80,7 +81,7 @@ pub enum RunError<E> {
     Declined(E),
     /// A cluster or store request failed.
     Engine(EngineError),
-    /// A workload that shares the pods has an unfinished run.
+    /// The workload `with`, which shares its pods with `workload`, has an unfinished run.
     RelatedRunActive { workload: WorkloadRef, with: WorkloadRef, run: u32, by: String },
     /// Another process wrote to the record while the run was starting.
     ConcurrentWrite { workload: WorkloadRef },
@@ -134,6 +135,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             error = cancelled(&mut request.commands, request.deadline) => return Err(error),
             lease = self.acquire_lease(&subject, expected_claim, request.supersede.as_ref(), &request.decide, report) => lease?,
         };
+        // `run_with_lease` does not return the lease with an error, but it must be released then too.
         let acquired = lease.clone();
         let (outcome, lease) = match self.run_with_lease(subject, request, lease, report).await {
             Ok((result, lease)) => (Ok(result), lease),
@@ -150,15 +152,15 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         mut lease: HeldLease,
         report: RunEventSink<'_>,
     ) -> Result<(RunResult, HeldLease), RunError<E>> {
-        let by = &self.holder.operator;
+        let operator = &self.holder.operator;
         let journal = match request.cached_record.take() {
-            Some(stored) => Journal::from_stored(subject.clone(), stored, by),
-            None => Journal::open(self.store, subject.clone(), by).await?,
+            Some(stored) => Journal::from_stored(subject.clone(), stored, operator),
+            None => Journal::open(self.store, subject.clone(), operator).await?,
         };
         let begun = match self.begin(journal, &mut request, &mut lease, report).await? {
             // The record was stale, so read it again and retry once.
             None => {
-                let journal = Journal::open(self.store, subject.clone(), by).await?;
+                let journal = Journal::open(self.store, subject.clone(), operator).await?;
                 self.begin(journal, &mut request, &mut lease, report).await?
             }
             begun => begun,
@@ -214,10 +216,10 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
     ) -> Result<Option<(Journal, bool)>, RunError<E>> {
         let RunRequest { workload, decide, initial_command, commands, deadline, .. } = request;
         let entries = decide(&journal.record, None).map_err(RunError::Declined)?;
-        let changes_goal = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
-        let goal_changed = entries.iter().any(changes_goal);
+        let is_start = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
+        let starts_run_or_rollback = entries.iter().any(is_start);
         let (mut parent_lease, mut may_have_policy) = (None, false);
-        if goal_changed {
+        if starts_run_or_rollback {
             may_have_policy = self.may_have_pending_policy(&journal).await?;
             parent_lease = tokio::select! {
                 biased;
@@ -228,8 +230,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let resumed = !entries.iter().any(|entry| matches!(entry, Entry::RunStarted(_)));
         let entries = match journal.record.active() {
             Some(_) if resumed => [vec![Entry::Resumed], entries].concat(),
-            // A supersede request on an ended run came from this process. `Resumed` clears it; otherwise it would stop
-            // the rollback that it was made for.
+            // The entries reopen an ended run, so its supersede request is this process's own. `Resumed` clears the
+            // request, which would otherwise stop this process's rollback.
             None if resumed && journal.record.supersede_request.is_some() && !entries.is_empty() => {
                 [entries, vec![Entry::Resumed]].concat()
             }
@@ -249,7 +251,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 return Ok(None);
             }
         }
-        if may_have_policy || journal.record.must_clear_policies(initial_command.is_some()) {
+        let is_rollback_or_abort = initial_command.is_some();
+        if may_have_policy || journal.record.must_clear_policies(is_rollback_or_abort) {
             if Instant::now() >= lease.next_renewal() {
                 // If this fails, the lease keeps its earlier expiry.
                 let _ = lease.renew(self.store).await;
@@ -326,7 +329,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             return Ok(false);
         }
         let (workload, recorded) = (&journal.subject.workload, pending_revision(&journal.record));
-        // A policy installed since the cached check would be in the record.
+        // The cache may be stale, but a policy that was installed since would be in the record.
         if recorded.is_none() && self.cluster.cached_as_absent(workload).await {
             return Ok(false);
         }
@@ -399,8 +402,8 @@ fn pending_revision(record: &Record) -> Option<String> {
 
 fn resumed_step(run: &Run, step: &StepRecord) -> ResumedStep {
     // A step that lost pods after reaching its target is in progress again.
-    let is_restarted = matches!(run.stage, Stage::Stepping { step: current } if current == step.step);
-    let pods = if is_restarted { 0 } else { step.at_target.map_or(0, |_| step.pods) };
+    let is_in_progress = matches!(run.stage, Stage::Stepping { step: current } if current == step.step);
+    let pods = if is_in_progress || step.at_target.is_none() { 0 } else { step.pods };
     ResumedStep { pods, passed: step.passed.is_some() }
 }
 
