@@ -22,9 +22,9 @@ pub struct Behavior {
     pub ready_delay: Duration,
     /// Time from deletion to container exit, at most the grace period (`stop-delay`).
     pub stop_delay: Duration,
-    /// Time from a resize in the API to the kubelet's first status (`resize-delay`).
+    /// Time from a resize request until the kubelet admits or rejects it (`resize-delay`).
     pub resize_delay: Duration,
-    /// Time from the kubelet's first status to actuation (`actuation-delay`).
+    /// Time from the admission of a resize to its actuation (`actuation-delay`).
     pub actuation_delay: Duration,
     /// Time from container exit to restart, for a resize with `RestartContainer` (`restart-delay`).
     pub restart_delay: Duration,
@@ -50,15 +50,15 @@ pub struct Behavior {
     pub image_pull_fails: bool,
     /// How long the kubelet's counters lag behind (`metrics-lag`).
     pub metrics_lag: Duration,
-    /// Prometheus has this much usage from before the pod started (`history`).
+    /// How far back before the pod's start Prometheus has usage history (`history`).
     pub history: Duration,
     /// Prometheus does not scrape the pod (`unscraped`).
     pub unscraped: bool,
-    /// The kubelet admits a resize and never actuates it (`never-actuates`).
+    /// The kubelet admits a resize and never actuates it (`never-actuates`, alias `stubborn`).
     pub never_actuates: bool,
     /// The kubelet reports admission and actuation in one status update, as it does under load (`coalesces`).
     pub coalesces: bool,
-    /// The kubelet ignores spec changes (`ignores-updates`).
+    /// The kubelet ignores spec changes (`ignores-updates`, alias `deaf`).
     pub ignores_updates: bool,
     /// The containers crash this long after a resize, repeatedly, until their initial resources are restored
     /// (`crash-after-resize`).
@@ -114,9 +114,10 @@ impl Default for Behavior {
 }
 
 impl Behavior {
+    /// Ignores an unknown name. An invalid value clears an optional or boolean field and leaves any other unchanged.
     fn apply_annotation(&mut self, name: &str, text: &str) {
-        let time = || text.parse::<humantime::Duration>().ok().map(Duration::from);
-        let set = |field: &mut Duration| *field = time().unwrap_or(*field);
+        let duration = || text.parse::<humantime::Duration>().ok().map(Duration::from);
+        let set = |field: &mut Duration| *field = duration().unwrap_or(*field);
         let enabled = text == "true";
         match name {
             "start-delay" => set(&mut self.start_delay),
@@ -141,8 +142,8 @@ impl Behavior {
             "never-actuates" | "stubborn" => self.never_actuates = enabled,
             "coalesces" => self.coalesces = enabled,
             "ignores-updates" | "deaf" => self.ignores_updates = enabled,
-            "crash-after-resize" => self.crash_after_resize = time(),
-            "oom-after-resize" => self.oom_after_resize = time(),
+            "crash-after-resize" => self.crash_after_resize = duration(),
+            "oom-after-resize" => self.oom_after_resize = duration(),
             "unready-after-resize" => self.unready_after_resize = enabled,
             "never-ready" => self.never_ready = enabled,
             "diverges" => self.diverges = enabled,

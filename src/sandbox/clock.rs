@@ -1,4 +1,4 @@
-//! The sandbox's wall clock, which follows tokio's (including a paused one).
+//! The sandbox's wall clock. It advances with tokio's clock, so tests can pause and advance it.
 
 use std::time::Duration;
 
@@ -8,20 +8,20 @@ use tokio::time::Instant;
 /// The cluster's wall clock.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    started: Instant,
-    at_start: Timestamp,
+    start_instant: Instant,
+    start_time: Timestamp,
 }
 
 impl Clock {
-    pub(super) fn new(at_start: Option<Timestamp>) -> Self {
-        Self { started: Instant::now(), at_start: at_start.unwrap_or_else(Timestamp::now) }
+    pub(super) fn new(start_time: Option<Timestamp>) -> Self {
+        Self { start_instant: Instant::now(), start_time: start_time.unwrap_or_else(Timestamp::now) }
     }
 
     pub(super) fn wall(&self) -> Timestamp {
-        self.at_start + self.started.elapsed()
+        self.start_time + self.start_instant.elapsed()
     }
 
-    /// The current time in whole seconds, as object timestamps store it.
+    /// The current time as objects store it: RFC 3339, truncated to whole seconds.
     pub(super) fn timestamp(&self) -> String {
         format_whole_seconds(self.wall())
     }

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::registry::Kind;
 use super::table;
 
-/// The response format that the client requested.
+/// The response format that the client requested. A table's rows embed the full object if `with_object` is set, and
+/// otherwise only its metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ResponseFormat {
     Full,
@@ -28,7 +29,7 @@ impl ResponseFormat {
         }
     }
 
-    /// Encodes one object for a response or a watch event.
+    /// Encodes one object for a response or a watch event. `now`, in Unix seconds, is used for a table's ages.
     pub(crate) fn write_one(self, kind: &Kind, object: &Value, now: i64, out: &mut Vec<u8>) {
         let result = match self {
             _ if object["kind"] == "Status" => serde_json::to_writer(out, object),

@@ -31,7 +31,7 @@ pub struct LoggedRequest {
     /// `User-Agent`.
     pub user_agent: String,
     pub body: Bytes,
-    /// The response status; 0 until there is one.
+    /// The handler's response status, before any injected fault. It is 0 until the request has been handled.
     pub status: u16,
 }
 

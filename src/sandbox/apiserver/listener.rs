@@ -74,7 +74,7 @@ pub(crate) async fn serve(sandbox: Sandbox, address: SocketAddr) -> std::io::Res
 }
 
 async fn connection(sandbox: Sandbox, socket: tokio::net::TcpStream) {
-    // Disable Nagle's algorithm, which delays small responses.
+    // Disable Nagle's algorithm, which delays small responses. A failure only costs latency.
     let _ = socket.set_nodelay(true);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let sandbox = sandbox.clone();

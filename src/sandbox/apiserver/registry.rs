@@ -1,6 +1,6 @@
 //! The table of resources that the sandbox serves.
 
-/// One served resource.
+/// One served resource, with the kind of its objects.
 #[derive(Debug)]
 #[expect(clippy::struct_field_names, reason = "Kubernetes calls the field `kind`")]
 pub(crate) struct Kind {
@@ -10,7 +10,7 @@ pub(crate) struct Kind {
     pub version: &'static str,
     /// Plural name, as in the URL.
     pub plural: &'static str,
-    /// `plural.group`, used in error messages and as the storage key.
+    /// `plural.group`, or the plural alone in the core group. Used in error messages and as the storage key.
     pub id: &'static str,
     /// Kind, as in manifests.
     pub kind: &'static str,

@@ -17,7 +17,7 @@ pub(crate) struct ApiRequest {
     pub query: BTreeMap<String, String>,
     pub content_type: String,
     pub accept: String,
-    pub agent: String,
+    pub user_agent: String,
     pub body: Bytes,
 }
 
@@ -29,15 +29,17 @@ impl ApiRequest {
             query: query(request.uri().query().unwrap_or_default()),
             content_type: header(request, &http::header::CONTENT_TYPE),
             accept: header(request, &http::header::ACCEPT),
-            agent: header(request, &http::header::USER_AGENT),
+            user_agent: header(request, &http::header::USER_AGENT),
             body: request.body().clone(),
         }
     }
 
+    /// A query parameter; `None` if it is missing or empty.
     pub(crate) fn param(&self, name: &str) -> Option<&str> {
         self.query.get(name).map(String::as_str).filter(|v| !v.is_empty())
     }
 
+    /// Whether a boolean query parameter is true.
     pub(crate) fn flag(&self, name: &str) -> bool {
         matches!(self.query.get(name).map(String::as_str), Some("true" | "1"))
     }
@@ -72,23 +74,23 @@ impl ApiRequest {
         }
     }
 
-    /// Whether this is a dry run. Values other than `All` are rejected with an error that names the `options` kind,
-    /// such as `PatchOptions`.
-    pub(crate) fn dry_run(&self, options: &str) -> Result<bool, StatusError> {
+    /// Whether this is a dry run. Values other than `All` are rejected with an error that names `options_kind`, such
+    /// as `PatchOptions`.
+    pub(crate) fn dry_run(&self, options_kind: &str) -> Result<bool, StatusError> {
         match self.param("dryRun") {
             None => Ok(false),
             Some("All") => Ok(true),
             Some(other) => {
                 let message = format!("Unsupported value: [{other:?}]: supported values: \"All\"");
                 let cause = Cause { reason: "FieldValueNotSupported", message, field: "dryRun".to_owned() };
-                Err(StatusError::invalid("meta.k8s.io", options, "", &[cause]))
+                Err(StatusError::invalid("meta.k8s.io", options_kind, "", &[cause]))
             }
         }
     }
 
     /// The field manager, which defaults to the user agent's name.
     pub(crate) fn manager(&self) -> String {
-        let agent = || self.agent.split('/').next().unwrap_or_default().to_owned();
+        let agent = || self.user_agent.split('/').next().unwrap_or_default().to_owned();
         self.param("fieldManager").map_or_else(agent, str::to_owned)
     }
 

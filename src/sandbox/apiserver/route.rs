@@ -17,7 +17,7 @@ pub(crate) enum Route {
     Health,
     /// Objects of a resource.
     Objects(Target),
-    /// A served group and version without such a resource: 404 as a `Status`.
+    /// A known group and version, but no such resource or subresource: 404 as a `Status`.
     UnknownResource,
     /// An unknown path: 404 as plain text.
     UnknownPath,
@@ -29,6 +29,7 @@ pub(crate) struct Target {
     pub kind: &'static Kind,
     pub namespace: Option<String>,
     pub name: Option<String>,
+    /// The subresource, such as `status`.
     pub sub: Option<String>,
 }
 
@@ -93,7 +94,7 @@ fn objects(group: &str, version: &str, rest: &[&str]) -> Route {
 mod tests {
     use super::*;
 
-    fn text(path: &str) -> String {
+    fn describe_route(path: &str) -> String {
         match route(path) {
             Route::Objects(t) => format!("{} {:?} {:?} {:?}", t.kind.id, t.namespace, t.name, t.sub),
             other => format!("{other:?}"),
@@ -116,7 +117,7 @@ mod tests {
             ("/openapi/v2", "UnknownPath"),
             ("/version", "Version"),
         ] {
-            assert_eq!(text(path), expected, "{path}");
+            assert_eq!(describe_route(path), expected, "{path}");
         }
     }
 }

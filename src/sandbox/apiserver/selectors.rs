@@ -95,12 +95,13 @@ fn parse_rule(part: &str) -> Result<Rule, StatusError> {
     };
     let (Rule::In(key, _) | Rule::NotIn(key, _) | Rule::Exists(key) | Rule::Absent(key)) = &rule;
     if key.is_empty() || key.contains([' ', '(', ')', '=']) {
+        // One fixed message stands in for all of the real parser's syntax errors.
         return Err(StatusError::bad_request("found '==', expected: !, identifier, or 'end of string'"));
     }
     Ok(rule)
 }
 
-/// A field selector. Each rule is a path, a value, and whether they must be equal.
+/// A field selector. Each rule is a field path, a value, and whether the field must equal the value or differ from it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct FieldSelector(Vec<(String, String, bool)>);
 
@@ -109,19 +110,19 @@ impl FieldSelector {
         let mut rules = Vec::new();
         for part in text.split(',').filter(|p| !p.is_empty()) {
             let split = |operator: &str| Some((part.split_once(operator)?, operator != "!="));
-            let Some(((path, value), equal)) = ["!=", "==", "="].into_iter().find_map(split) else {
+            let Some(((path, value), must_equal)) = ["!=", "==", "="].into_iter().find_map(split) else {
                 return Err(StatusError::bad_request(format!("invalid selector: {part:?}")));
             };
             if !is_supported(kind, path) {
                 return Err(StatusError::bad_request(format!("field label not supported: {path}")));
             }
-            rules.push((path.to_owned(), value.to_owned(), equal));
+            rules.push((path.to_owned(), value.to_owned(), must_equal));
         }
         Ok(Self(rules))
     }
 
     pub(crate) fn matches(&self, object: &Value) -> bool {
-        self.0.iter().all(|(path, value, equal)| (field_text(object, path) == *value) == *equal)
+        self.0.iter().all(|(path, value, must_equal)| (field_text(object, path) == *value) == *must_equal)
     }
 
     pub(crate) fn is_everything(&self) -> bool {
@@ -186,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn field_selectors_reach_into_the_object_and_refuse_other_fields() {
+    fn field_selectors_match_supported_fields_and_reject_others() {
         let pod = json!({"metadata": {"name": "a"}, "spec": {"nodeName": "n"}, "status": {}});
         let matches = |text: &str| FieldSelector::parse(text, &PODS).map(|s| s.matches(&pod));
         assert_eq!(matches("metadata.name=a,spec.nodeName=n"), Ok(true));

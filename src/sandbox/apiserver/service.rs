@@ -91,10 +91,10 @@ impl Shared {
         })
     }
 
-    fn fault(&self, phase: Phase, logged: &LoggedRequest) -> Fault {
-        // The hook runs without the lock, so that it can call the sandbox.
-        let hook = self.with_state(|state| state.interceptor.clone());
-        hook.map_or(Fault::None, |hook| hook(phase, logged))
+    fn call_interceptor(&self, phase: Phase, logged: &LoggedRequest) -> Fault {
+        // The interceptor runs without the lock, so that it can call the sandbox.
+        let interceptor = self.with_state(|state| state.interceptor.clone());
+        interceptor.map_or(Fault::None, |interceptor| interceptor(phase, logged))
     }
 
     pub(crate) async fn handle(
@@ -102,7 +102,7 @@ impl Shared {
         request: Request<Bytes>,
     ) -> Result<Response<SandboxBody>, ConnectionLost> {
         let mut logged = self.with_state(|state| log_request(&mut state.request_log, &request));
-        if let Some(response) = inject_fault(self.fault(Phase::Before, &logged)).await? {
+        if let Some(response) = inject_fault(self.call_interceptor(Phase::Before, &logged)).await? {
             return Ok(response);
         }
         let response = match self.with_state(|state| prometheus::handle(state, &request)).transpose()? {
@@ -115,7 +115,7 @@ impl Shared {
                 entry.status = logged.status;
             }
         });
-        match self.fault(Phase::After(logged.status), &logged) {
+        match self.call_interceptor(Phase::After(logged.status), &logged) {
             Fault::Truncate if !logged.is_watch() => Ok(truncate(response).await),
             Fault::End(after, end) if logged.is_watch() => Ok(end_watch(response, after, end)),
             fault => Ok(inject_fault(fault).await?.unwrap_or(response)),
@@ -226,6 +226,7 @@ fn bind(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError
     Ok(Reply::Object { code: 201, object: Arc::new(success) })
 }
 
+/// Applies a fault. Returns the response that replaces the handler's, if any.
 async fn inject_fault(fault: Fault) -> Result<Option<Response<SandboxBody>>, ConnectionLost> {
     match fault {
         Fault::None | Fault::Truncate | Fault::End(..) => Ok(None),
@@ -276,16 +277,17 @@ async fn truncate(response: Response<SandboxBody>) -> Response<SandboxBody> {
     Response::from_parts(parts, Full::new(bytes.slice(..bytes.len() / 2)).boxed_unsync())
 }
 
-/// Ends a watch early.
+/// Ends a watch once `after` has elapsed.
 fn end_watch(response: Response<SandboxBody>, after: Duration, end: WatchEnd) -> Response<SandboxBody> {
     let (parts, body) = response.into_parts();
-    let last = match end {
+    let last_line = match end {
         WatchEnd::Closed => String::new(),
         WatchEnd::HalfLine => r#"{"type":"MODIFIED","object":{"kind":"Po"#.to_owned(),
+        // The two resourceVersions are arbitrary; they only appear in the message.
         WatchEnd::Expired => super::handlers::watch::error_line(&StatusError::expired(1, 2)),
     };
     let chunks = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
-    let last = futures::stream::iter(Some(last).filter(|last| !last.is_empty()).map(|last| Ok(Bytes::from(last))));
-    let lines = chunks.chain(last).map(|bytes| bytes.map(hyper::body::Frame::data));
+    let tail = futures::stream::iter(Some(last_line).filter(|line| !line.is_empty()).map(|line| Ok(Bytes::from(line))));
+    let lines = chunks.chain(tail).map(|bytes| bytes.map(hyper::body::Frame::data));
     Response::from_parts(parts, StreamBody::new(lines).boxed_unsync())
 }

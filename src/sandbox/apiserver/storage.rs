@@ -48,12 +48,12 @@ pub(crate) struct Storage {
     tables: BTreeMap<&'static str, Table>,
     version: u64,
     /// The number of changes per resource that the watch log retains.
-    window: usize,
+    log_capacity: usize,
 }
 
 impl Storage {
-    pub(crate) fn new(window: usize) -> Self {
-        Self { tables: BTreeMap::new(), version: 1, window }
+    pub(crate) fn new(log_capacity: usize) -> Self {
+        Self { tables: BTreeMap::new(), version: 1, log_capacity }
     }
 
     /// The version of the newest write.
@@ -72,8 +72,8 @@ impl Storage {
         objects.take_while(move |(key, _)| namespace.is_none_or(|ns| key.namespace == ns)).map(|(_, object)| object)
     }
 
-    /// Objects after a key, for the pages of a list.
-    pub(crate) fn after(&self, id: &str, key: Key) -> impl Iterator<Item = &Arc<Value>> {
+    /// Objects that sort after `key`, in any namespace, for the later pages of a list.
+    pub(crate) fn list_after(&self, id: &str, key: Key) -> impl Iterator<Item = &Arc<Value>> {
         let objects = self.tables.get(id).map(|table| table.objects.range((Excluded(key), Unbounded)));
         objects.into_iter().flatten().map(|(_, object)| object)
     }
@@ -103,7 +103,7 @@ impl Storage {
     fn log(&mut self, id: &'static str, object: Arc<Value>, before: Option<Arc<Value>>, deleted: bool) {
         let table = self.tables.entry(id).or_default();
         table.log.push_back(Change { version: self.version, object, before, deleted });
-        if table.log.len() > self.window
+        if table.log.len() > self.log_capacity
             && let Some(old) = table.log.pop_front()
         {
             table.compacted_version = old.version;
@@ -129,7 +129,7 @@ impl Storage {
     }
 
     /// The changes of a resource after a version.
-    pub(crate) fn since(&self, id: &str, version: u64) -> Result<Vec<Change>, StatusError> {
+    pub(crate) fn changes_since(&self, id: &str, version: u64) -> Result<Vec<Change>, StatusError> {
         self.check_version(id, version)?;
         let Some(table) = self.tables.get(id) else { return Ok(Vec::new()) };
         let from = table.log.partition_point(|c| c.version <= version);
@@ -143,8 +143,9 @@ mod tests {
 
     use super::*;
 
-    fn store(window: usize, names: &[&str]) -> Storage {
-        let mut storage = Storage::new(window);
+    /// Stores the pods at resourceVersions 2, 3 and so on.
+    fn storage_with_pods(log_capacity: usize, names: &[&str]) -> Storage {
+        let mut storage = Storage::new(log_capacity);
         for name in names {
             storage.put("pods", json!({"metadata": {"namespace": "a", "name": name}}));
         }
@@ -152,8 +153,8 @@ mod tests {
     }
 
     #[test]
-    fn versions_grow_over_all_resources() {
-        let mut storage = store(10, &["x"]);
+    fn all_resources_share_one_version_counter() {
+        let mut storage = storage_with_pods(10, &["x"]);
         let (object, before) = storage.put("nodes", json!({"metadata": {"name": "n"}}));
         assert_eq!((object["metadata"]["resourceVersion"].as_str(), before), (Some("3"), None));
         assert_eq!(
@@ -163,19 +164,19 @@ mod tests {
     }
 
     #[test]
-    fn a_version_older_than_the_window_is_expired() {
-        let storage = store(2, &["x", "y", "z"]);
-        assert_eq!(storage.since("pods", 1).map_err(|f| f.code).err(), Some(410));
-        assert_eq!(storage.since("pods", 2).map(|c| c.len()), Ok(2));
-        assert_eq!(storage.since("pods", 4).map(|c| c.len()), Ok(0));
+    fn a_version_older_than_the_watch_log_is_expired() {
+        let storage = storage_with_pods(2, &["x", "y", "z"]);
+        assert_eq!(storage.changes_since("pods", 1).map_err(|f| f.code).err(), Some(410));
+        assert_eq!(storage.changes_since("pods", 2).map(|c| c.len()), Ok(2));
+        assert_eq!(storage.changes_since("pods", 4).map(|c| c.len()), Ok(0));
     }
 
     #[test]
     fn objects_are_listed_by_namespace_and_after_a_key() {
-        let mut storage = store(10, &["x", "y"]);
+        let mut storage = storage_with_pods(10, &["x", "y"]);
         storage.put("pods", json!({"metadata": {"namespace": "b", "name": "x"}}));
         assert_eq!(storage.list("pods", Some("a")).count(), 2);
         assert_eq!(storage.list("pods", None).count(), 3);
-        assert_eq!(storage.after("pods", Key::new("a", "x")).count(), 2);
+        assert_eq!(storage.list_after("pods", Key::new("a", "x")).count(), 2);
     }
 }

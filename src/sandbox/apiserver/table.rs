@@ -6,7 +6,7 @@ use super::encode::metadata_of;
 use super::registry::Kind;
 use crate::sandbox::object::{entries_of, find_condition, is_deleting, is_ready, items_of, str_of, time_of};
 
-/// A `Table` of objects.
+/// A `Table` of objects. Each row embeds the full object if `with_object` is set, and otherwise only its metadata.
 pub(crate) fn of<'a>(
     kind: &Kind,
     items: impl Iterator<Item = &'a Value>,
@@ -34,7 +34,7 @@ pub(crate) fn of<'a>(
         "rows": rows})
 }
 
-/// Computes a column's cell from an object.
+/// Computes a column's cell from an object. For `Age` and `Last Seen` it returns a timestamp, which `of` formats.
 type Cell = fn(&Value) -> Value;
 
 fn columns(kind: &Kind) -> Vec<(&'static str, Cell)> {
@@ -109,7 +109,7 @@ fn eviction_status(object: &Value) -> Value {
     ended.unwrap_or_else(|| phase.to_owned()).into()
 }
 
-/// `NAME (2/3)` of the most recently activated responder.
+/// The most recently activated responder and its position among all responders, as in `NAME (2/3)`.
 fn active_responder(eviction: &Value) -> Value {
     let responders = items_of(&eviction["status"]["targetResponders"]);
     let last = responders.iter().rposition(|responder| responder["state"] != "Inactive");

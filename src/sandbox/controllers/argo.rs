@@ -1,5 +1,5 @@
 //! A minimal Argo Rollouts controller, modeled on version 1.10.2. It creates a ReplicaSet per template, even while
-//! paused, and keeps a one-pod canary for as long as the Rollout has steps.
+//! paused, and never advances through canary steps: an update stays at one canary pod until the steps are removed.
 
 use std::sync::Arc;
 
@@ -17,16 +17,16 @@ use crate::sandbox::validation::defaults;
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(rollout) = state.get(&ROLLOUTS, key).filter(|rollout| !is_deleting(rollout)) else { return };
     let sets = state.dependents(&rollout, &REPLICA_SETS);
-    let template = decode(rollout["spec"]["template"].clone());
+    let template = go_round_trip(rollout["spec"]["template"].clone());
     let collisions = rollout["status"]["collisionCount"].as_u64().unwrap_or(0);
     let hash = templates::hash(&template, collisions);
     let defaulted = with_defaults(json!({"spec": {"template": template}}))["spec"]["template"].take();
-    // Argo prefers the ReplicaSet with the matching template hash.
+    // Argo finds the new ReplicaSet by template hash, and falls back to comparing templates.
     let by_hash = sets.iter().find(|set| hash_of(set) == hash.as_str());
     let matching = by_hash.or_else(|| sets.iter().find(|set| templates::is_same(&set["spec"]["template"], &defaulted)));
     let desired = count_or(&rollout["spec"]["replicas"], 1);
     let Some(new) = matching else {
-        // Recording the new revision writes the whole object back from the controller's Go types.
+        // When Argo records a new revision, it writes the whole Rollout back, which normalizes the stored template.
         let rollout =
             state.update(&ROLLOUTS, key, |rollout| rollout["spec"]["template"] = template.clone()).unwrap_or(rollout);
         let replicas = if sets.is_empty() { desired } else { 0 };
@@ -49,24 +49,25 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     } else if rollout["spec"]["strategy"]["blueGreen"].is_object() {
         scale(state, new, desired);
     }
-    let is_promoted = !is_update || (!has_steps && !is_paused && state.pod_counts(new).ready == desired);
+    let is_update_complete = !has_steps && !is_paused && state.pod_counts(new).ready == desired;
+    let is_promoted = !is_update || is_update_complete;
     update_status(state, &rollout, &sets, new, if is_promoted { new } else { stable });
 }
 
 /// Simulates a round trip through Go types: drops `value: ""` and `readOnly: false`, and quotes numeric quantities.
-fn decode(value: Value) -> Value {
+fn go_round_trip(value: Value) -> Value {
     match value {
         Value::Object(fields) => {
             let retained = fields
                 .into_iter()
                 .filter(|(key, field)| !(key == "value" && field == "" || key == "readOnly" && field == false));
-            let decode_field = |key: &str, field: Value| match key {
+            let convert_field = |key: &str, field: Value| match key {
                 "cpu" | "memory" if field.is_number() => field.to_string().into(),
-                _ => decode(field),
+                _ => go_round_trip(field),
             };
-            Value::Object(retained.map(|(key, value)| (key.clone(), decode_field(&key, value))).collect())
+            Value::Object(retained.map(|(key, value)| (key.clone(), convert_field(&key, value))).collect())
         }
-        Value::Array(items) => items.into_iter().map(decode).collect(),
+        Value::Array(items) => items.into_iter().map(go_round_trip).collect(),
         other => other,
     }
 }
@@ -77,7 +78,7 @@ fn hash_of(set: &Value) -> &Value {
 
 /// A custom resource is not defaulted, but the ReplicaSets created from it are.
 fn with_defaults(mut set: Value) -> Value {
-    // An invalid quantity is rejected later, at pod creation.
+    // Ignore the error: an invalid quantity is rejected later, at pod creation.
     let _ = defaults::apply(&REPLICA_SETS, &mut set);
     set
 }

@@ -17,18 +17,19 @@ use crate::sandbox::state::SandboxState;
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&DAEMON_SETS, key).filter(|s| !is_deleting(s)) else { return };
-    let revision = templates::newest_revision(state, &DAEMON_SETS, &set);
+    let revision = templates::ensure_revision(state, &DAEMON_SETS, &set);
     let hash = &revision["metadata"]["labels"][REVISION_HASH];
     let template_pod = json!({"spec": set["spec"]["template"]["spec"]});
     let eligible = state.kubelets.nodes.iter().filter(|(_, node)| scheduler::is_eligible(node, &template_pod));
     let nodes: Vec<String> = eligible.map(|(name, _)| name.clone()).collect();
-    let mut pods: BTreeMap<String, Arc<Value>> = BTreeMap::new();
+    let mut pods_by_node: BTreeMap<String, Arc<Value>> = BTreeMap::new();
     for pod in active_pods(state, &set) {
-        pods.insert(scheduler::pinned_node(&pod).unwrap_or_default().to_owned(), pod);
+        pods_by_node.insert(scheduler::pinned_node(&pod).unwrap_or_default().to_owned(), pod);
     }
-    let has_inactive_pods = state.dependents(&set, &PODS).len() > pods.len();
+    // No pod is created while any of the DaemonSet's pods is terminating or terminated.
+    let has_inactive_pods = state.dependents(&set, &PODS).len() > pods_by_node.len();
     for node in &nodes {
-        if !pods.contains_key(node) && !has_inactive_pods {
+        if !pods_by_node.contains_key(node) && !has_inactive_pods {
             let name = generate_pod_name(state, &set);
             // A rejected pod is retried on the next sync.
             let _ = create_pod(state, &DAEMON_SETS, &set, &name, |pod| {
@@ -38,15 +39,16 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
             });
         }
     }
-    let all_ready = pods.len() == nodes.len() && pods.values().all(|p| is_ready(p));
-    let outdated = pods.values().find(|p| p["metadata"]["labels"][REVISION_HASH] != *hash);
+    let all_ready = pods_by_node.len() == nodes.len() && pods_by_node.values().all(|p| is_ready(p));
+    let outdated = pods_by_node.values().find(|p| p["metadata"]["labels"][REVISION_HASH] != *hash);
     if let Some(pod) = outdated.filter(|_| all_ready && set["spec"]["updateStrategy"]["type"] != "OnDelete") {
         delete_pod_gracefully(state, &key_of(pod), None);
     }
-    let ready = pods.values().filter(|p| is_ready(p)).count();
-    let updated = pods.values().filter(|p| p["metadata"]["labels"][REVISION_HASH] == *hash).count();
+    let ready = pods_by_node.values().filter(|p| is_ready(p)).count();
+    let updated = pods_by_node.values().filter(|p| p["metadata"]["labels"][REVISION_HASH] == *hash).count();
     let status = json!({"observedGeneration": set["metadata"]["generation"], "desiredNumberScheduled": nodes.len(),
-        "currentNumberScheduled": pods.len(), "numberReady": ready, "numberAvailable": ready, "numberMisscheduled": 0,
-        "updatedNumberScheduled": updated, "numberUnavailable": nodes.len().saturating_sub(ready)});
+        "currentNumberScheduled": pods_by_node.len(), "numberReady": ready, "numberAvailable": ready,
+        "numberMisscheduled": 0, "updatedNumberScheduled": updated,
+        "numberUnavailable": nodes.len().saturating_sub(ready)});
     write_status(state, &DAEMON_SETS, key, status);
 }

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::replicaset::{self, scale};
 use super::templates::{self, TEMPLATE_HASH};
-use super::{count_or, int_or_percent, set_nonzero, write_status};
+use super::{Round, count_or, int_or_percent, set_nonzero, write_status};
 use crate::sandbox::apiserver::registry::{DEPLOYMENTS, REPLICA_SETS};
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::object::{is_deleting, key_of, name_of, namespace_of, transition_time};
@@ -14,12 +14,13 @@ use crate::sandbox::state::SandboxState;
 
 const REVISION: &str = "deployment.kubernetes.io/revision";
 
+/// As in kubectl, `new` is the ReplicaSet that matches the current template, and `old` holds all others.
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(deployment) = state.get(&DEPLOYMENTS, key).filter(|d| !is_deleting(d)) else { return };
     let mut old = replica_sets(state, &deployment);
     let template = &deployment["spec"]["template"];
-    let new = old.iter().position(|set| templates::is_same(&set["spec"]["template"], template));
-    let new = new.map(|at| old.remove(at));
+    let new_index = old.iter().position(|set| templates::is_same(&set["spec"]["template"], template));
+    let new = new_index.map(|at| old.remove(at));
     let is_paused = deployment["spec"]["paused"] == true;
     if let Some(new) = &new {
         annotate_revision(state, &key_of(new), key, revision_of(new).max(next_revision(&old)));
@@ -99,34 +100,35 @@ fn recreate(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Ar
 
 fn rolling_update(state: &mut SandboxState, deployment: &Value, new: &Value, old: &[Arc<Value>]) {
     let desired = count_or(&deployment["spec"]["replicas"], 1);
-    let active: Vec<&Arc<Value>> = old.iter().filter(|s| spec_replicas(s) > 0).collect();
-    if active.is_empty() {
+    let old_active: Vec<&Arc<Value>> = old.iter().filter(|s| spec_replicas(s) > 0).collect();
+    if old_active.is_empty() {
         scale(state, new, desired);
         return;
     }
     let strategy = &deployment["spec"]["strategy"]["rollingUpdate"];
-    let surge = int_or_percent(&strategy["maxSurge"], desired, true).unwrap_or_else(|| desired.div_ceil(4));
-    let mut max_unavailable = int_or_percent(&strategy["maxUnavailable"], desired, false).unwrap_or(desired / 4);
-    // Otherwise the update could never make progress.
+    // Both limits default to 25%.
+    let surge = int_or_percent(&strategy["maxSurge"], desired, Round::Up).unwrap_or_else(|| desired.div_ceil(4));
+    let mut max_unavailable = int_or_percent(&strategy["maxUnavailable"], desired, Round::Down).unwrap_or(desired / 4);
+    // With both limits at zero, the update could never make progress.
     if surge == 0 && max_unavailable == 0 {
         max_unavailable = 1;
     }
-    let total = spec_replicas(new) + active.iter().map(|s| spec_replicas(s)).sum::<usize>();
+    let total_before = spec_replicas(new) + old_active.iter().map(|s| spec_replicas(s)).sum::<usize>();
     let new_size = if spec_replicas(new) > desired {
         desired
     } else {
-        desired.min(spec_replicas(new) + (desired + surge).saturating_sub(total))
+        desired.min(spec_replicas(new) + (desired + surge).saturating_sub(total_before))
     };
     scale(state, new, new_size);
     // Scale down the old ReplicaSets, unhealthy pods first, while `min_available` pods stay ready.
     let min_available = desired.saturating_sub(max_unavailable);
     let new_ready = state.pod_counts(new).ready;
     let new_unready = new_size.saturating_sub(new_ready);
-    let total = new_size + active.iter().map(|s| spec_replicas(s)).sum::<usize>();
-    let mut removable = total.saturating_sub(min_available + new_unready);
-    let ready = new_ready + active.iter().map(|s| state.pod_counts(s).ready.min(spec_replicas(s))).sum::<usize>();
-    let mut removable_healthy = ready.saturating_sub(min_available);
-    for set in active {
+    let total_after = new_size + old_active.iter().map(|s| spec_replicas(s)).sum::<usize>();
+    let mut removable = total_after.saturating_sub(min_available + new_unready);
+    let old_ready: usize = old_active.iter().map(|s| state.pod_counts(s).ready.min(spec_replicas(s))).sum();
+    let mut removable_healthy = (new_ready + old_ready).saturating_sub(min_available);
+    for set in old_active {
         let healthy = state.pod_counts(set).ready.min(spec_replicas(set));
         let removed_unhealthy = (spec_replicas(set) - healthy).min(removable);
         removable -= removed_unhealthy;

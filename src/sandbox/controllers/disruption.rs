@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use super::{count_or, int_or_percent, write_status};
+use super::{Round, count_or, int_or_percent, write_status};
 use crate::sandbox::apiserver::registry::{self, BUDGETS, Kind, PODS};
 use crate::sandbox::apiserver::selectors::LabelSelector;
 use crate::sandbox::apiserver::storage::Key;
@@ -48,27 +48,29 @@ pub(crate) fn sync(state: &mut SandboxState, key: &Key) {
     }
     let total_replicas: usize = replicas_by_owner.values().sum();
     let spec = &budget["spec"];
+    // `maxUnavailable` and a percentage `minAvailable` are relative to the owners' desired replicas.
     let needs_replicas = spec.get("maxUnavailable").is_some() || spec["minAvailable"].is_string();
     if let Some(id) = unscalable_kind.filter(|_| needs_replicas) {
         return report_sync_failed(state, key, &budget, &format!("{id} does not implement the scale subresource"));
     }
     let expected = if needs_replicas { total_replicas } else { selected };
-    let resolve = |value: &Value| int_or_percent(value, expected, true).unwrap_or(0);
-    let desired = match spec.get("maxUnavailable") {
+    let resolve = |value: &Value| int_or_percent(value, expected, Round::Up).unwrap_or(0);
+    let desired_healthy = match spec.get("maxUnavailable") {
         Some(max_unavailable) => expected.saturating_sub(resolve(max_unavailable)),
         None => resolve(&spec["minAvailable"]),
     };
-    let allowed = if expected == 0 { 0 } else { healthy.saturating_sub(desired) };
+    let allowed = if expected == 0 { 0 } else { healthy.saturating_sub(desired_healthy) };
     let (status, reason) = if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
-    let condition = allowed_condition(state, &budget, status, reason, "");
+    let condition = disruption_allowed_condition(state, &budget, status, reason, "");
     let status = json!({"observedGeneration": budget["metadata"]["generation"], "expectedPods": expected,
-        "currentHealthy": healthy, "desiredHealthy": desired, "disruptionsAllowed": allowed, "conditions": [condition]});
+        "currentHealthy": healthy, "desiredHealthy": desired_healthy, "disruptionsAllowed": allowed,
+        "conditions": [condition]});
     write_status(state, &BUDGETS, key, status);
 }
 
 /// Reports `SyncFailed` when the expected pod count is unknown: keeps the counts and allows no disruptions.
 fn report_sync_failed(state: &mut SandboxState, key: &Key, budget: &Value, message: &str) {
-    let condition = allowed_condition(state, budget, "False", "SyncFailed", message);
+    let condition = disruption_allowed_condition(state, budget, "False", "SyncFailed", message);
     let mut status = budget["status"].clone();
     for field in ["expectedPods", "currentHealthy", "desiredHealthy"] {
         status[field] = count_or(&status[field], 0).into();
@@ -78,7 +80,13 @@ fn report_sync_failed(state: &mut SandboxState, key: &Key, budget: &Value, messa
     write_status(state, &BUDGETS, key, status);
 }
 
-fn allowed_condition(state: &SandboxState, budget: &Value, status: &str, reason: &str, message: &str) -> Value {
+fn disruption_allowed_condition(
+    state: &SandboxState,
+    budget: &Value,
+    status: &str,
+    reason: &str,
+    message: &str,
+) -> Value {
     let since = transition_time(budget, "DisruptionAllowed", status, &state.clock.timestamp());
     json!({"type": "DisruptionAllowed", "status": status, "reason": reason, "message": message,
         "observedGeneration": budget["metadata"]["generation"], "lastTransitionTime": since})

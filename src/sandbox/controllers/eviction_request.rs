@@ -31,9 +31,12 @@ const POD_LOOKUP_GRACE: Duration = Duration::from_secs(3);
 /// A condition's status, reason and message.
 type ConditionState<'a> = (&'a str, &'a str, &'a str);
 
+/// The states of the `Failed` and `TargetEvicted` conditions, in that order.
+type FailedAndEvicted<'a> = [ConditionState<'a>; 2];
+
 const AWAITING: ConditionState<'static> = ("False", "AwaitingEviction", "");
 
-/// The requests and Evictions of one target pod.
+/// One target pod, with its `EvictionRequest`s and Evictions.
 pub(crate) struct EvictionTarget {
     /// The pod's key.
     pub key: Key,
@@ -139,12 +142,12 @@ fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTarget, name:
     if let Some(old) = old {
         metadata["uid"] = old["metadata"]["uid"].clone();
     }
-    let target = json!({"target": {"pod": {"name": target_state.key.name, "uid": target_state.uid}}});
-    apply(state, MANAGER, &EVICTIONS, None, &json!({"metadata": metadata, "spec": target}));
+    let spec = json!({"target": {"pod": {"name": target_state.key.name, "uid": target_state.uid}}});
+    apply(state, MANAGER, &EVICTIONS, None, &json!({"metadata": metadata, "spec": spec}));
 }
 
 /// The `Failed` and `TargetEvicted` conditions, keeping `lastTransitionTime` where the status is unchanged.
-fn conditions(state: &SandboxState, old: &Value, states: [ConditionState<'_>; 2]) -> Value {
+fn conditions(state: &SandboxState, old: &Value, states: FailedAndEvicted<'_>) -> Value {
     let condition = |kind: &str, (status, reason, message): ConditionState<'_>| {
         json!({"type": kind, "status": status, "reason": reason, "message": message,
             "lastTransitionTime": transition_time(old, kind, status, &state.clock.timestamp())})
@@ -152,22 +155,23 @@ fn conditions(state: &SandboxState, old: &Value, states: [ConditionState<'_>; 2]
     json!([condition("Failed", states[0]), condition("TargetEvicted", states[1])])
 }
 
-/// Computes and writes an Eviction's next status.
+/// Computes and writes an Eviction's next status. `status.targetResponders` holds each responder's state, and
+/// `status.responders` holds its report.
 fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &Value) {
     let mut responders = target_responders(target_state, eviction);
     let reports = items_of(&eviction["status"]["responders"]);
     let report = |name: &Value| reports.iter().find(|report| report["name"] == *name).cloned().unwrap_or_default();
     let mut start_times: Vec<Value> = responders.iter().map(|r| report(&r["name"])["startTime"].clone()).collect();
-    let active = responders.iter().position(|responder| responder["state"] == "Active");
-    let active_report = active.map(|at| report(&responders[at]["name"])).unwrap_or_default();
-    let is_done = !active_report["completionTime"].is_null();
+    let active_index = responders.iter().position(|responder| responder["state"] == "Active");
+    let active_report = active_index.map(|at| report(&responders[at]["name"])).unwrap_or_default();
+    let has_completed = !active_report["completionTime"].is_null();
     let heartbeat = time_of(&active_report["heartbeatTime"]).or_else(|| time_of(&active_report["startTime"]));
     let now = state.clock.wall();
     let mut to_activate = None;
     let condition_states = if target_state.has_ended() {
-        let should_wait = active.is_some() && !is_done && awaits_final_report(state, target_state);
-        if let Some(at) = active.filter(|_| !should_wait) {
-            responders[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
+        let should_wait = active_index.is_some() && !has_completed && awaits_final_report(state, target_state);
+        if let Some(at) = active_index.filter(|_| !should_wait) {
+            responders[at]["state"] = if has_completed { "Completed" } else { "Interrupted" }.into();
         }
         let message = "Target is evicted, but waiting for the last active responder update.";
         let evicted = match &target_state.pod {
@@ -177,14 +181,14 @@ fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &V
         };
         [if should_wait { AWAITING } else { ("False", "Succeeded", "") }, evicted]
     } else if !target_state.has_eviction_intent() {
-        if let Some(at) = active {
+        if let Some(at) = active_index {
             responders[at]["state"] = "Canceled".into();
         }
         let message = "No active requesters with eviction intent.";
         [("True", "CanceledDueToNoRequesters", message), ("False", "EvictionFailed", "")]
-    } else if let Some(at) = active {
-        if is_done || heartbeat.is_some_and(|heartbeat| now >= heartbeat + HEARTBEAT_DEADLINE) {
-            responders[at]["state"] = if is_done { "Completed" } else { "Interrupted" }.into();
+    } else if let Some(at) = active_index {
+        if has_completed || heartbeat.is_some_and(|heartbeat| now >= heartbeat + HEARTBEAT_DEADLINE) {
+            responders[at]["state"] = if has_completed { "Completed" } else { "Interrupted" }.into();
             to_activate = Some(at + 1);
         } else {
             let remaining = heartbeat.map_or(HEARTBEAT_DEADLINE, |heartbeat| {
@@ -204,7 +208,7 @@ fn advance(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &V
         responders[at]["state"] = "Active".into();
         start_times[at] = state.clock.timestamp().into();
     }
-    write_status(state, target_state, eviction, &responders, &start_times, condition_states);
+    write_eviction_status(state, target_state, eviction, &responders, &start_times, condition_states);
 }
 
 /// The Eviction's `targetResponders`. Before the first status, these are the pod's responders and the evictor.
@@ -224,7 +228,7 @@ fn target_responders(target_state: &EvictionTarget, eviction: &Value) -> Vec<Val
     responders
 }
 
-/// Whether the active responder still has time for its final report.
+/// Whether the active responder still has time for its final report. If so, requeues for when that time ends.
 fn awaits_final_report(state: &mut SandboxState, target_state: &EvictionTarget) -> bool {
     let terminated_at = *state.terminated_at.entry(target_state.uid.clone()).or_insert_with(Instant::now);
     let remaining = FINAL_REPORT_TIMEOUT.saturating_sub(terminated_at.elapsed());
@@ -249,13 +253,13 @@ fn requesters(target_state: &EvictionTarget, eviction: &Value) -> Vec<Value> {
     requesters
 }
 
-fn write_status(
+fn write_eviction_status(
     state: &mut SandboxState,
     target_state: &EvictionTarget,
     eviction: &Value,
     responders: &[Value],
     start_times: &[Value],
-    condition_states: [ConditionState<'_>; 2],
+    condition_states: FailedAndEvicted<'_>,
 ) {
     let reports: Vec<Value> = responders
         .iter()
@@ -273,7 +277,7 @@ fn write_status(
     apply_status(state, MANAGER, &EVICTIONS, eviction, &status);
 }
 
-/// Copies the Eviction's conditions to each request.
+/// Copies an Eviction's conditions to each request. It prefers a succeeded Eviction, then an active one, then the last.
 fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTarget) {
     let succeeded = target_state.evictions.iter().find(|eviction| has_condition(eviction, "TargetEvicted"));
     let eviction =
@@ -297,7 +301,7 @@ fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTarget) 
     }
 }
 
-/// The reason a request has no target pod, once the wait for the pod has expired.
+/// Why a request has no target pod. `None` if the pod exists, or until `POD_LOOKUP_GRACE` expires, when it requeues.
 fn missing_pod_reason(state: &mut SandboxState, target_state: &EvictionTarget, request: &Value) -> Option<String> {
     if target_state.pod.is_some() {
         return None;
@@ -330,7 +334,7 @@ fn apply(state: &mut SandboxState, manager: &str, kind: &'static Kind, sub: Opti
         query: request::query(&format!("fieldManager={manager}&force=true")),
         content_type: "application/apply-patch+yaml".to_owned(),
         accept: String::new(),
-        agent: manager.to_owned(),
+        user_agent: manager.to_owned(),
         body: body.to_string().into(),
     };
     let _ = writes::patch(state, &req);

@@ -64,7 +64,7 @@ fn attempt(state: &mut SandboxState, target_state: &EvictionTarget, old_message:
         return None;
     }
     let name = &target_state.key.name;
-    let options = deletes::Options { uid: Some(target_state.uid.clone()), ..Default::default() };
+    let options = deletes::Options { required_uid: Some(target_state.uid.clone()), ..Default::default() };
     state.last_evict_attempt.insert(target_state.uid.clone(), Instant::now());
     Some(match eviction::evict(state, &target_state.key, &options) {
         Ok(()) => format!(
@@ -78,6 +78,7 @@ fn attempt(state: &mut SandboxState, target_state: &EvictionTarget, old_message:
     })
 }
 
+/// Doubles with each failure. The exponent is capped so that the shift cannot overflow.
 fn backoff(failed_attempts: u32) -> Duration {
     BACKOFF_INITIAL.saturating_mul(1 << (failed_attempts - 1).min(10)).min(BACKOFF_MAX)
 }

@@ -10,6 +10,7 @@ use crate::sandbox::object::{find_condition, is_deleting, name_of, uid_of};
 use crate::sandbox::state::SandboxState;
 
 const CONTROLLER_UID: &str = "batch.kubernetes.io/controller-uid";
+const DEFAULT_BACKOFF_LIMIT: usize = 6;
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(job) = state.get(&JOBS, key).filter(|job| !is_deleting(job)) else { return };
@@ -21,10 +22,10 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
         return;
     }
     let alive = state.pod_counts(&job).alive;
-    let deleted = count_or(&job["status"]["active"], 0).saturating_sub(alive);
-    let failed = count_or(&job["status"]["failed"], 0) + deleted;
+    let lost_since_last_sync = count_or(&job["status"]["active"], 0).saturating_sub(alive);
+    let failed = count_or(&job["status"]["failed"], 0) + lost_since_last_sync;
     let mut status = json!({"startTime": job["metadata"]["creationTimestamp"]});
-    if failed > count_or(&job["spec"]["backoffLimit"], 6) {
+    if failed > count_or(&job["spec"]["backoffLimit"], DEFAULT_BACKOFF_LIMIT) {
         status["conditions"] = json!([{"type": "Failed", "status": "True", "reason": "BackoffLimitExceeded",
             "message": "Job has reached the specified backoff limit", "lastTransitionTime": state.clock.timestamp()}]);
     } else {

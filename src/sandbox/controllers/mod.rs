@@ -43,13 +43,22 @@ fn count_or(value: &Value, default: usize) -> usize {
     value.as_u64().and_then(|n| usize::try_from(n).ok()).unwrap_or(default)
 }
 
+#[derive(Clone, Copy)]
+enum Round {
+    Up,
+    Down,
+}
+
 /// Resolves an integer or a percentage of `total`.
-fn int_or_percent(value: &Value, total: usize, round_up: bool) -> Option<usize> {
+fn int_or_percent(value: &Value, total: usize, round: Round) -> Option<usize> {
     if let Some(n) = value.as_u64() {
         return usize::try_from(n).ok();
     }
     let percent: usize = value.as_str()?.strip_suffix('%')?.parse().ok()?;
-    Some(if round_up { (total * percent).div_ceil(100) } else { total * percent / 100 })
+    Some(match round {
+        Round::Up => (total * percent).div_ceil(100),
+        Round::Down => total * percent / 100,
+    })
 }
 
 /// Sets a status counter. Zero is omitted, as with Go's `omitempty`.
@@ -59,7 +68,7 @@ fn set_nonzero(status: &mut Value, field: &str, count: usize) {
     }
 }
 
-/// Writes the status of a workload if it differs.
+/// Writes an object's status if it differs from the stored one.
 fn write_status(state: &mut SandboxState, kind: &'static Kind, key: &Key, status: Value) {
     state.update(kind, key, |object| object["status"] = status);
 }

@@ -1,4 +1,4 @@
-//! Pod creation and deletion for controllers.
+//! Helpers for controllers to name, create and list their pods.
 
 use std::sync::Arc;
 

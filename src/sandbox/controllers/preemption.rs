@@ -22,7 +22,7 @@ const SINCE_MINOR: u32 = 38;
 struct PreemptionCandidate {
     key: Key,
     priority: i64,
-    started: String,
+    start_time: String,
     requests: Amounts,
     is_terminating: bool,
 }
@@ -55,13 +55,13 @@ fn neighbors(state: &SandboxState, resized: &KubeletPod) -> Vec<PreemptionCandid
     let others = state.kubelets.pods.values().filter(|other| other.node == resized.node && other.uid != resized.uid);
     let others = others.filter_map(|other| {
         let pod = state.get(&PODS, &other.key)?;
-        let is_pending = other.pending.is_some();
+        let has_pending_resize = other.pending.is_some();
         (!is_terminated(&pod)).then(|| PreemptionCandidate {
             key: other.key.clone(),
             priority: priority(&pod),
-            started: other.start_time.clone(),
+            start_time: other.start_time.clone(),
             // Another pod's pending resize is not counted.
-            requests: if is_pending { other.used } else { other.reserved },
+            requests: if has_pending_resize { other.used } else { other.reserved },
             is_terminating: is_deleting(&pod),
         })
     });
@@ -69,7 +69,7 @@ fn neighbors(state: &SandboxState, resized: &KubeletPod) -> Vec<PreemptionCandid
 }
 
 /// Selects victims as the scheduler does: removes all lower-priority pods, then reprieves as many as fit, starting with
-/// those whose PDB would be violated.
+/// those whose PDB would be violated. `requests` and `priority` are those of the resized pod.
 fn select_victims(
     state: &SandboxState,
     requests: Amounts,
@@ -77,15 +77,17 @@ fn select_victims(
     allocatable: Amounts,
     neighbors: Vec<PreemptionCandidate>,
 ) -> Vec<Key> {
-    let sum = |pods: &[PreemptionCandidate]| pods.iter().map(|pod| pod.requests).fold(requests, Amounts::plus);
-    let fits_already = sum(&neighbors).fits(allocatable);
+    let total_with_resize =
+        |pods: &[PreemptionCandidate]| pods.iter().map(|pod| pod.requests).fold(requests, Amounts::plus);
+    let fits_already = total_with_resize(&neighbors).fits(allocatable);
     let (mut lower, others): (Vec<_>, Vec<_>) = neighbors.into_iter().partition(|pod| pod.priority < priority);
-    let mut used = sum(&others);
-    // Preempt nothing while a lower-priority pod is terminating.
-    if fits_already || !used.fits(allocatable) || lower.iter().any(|pod| pod.is_terminating) {
+    let mut used = total_with_resize(&others);
+    let fits_after_preemption = used.fits(allocatable);
+    let awaits_terminating_pod = lower.iter().any(|pod| pod.is_terminating);
+    if fits_already || !fits_after_preemption || awaits_terminating_pod {
         return Vec::new();
     }
-    lower.sort_by_cached_key(|pod| (Reverse(pod.priority), pod.started.clone(), pod.key.clone()));
+    lower.sort_by_cached_key(|pod| (Reverse(pod.priority), pod.start_time.clone(), pod.key.clone()));
     let mut remaining = BTreeMap::new();
     let (protected, unprotected): (Vec<_>, Vec<_>) =
         lower.into_iter().partition(|pod| violates_budget(state, &pod.key, &mut remaining));
@@ -113,7 +115,7 @@ fn violates_budget(state: &SandboxState, key: &Key, remaining: &mut BTreeMap<Key
     violates
 }
 
-fn preempt(state: &mut SandboxState, victim: &Key, preemptor: &str, node: &str) {
+fn preempt(state: &mut SandboxState, victim: &Key, preemptor_uid: &str, node: &str) {
     let now = state.clock.timestamp();
     let pod = state.update(&PODS, victim, |pod| {
         let condition = json!({"type": "DisruptionTarget", "status": "True", "reason": "PreemptionByScheduler",
@@ -124,7 +126,7 @@ fn preempt(state: &mut SandboxState, victim: &Key, preemptor: &str, node: &str) 
         }
     });
     if let Some(pod) = pod {
-        let message = format!("Preempted by pod {preemptor} on node {node}");
+        let message = format!("Preempted by pod {preemptor_uid} on node {node}");
         kubelet::record_event(state, "default-scheduler", &pod, "Normal", "Preempted", &message);
     }
     deletes::delete_pod_gracefully(state, victim, None);

@@ -1,4 +1,5 @@
-//! The ReplicaSet controller. It uses incremental pod counts, so a pod change costs the same at any replica count.
+//! The ReplicaSet controller, and helpers with which Deployments and Rollouts build and scale ReplicaSets. It reads
+//! cached pod counts instead of listing pods, so a pod change costs the same at any replica count.
 
 use serde_json::{Value, json};
 
@@ -13,6 +14,7 @@ use crate::sandbox::state::{SandboxState, Work};
 
 /// Maximum pods created per sync.
 const BURST: usize = 500;
+const CREATE_RETRY_DELAY: std::time::Duration = std::time::Duration::from_secs(5);
 
 pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let Some(set) = state.get(&REPLICA_SETS, key).filter(|s| !is_deleting(s)) else { return };
@@ -29,7 +31,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
             }
         }
         if create_error.is_some() {
-            state.after(std::time::Duration::from_secs(5), Timer::Queue(Work::ReplicaSet(key.clone())));
+            state.after(CREATE_RETRY_DELAY, Timer::Queue(Work::ReplicaSet(key.clone())));
         } else if desired - alive > BURST {
             state.queue(Work::ReplicaSet(key.clone()));
         }
@@ -49,7 +51,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     state.queue_owner(&set);
 }
 
-/// A ReplicaSet for the owner's current template, which it selects by `hash_label`.
+/// A ReplicaSet for the owner's current template, with `hash_label=hash` added to its labels and selector.
 pub(super) fn build(
     state: &mut SandboxState,
     kind: &Kind,

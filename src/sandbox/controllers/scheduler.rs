@@ -41,13 +41,14 @@ pub(crate) fn pinned_node(pod: &Value) -> Option<&str> {
 
 /// Whether a node is eligible for a pod, ignoring capacity.
 pub(crate) fn is_eligible(node: &KubeletNode, pod: &Value) -> bool {
-    let selected = entries_of(&pod["spec"]["nodeSelector"]).all(|(key, value)| node.labels.get(key) == Some(value));
+    let matches_selector =
+        entries_of(&pod["spec"]["nodeSelector"]).all(|(key, value)| node.labels.get(key) == Some(value));
     let tolerations = || items_of(&pod["spec"]["tolerations"]).iter();
-    let tainted = items_of(&node.taints).iter().any(|taint| {
+    let has_untolerated_taint = items_of(&node.taints).iter().any(|taint| {
         let blocks_scheduling = matches!(taint["effect"].as_str(), Some("NoSchedule" | "NoExecute"));
         blocks_scheduling && !tolerations().any(|toleration| tolerates(toleration, taint))
     });
-    node.ready && !node.unschedulable && selected && !tainted
+    node.ready && !node.unschedulable && matches_selector && !has_untolerated_taint
 }
 
 /// Whether a toleration matches a taint. An empty key or effect matches any.
@@ -73,6 +74,7 @@ fn scheduled_condition(pod: &Value, status: &str, now: &str, minor: u32) -> Valu
     let since = transition_time(pod, "PodScheduled", status, now);
     let mut entry =
         json!({"type": "PodScheduled", "status": status, "lastProbeTime": null, "lastTransitionTime": since});
+    // Pod conditions have an `observedGeneration` since Kubernetes 1.34.
     if minor >= 34 {
         entry["observedGeneration"] = pod["metadata"]["generation"].clone();
     }

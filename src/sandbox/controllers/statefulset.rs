@@ -18,22 +18,24 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     let desired = count_or(&set["spec"]["replicas"], 1);
     let revisions = Revisions::of(state, &set);
     let all_ready = create_missing_pods(state, &set, desired, &revisions);
-    let is_scaled = all_ready && scale_down(state, &set, desired);
-    if is_scaled && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
+    let deleting_surplus = all_ready && delete_surplus_pod(state, &set, desired);
+    if all_ready && !deleting_surplus && set["spec"]["updateStrategy"]["type"] != "OnDelete" {
         delete_next_outdated_pod(state, &set, desired, &revisions);
     }
     update_status(state, key, &set, desired, &revisions);
 }
 
-/// The current and update `ControllerRevision`s.
+/// A StatefulSet's `ControllerRevision`s.
 struct Revisions {
+    /// The revision that an update replaces (`status.currentRevision`).
     current: Arc<Value>,
+    /// The revision of `spec.template` (`status.updateRevision`).
     update: Arc<Value>,
 }
 
 impl Revisions {
     fn of(state: &mut SandboxState, set: &Value) -> Self {
-        let update = templates::newest_revision(state, &STATEFUL_SETS, set);
+        let update = templates::ensure_revision(state, &STATEFUL_SETS, set);
         let current = state.get(&REVISIONS, &Key::new(namespace_of(set), str_of(&set["status"]["currentRevision"])));
         Self { current: current.unwrap_or_else(|| update.clone()), update }
     }
@@ -78,17 +80,17 @@ fn create_missing_pods(state: &mut SandboxState, set: &Value, desired: usize, re
     all_ready
 }
 
-/// Deletes the highest surplus ordinal. Returns `true` if there was no surplus pod.
-fn scale_down(state: &mut SandboxState, set: &Value, desired: usize) -> bool {
+/// Deletes the surplus pod with the highest ordinal. Returns whether there was one.
+fn delete_surplus_pod(state: &mut SandboxState, set: &Value, desired: usize) -> bool {
     let surplus = state.dependents(set, &PODS).into_iter().filter_map(|pod| {
         let ordinal: usize = name_of(&pod).rsplit_once('-')?.1.parse().ok()?;
         (ordinal >= desired).then_some((ordinal, pod))
     });
-    let Some((_, pod)) = surplus.max_by_key(|(ordinal, _)| *ordinal) else { return true };
+    let Some((_, pod)) = surplus.max_by_key(|(ordinal, _)| *ordinal) else { return false };
     if is_alive(&pod) {
         delete_pod_gracefully(state, &key_of(&pod), None);
     }
-    false
+    true
 }
 
 fn delete_next_outdated_pod(state: &mut SandboxState, set: &Value, desired: usize, revisions: &Revisions) {

@@ -1,4 +1,5 @@
-//! Pod template identity: semantic equality for Deployments, `ControllerRevision`s for other workloads.
+//! Pod template identity: hashes, semantic equality for Deployments and Rollouts, and `ControllerRevision`s for
+//! `StatefulSet`s and `DaemonSet`s.
 
 use std::sync::Arc;
 
@@ -64,8 +65,9 @@ pub(super) fn hash(template: &Value, collisions: u64) -> String {
     encode_name(fnv(&format!("{template}{salt}")), 10)
 }
 
-/// The revision of the current template. It gets the highest number, even when an earlier template is restored.
-pub(super) fn newest_revision(state: &mut SandboxState, kind: &'static Kind, owner: &Value) -> Arc<Value> {
+/// Finds or creates the revision of the owner's template. It gets the highest revision number, even when an earlier
+/// template is restored.
+pub(super) fn ensure_revision(state: &mut SandboxState, kind: &'static Kind, owner: &Value) -> Arc<Value> {
     let revisions = state.dependents(owner, &REVISIONS);
     let number = |revision: &Value| revision["revision"].as_u64().unwrap_or(0);
     let highest = revisions.iter().map(|revision| number(revision)).max().unwrap_or(0);

@@ -1,5 +1,5 @@
-//! Container terminations: crashes and OOM kills after a resize, and regular stops. A pod recovers when it returns to
-//! its initial resources.
+//! Faults after a resize (crashes, OOM kills, unreadiness), crash-loop backoff and container termination. A pod
+//! recovers from these faults when it returns to its initial resources.
 
 use std::time::Duration;
 
@@ -24,9 +24,10 @@ pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behavior: &Behav
     let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let is_backing_off = kubelet_pod.containers.iter().any(KubeletContainer::is_backing_off);
-    // A resize resets the crash-loop backoff. With `startup_memory`, even a return to the initial resources needs a
-    // restart, which can fail again.
-    if is_backing_off && (differs_from_initial(kubelet_pod) || behavior.startup_memory.is_some()) {
+    // With `startup_memory`, the container can crash again even with its initial resources.
+    let can_crash_again = differs_from_initial(kubelet_pod) || behavior.startup_memory.is_some();
+    if is_backing_off && can_crash_again {
+        // A resize resets the crash-loop backoff, so that the next crash waits for `BACKOFF_INITIAL`.
         kubelet_pod.crashes = 1;
         schedule(state, uid, behavior.restart_delay, PodAction::RestartAfterBackoff);
         return;
@@ -84,6 +85,7 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
         container.ready = true;
         after_restart(state, uid, oom);
     } else {
+        // The backoff begins with the second crash. The exponent is capped so that the shift cannot overflow.
         let wait = BACKOFF_INITIAL.saturating_mul(1 << (crashes - 2).min(5)).min(BACKOFF_MAX);
         let message = format!(
             "back-off {} restarting failed container={} pod={}_{}({uid})",
@@ -136,7 +138,7 @@ pub(crate) fn terminate(state: &mut SandboxState, uid: &str, index: usize, reaso
         "finishedAt": now, "containerID": container.id}));
 }
 
-/// Terminates all containers of a pod whose object remains.
+/// Terminates all of a pod's containers with exit code 0 and writes the status. The pod is not deleted.
 pub(crate) fn terminate_all(state: &mut SandboxState, uid: &str) {
     let count = state.kubelets.pods.get(uid).map_or(0, |pod| pod.containers.len());
     for index in 0..count {

@@ -1,4 +1,5 @@
-//! The simulated kubelets: per-node and per-pod state, and the pod lifecycle from binding to deletion.
+//! The simulated kubelets: per-node and per-pod state, node registration and readiness, and the pod lifecycle from
+//! binding to deletion. Also the sandbox's timers and pod Events, which controllers use too.
 
 pub(crate) mod faults;
 pub(crate) mod resize;
@@ -24,7 +25,7 @@ use super::{NodeConfig, Version, quantity};
 /// A delayed action.
 #[derive(Clone, Debug)]
 pub(crate) enum Timer {
-    /// `epoch` is the pod's resize epoch when the timer was set.
+    /// `epoch` is the value of `KubeletPod::epoch` when the timer was set.
     Pod { uid: String, epoch: u64, action: PodAction },
     /// Retries the deferred resizes of the named node.
     RetryDeferred(String),
@@ -37,8 +38,11 @@ pub(crate) enum Timer {
 /// A kubelet's delayed action on a pod.
 #[derive(Clone, Debug)]
 pub(crate) enum PodAction {
+    /// Runs the pod's containers.
     Start,
+    /// Checks whether the main container has the resources to finish starting.
     FinishStartup,
+    /// Fails the pod at its `activeDeadlineSeconds`.
     ExceedDeadline,
     BecomeReady,
     FinishTermination,
@@ -46,7 +50,9 @@ pub(crate) enum PodAction {
     Actuate,
     ReportResizeError(String),
     RestartAfterResize,
-    Crash { oom: bool },
+    Crash {
+        oom: bool,
+    },
     RestartAfterBackoff,
 }
 
@@ -152,11 +158,14 @@ pub(crate) struct KubeletPod {
 pub(crate) struct KubeletNode {
     pub allocatable: Amounts,
     pub max_pods: usize,
+    /// Whether the kubelet is running. After `stop`, this is false before the Node's `Ready` condition changes.
     pub ready: bool,
     pub unschedulable: bool,
     pub labels: Value,
     pub taints: Value,
+    /// The sum of `KubeletPod::used` over the node's pods.
     pub used: Amounts,
+    /// The sum of `KubeletPod::reserved` over the node's pods.
     pub reserved: Amounts,
     pub pod_count: usize,
     /// UIDs of pods whose resize is Deferred.
@@ -177,6 +186,7 @@ pub(crate) struct Kubelets {
     /// By UID.
     pub pods: BTreeMap<String, KubeletPod>,
     pub nodes: BTreeMap<String, KubeletNode>,
+    /// Pods that fit no node. They are requeued when a node changes or capacity is freed.
     pub unscheduled: BTreeSet<Key>,
 }
 
@@ -246,14 +256,14 @@ pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
     }
     update_node_usage(state, uid, &pod);
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    let has_spec_changed = generation_of(&pod) != kubelet_pod.observed_generation;
     if is_deleting(&pod) {
         if !kubelet_pod.stopping {
             kubelet_pod.stopping = true;
             let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
             schedule(state, uid, behavior.stop_delay.min(Duration::from_secs(grace)), PodAction::FinishTermination);
         }
-    } else if kubelet_pod.started && generation_of(&pod) != kubelet_pod.observed_generation && !behavior.ignores_updates
-    {
+    } else if kubelet_pod.started && has_spec_changed && !behavior.ignores_updates {
         schedule(state, uid, behavior.resize_delay, PodAction::AdmitResize);
     }
 }
@@ -292,7 +302,7 @@ fn admit(state: &mut SandboxState, pod: &Value) {
     }
 }
 
-/// Recomputes a pod's usage of its node. If capacity is freed, deferred resizes and pending pods are retried.
+/// Recomputes the requests that a pod holds on its node. Freed capacity retries deferred resizes and unscheduled pods.
 pub(super) fn update_node_usage(state: &mut SandboxState, uid: &str, pod: &Value) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let mut used = Amounts::default();
@@ -361,7 +371,7 @@ fn run_action(state: &mut SandboxState, uid: &str, epoch: u64, action: PodAction
         PodAction::Start => start(state, uid),
         PodAction::AdmitResize => resize::admit_resize(state, uid),
         PodAction::RestartAfterResize => resize::restart_containers(state, uid),
-        // A newer resize cancels the remaining actions.
+        // The actions below are dropped if another resize was admitted after they were scheduled.
         _ if kubelet_pod.epoch != epoch => {}
         PodAction::Actuate => resize::actuate(state, uid),
         PodAction::ReportResizeError(message) => resize::report_error(state, uid, &message),
@@ -450,7 +460,7 @@ pub(super) fn record_event(
     state: &mut SandboxState,
     component: &str,
     pod: &Value,
-    kind: &str,
+    event_type: &str,
     reason: &str,
     message: &str,
 ) {
@@ -460,7 +470,8 @@ pub(super) fn record_event(
     let metadata = state.metadata(namespace, &name);
     let host = pod["spec"]["nodeName"].clone();
     let object = json!({
-        "apiVersion": "v1", "kind": "Event", "metadata": metadata, "type": kind, "reason": reason, "message": message,
+        "apiVersion": "v1", "kind": "Event", "metadata": metadata,
+        "type": event_type, "reason": reason, "message": message,
         "involvedObject": {"apiVersion": "v1", "kind": "Pod", "name": meta["name"], "namespace": namespace,
             "uid": meta["uid"], "resourceVersion": meta["resourceVersion"]},
         "count": 1, "eventTime": null, "firstTimestamp": now, "lastTimestamp": now,

@@ -19,9 +19,9 @@ use crate::sandbox::state::SandboxState;
 /// `DeleteOptions`. As on a real server, query parameters such as `dryRun` are ignored if the request has a body.
 #[derive(Default)]
 pub(crate) struct Options {
-    pub grace: Option<u64>,
-    pub uid: Option<String>,
-    pub version: Option<String>,
+    pub grace_seconds: Option<u64>,
+    pub required_uid: Option<String>,
+    pub required_version: Option<String>,
     pub dry_run: bool,
     pub propagation: Option<String>,
 }
@@ -30,7 +30,7 @@ impl Options {
     pub(crate) fn of(req: &ApiRequest) -> Result<Self, StatusError> {
         if req.body.is_empty() {
             return Ok(Self {
-                grace: req.param("gracePeriodSeconds").and_then(|g| g.parse().ok()),
+                grace_seconds: req.param("gracePeriodSeconds").and_then(|g| g.parse().ok()),
                 dry_run: req.dry_run("DeleteOptions")?,
                 propagation: req.param("propagationPolicy").map(str::to_owned),
                 ..Self::default()
@@ -42,16 +42,15 @@ impl Options {
     pub(crate) fn of_object(options: &Value) -> Self {
         let text = |value: &Value| value.as_str().map(str::to_owned);
         Self {
-            grace: options["gracePeriodSeconds"].as_u64(),
-            uid: text(&options["preconditions"]["uid"]),
-            version: text(&options["preconditions"]["resourceVersion"]),
+            grace_seconds: options["gracePeriodSeconds"].as_u64(),
+            required_uid: text(&options["preconditions"]["uid"]),
+            required_version: text(&options["preconditions"]["resourceVersion"]),
             dry_run: options["dryRun"].as_array().is_some_and(|d| d.iter().any(|v| v == "All")),
             propagation: text(&options["propagationPolicy"]),
         }
     }
 
-    /// Checks the UID and resourceVersion preconditions.
-    pub(crate) fn check(&self, kind: &Kind, object: &Value) -> Result<(), StatusError> {
+    pub(crate) fn check_preconditions(&self, kind: &Kind, object: &Value) -> Result<(), StatusError> {
         let meta = &object["metadata"];
         let name = name_of(object);
         let reject = |reason: String| {
@@ -59,14 +58,14 @@ impl Options {
             let details = json!({"name": name, "kind": kind.kind});
             Err(StatusError { details, ..StatusError::new(409, "Conflict", message) })
         };
-        if let Some(uid) = self.uid.as_ref().filter(|uid| meta["uid"] != ***uid) {
+        if let Some(uid) = self.required_uid.as_ref().filter(|uid| meta["uid"] != ***uid) {
             return reject(format!(
                 "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have \
                  been deleted and then recreated",
                 str_of(&meta["uid"])
             ));
         }
-        if let Some(version) = self.version.as_ref().filter(|v| meta["resourceVersion"] != ***v) {
+        if let Some(version) = self.required_version.as_ref().filter(|v| meta["resourceVersion"] != ***v) {
             return reject(format!(
                 "the ResourceVersion in the precondition ({version}) does not match the ResourceVersion in record \
                  ({}). The object might have been modified",
@@ -82,13 +81,14 @@ pub(crate) fn delete(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
     let kind = req.target.kind;
     let key = req.target.key();
     let object = state.get(kind, &key).ok_or_else(|| StatusError::not_found(kind, &key.name))?;
-    options.check(kind, &object)?;
+    options.check_preconditions(kind, &object)?;
     if !options.dry_run {
         if options.propagation.as_deref() == Some("Orphan") {
             garbage_collector::orphan_dependents(state, uid_of(&object));
         }
-        delete_object(state, kind, &key, options.grace);
+        delete_object(state, kind, &key, options.grace_seconds);
     }
+    // The response is the object if it still exists or was a pod, and otherwise a `Status`.
     let object = match (state.get(kind, &key), kind.plural) {
         (Some(remaining), _) => remaining,
         (None, "pods") => object,
@@ -103,13 +103,13 @@ pub(crate) fn delete_collection(state: &mut SandboxState, req: &ApiRequest) -> R
     let Reply::List { items, metadata } = reads::list(state, req)? else { return Err(StatusError::no_such_resource()) };
     if !options.dry_run {
         for item in &items {
-            delete_object(state, req.target.kind, &key_of(item), options.grace);
+            delete_object(state, req.target.kind, &key_of(item), options.grace_seconds);
         }
     }
     Ok(Reply::List { items, metadata })
 }
 
-/// Deletes an object immediately, or marks it for deletion if it has a grace period or finalizers.
+/// Deletes an object immediately, or marks it for deletion if it has a grace period or finalizers or is a namespace.
 pub(crate) fn delete_object(state: &mut SandboxState, kind: &'static Kind, key: &Key, grace: Option<u64>) {
     if kind.id == PODS.id {
         delete_pod_gracefully(state, key, grace);

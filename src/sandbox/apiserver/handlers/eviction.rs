@@ -24,18 +24,19 @@ pub(crate) fn create(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply
 
 pub(crate) fn evict(state: &mut SandboxState, key: &Key, options: &Options) -> Result<(), StatusError> {
     let pod = state.get(&PODS, key).ok_or_else(|| StatusError::not_found(&PODS, &key.name))?;
-    options.check(&PODS, &pod)?;
+    options.check_preconditions(&PODS, &pod)?;
     let counts_against_budget = pod["status"]["phase"] == "Running" && !is_deleting(&pod);
     if counts_against_budget {
         consume_disruption(state, &pod, options.dry_run)?;
     }
     if !options.dry_run {
-        deletes::delete_pod_gracefully(state, key, options.grace);
+        deletes::delete_pod_gracefully(state, key, options.grace_seconds);
     }
     Ok(())
 }
 
-/// Consumes one disruption from the pod's PDB, or returns the rejection.
+/// Consumes one disruption from the pod's PDB, or returns the rejection. An unready pod consumes none if the PDB's
+/// `unhealthyPodEvictionPolicy` allows its eviction.
 fn consume_disruption(state: &mut SandboxState, pod: &Value, dry_run: bool) -> Result<(), StatusError> {
     let budgets = disruption::budgets_of(state, pod);
     if budgets.len() > 1 {
@@ -44,14 +45,14 @@ fn consume_disruption(state: &mut SandboxState, pod: &Value, dry_run: bool) -> R
         return Err(StatusError::new(500, "InternalError", message));
     }
     let Some(budget_key) = &budgets.first().map(|budget| key_of(budget)) else { return Ok(()) };
-    // The PDB's status may be stale.
+    // Recompute the PDB's status first, because the stored one may be stale.
     disruption::sync(state, budget_key);
     let Some(budget) = state.get(&BUDGETS, budget_key) else { return Ok(()) };
     let status = &budget["status"];
     let number = |field: &str| status[field].as_i64().unwrap_or(0);
     let policy = budget["spec"]["unhealthyPodEvictionPolicy"].as_str();
-    let is_met = number("desiredHealthy") > 0 && number("currentHealthy") >= number("desiredHealthy");
-    let may_evict_unhealthy = policy == Some("AlwaysAllow") || is_met;
+    let has_desired_healthy = number("desiredHealthy") > 0 && number("currentHealthy") >= number("desiredHealthy");
+    let may_evict_unhealthy = policy == Some("AlwaysAllow") || has_desired_healthy;
     if !is_ready(pod) && may_evict_unhealthy {
         return Ok(());
     }

@@ -1,4 +1,5 @@
-//! Server-side apply for the lifecycle API: field ownership, conflicts and removal of omitted fields.
+//! `managedFields` for `lifecycle.k8s.io` objects: field ownership after creates and updates, and server-side apply
+//! with its conflicts and removal of omitted fields.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +12,14 @@ use crate::sandbox::object::{copy_field, items_of, remove_field, str_of};
 type Path = Vec<String>;
 type Fields = BTreeSet<Path>;
 
-/// The field manager of a write.
+/// A write as `managedFields` records it: the field manager, operation, endpoint and time.
 pub(crate) struct FieldManagerWrite {
     pub manager: String,
     /// `Apply` or `Update`.
     pub operation: &'static str,
     pub subresource: Option<String>,
     pub api_version: String,
-    /// The current time in whole seconds.
+    /// An RFC 3339 timestamp, truncated to whole seconds.
     pub time: String,
 }
 
@@ -53,10 +54,10 @@ struct Entry {
 }
 
 impl Entry {
-    fn belongs_to(&self, writer: &FieldManagerWrite) -> bool {
-        self.header["manager"] == writer.manager.as_str()
-            && self.header["operation"] == writer.operation
-            && self.header["subresource"].as_str() == writer.subresource.as_deref()
+    fn belongs_to(&self, write: &FieldManagerWrite) -> bool {
+        self.header["manager"] == write.manager.as_str()
+            && self.header["operation"] == write.operation
+            && self.header["subresource"].as_str() == write.subresource.as_deref()
     }
 
     /// The manager as a conflict message names it.
@@ -74,16 +75,16 @@ impl Entry {
 pub(crate) fn apply(
     live: &Value,
     applied: &Value,
-    writer: &FieldManagerWrite,
+    write: &FieldManagerWrite,
     force: bool,
 ) -> Result<Value, StatusError> {
-    let applied = managed_part(applied, writer.subresource.as_deref());
-    let sent = fields_of(&applied);
+    let applied = managed_part(applied, write.subresource.as_deref());
+    let applied_fields = fields_of(&applied);
     let mut entries = read_entries(live);
     let is_changed = |path: &Path| value_at(live, path) != value_at(&applied, path);
     let mut conflicts: Vec<(Path, String)> = Vec::new();
-    for entry in entries.iter_mut().filter(|e| !e.belongs_to(writer)) {
-        let contested: Fields = entry.fields.intersection(&sent).filter(|p| is_changed(p)).cloned().collect();
+    for entry in entries.iter_mut().filter(|e| !e.belongs_to(write)) {
+        let contested: Fields = entry.fields.intersection(&applied_fields).filter(|p| is_changed(p)).cloned().collect();
         if !force {
             conflicts.extend(contested.iter().map(|path| (path.clone(), entry.display())));
         }
@@ -94,24 +95,29 @@ pub(crate) fn apply(
     }
     let mut merged = live.clone();
     merge(&mut merged, &applied, "");
-    let owned = entries.iter().position(|e| e.belongs_to(writer)).map(|at| entries.remove(at).fields);
-    let others: Fields = entries.iter().flat_map(|e| e.fields.iter().cloned()).collect();
-    let omitted: Vec<&Path> = owned.iter().flatten().filter(|p| !sent.contains(*p) && !others.contains(*p)).collect();
+    let owned_before = entries.iter().position(|e| e.belongs_to(write)).map(|at| entries.remove(at).fields);
+    let owned_by_others: Fields = entries.iter().flat_map(|e| e.fields.iter().cloned()).collect();
+    let omitted: Vec<&Path> = owned_before
+        .iter()
+        .flatten()
+        .filter(|p| !applied_fields.contains(*p) && !owned_by_others.contains(*p))
+        .collect();
     // Remove whole items first: an item cannot be found once its key field is gone.
-    for path in omitted.iter().filter(|p| is_item(p)).chain(omitted.iter().filter(|p| !is_item(p))) {
+    for path in omitted.iter().filter(|p| is_list_item(p)).chain(omitted.iter().filter(|p| !is_list_item(p))) {
         remove(&mut merged, path);
     }
-    if owned.as_ref() == Some(&sent) && without_managed_fields(&merged) == without_managed_fields(live) {
+    let is_same_ownership = owned_before.as_ref() == Some(&applied_fields);
+    if is_same_ownership && without_managed_fields(&merged) == without_managed_fields(live) {
         return Ok(live.clone());
     }
-    entries.push(Entry { header: writer.entry(), fields: sent });
+    entries.push(Entry { header: write.entry(), fields: applied_fields });
     write_entries(&mut merged, entries);
     Ok(merged)
 }
 
 /// Records a create or update. Its manager becomes the sole owner of the changed fields.
-pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, writer: &FieldManagerWrite) {
-    let sub = writer.subresource.as_deref();
+pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, write: &FieldManagerWrite) {
+    let sub = write.subresource.as_deref();
     let before = old.map_or(Value::Null, |old| managed_part(old, sub));
     let after = managed_part(new, sub);
     let present = fields_of(&after);
@@ -123,9 +129,9 @@ pub(crate) fn record_update(old: Option<&Value>, new: &mut Value, writer: &Field
         entry.fields.retain(|path| !changed.contains(path) && !is_removed(path));
     }
     if !changed.is_empty() {
-        let owned = entries.iter().position(|e| e.belongs_to(writer)).map(|at| entries.remove(at).fields);
+        let owned = entries.iter().position(|e| e.belongs_to(write)).map(|at| entries.remove(at).fields);
         let fields = owned.into_iter().flatten().chain(changed).collect();
-        entries.push(Entry { header: writer.entry(), fields });
+        entries.push(Entry { header: write.entry(), fields });
     }
     write_entries(new, entries);
 }
@@ -142,7 +148,7 @@ fn managed_part(object: &Value, subresource: Option<&str>) -> Value {
     part
 }
 
-fn is_item(path: &Path) -> bool {
+fn is_list_item(path: &Path) -> bool {
     path.last().is_some_and(|step| step == "." || step.starts_with("k:"))
 }
 
@@ -155,6 +161,8 @@ fn fields_of(object: &Value) -> Fields {
     fields
 }
 
+/// `field` is the name of the field that holds `value`, which determines a list's merge key. It is empty for the root
+/// and for list items.
 fn collect_leaves(value: &Value, field: &str, path: &mut Path, fields: &mut Fields) {
     match (value, list_merge_key(field)) {
         (Value::Null, _) => {}
@@ -231,6 +239,7 @@ fn remove(object: &mut Value, path: &[String]) {
     }
 }
 
+/// Merges `applied` into `target`. `field` is as in `collect_leaves`.
 fn merge(target: &mut Value, applied: &Value, field: &str) {
     match (applied, list_merge_key(field)) {
         (Value::Null, _) => {}
@@ -315,6 +324,7 @@ fn read_entries(object: &Value) -> Vec<Entry> {
     items_of(&object["metadata"]["managedFields"]).iter().map(entry).collect()
 }
 
+/// Collects the path of each leaf of a `fieldsV1` tree.
 fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
     let Some(map) = tree.as_object().filter(|map| !map.is_empty()) else {
         if !path.is_empty() {
@@ -329,7 +339,7 @@ fn flatten(tree: &Value, path: &mut Path, fields: &mut Fields) {
     }
 }
 
-/// Writes `managedFields` in the server's order.
+/// Writes `managedFields`, sorted as a real API server sorts it.
 fn write_entries(object: &mut Value, mut entries: Vec<Entry>) {
     entries.retain(|entry| !entry.fields.is_empty());
     let text = |entry: &Entry, field: &str| str_of(&entry.header[field]).to_owned();
@@ -353,7 +363,7 @@ fn write_entries(object: &mut Value, mut entries: Vec<Entry>) {
 mod tests {
     use super::*;
 
-    fn writer(manager: &str) -> FieldManagerWrite {
+    fn apply_by(manager: &str) -> FieldManagerWrite {
         let (subresource, api_version) = (Some("status".to_owned()), "lifecycle.k8s.io/v1alpha1".to_owned());
         FieldManagerWrite {
             manager: manager.to_owned(),
@@ -364,54 +374,58 @@ mod tests {
         }
     }
 
-    fn entry(fields: Value) -> Value {
-        let mut item = fields;
-        item["name"] = "a.io/x".into();
-        json!({"status": {"responders": [item]}})
+    fn status_with_responder(fields: Value) -> Value {
+        let mut responder = fields;
+        responder["name"] = "a.io/x".into();
+        json!({"status": {"responders": [responder]}})
+    }
+
+    fn apply_unforced(live: &Value, applied: &Value, manager: &str) -> Result<Value, StatusError> {
+        apply(live, applied, &apply_by(manager), false)
     }
 
     #[test]
     fn omitted_fields_are_removed_unless_another_manager_owns_them() {
         let empty = json!({"metadata": {}, "status": {}});
-        let first =
-            apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
-        let shared = apply(&first, &entry(json!({"message": "m", "heartbeatTime": "h"})), &writer("mine"), false);
-        let shared = shared.expect("no conflict");
+        let start = status_with_responder(json!({"startTime": "s"}));
+        let started = apply_unforced(&empty, &start, "controller").expect("no other owner");
+        let report = status_with_responder(json!({"message": "m", "heartbeatTime": "h"}));
+        let shared = apply_unforced(&started, &report, "responder").expect("no conflict");
         assert_eq!(shared["status"]["responders"][0]["startTime"], "s");
-        let without_message =
-            apply(&shared, &entry(json!({"heartbeatTime": "h"})), &writer("mine"), false).expect("no conflict");
+        let heartbeat = status_with_responder(json!({"heartbeatTime": "h"}));
+        let without_message = apply_unforced(&shared, &heartbeat, "responder").expect("no conflict");
         assert_eq!(
             without_message["status"],
             json!({"responders": [{"name": "a.io/x", "startTime": "s", "heartbeatTime": "h"}]})
         );
-        let released = apply(&without_message, &json!({"status": {}}), &writer("control"), false).expect("no conflict");
+        let released = apply_unforced(&without_message, &json!({"status": {}}), "controller").expect("no conflict");
         assert_eq!(released["status"], json!({"responders": [{"name": "a.io/x", "heartbeatTime": "h"}]}));
-        let unowned = apply(&released, &json!({"status": {}}), &writer("mine"), false).expect("no conflict");
+        let unowned = apply_unforced(&released, &json!({"status": {}}), "responder").expect("no conflict");
         assert_eq!(unowned["status"], json!({}));
     }
 
     #[test]
     fn changing_another_managers_field_conflicts_unless_forced() {
         let empty = json!({"metadata": {}, "status": {}});
-        let first =
-            apply(&empty, &entry(json!({"startTime": "s"})), &writer("control"), false).expect("no other owner");
-        apply(&first, &entry(json!({"startTime": "s"})), &writer("mine"), false)
-            .expect("the same value must not conflict");
-        let rejected = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), false)
+        let start = status_with_responder(json!({"startTime": "s"}));
+        let started = apply_unforced(&empty, &start, "controller").expect("no other owner");
+        apply_unforced(&started, &start, "responder").expect("the same value must not conflict");
+        let changed = status_with_responder(json!({"startTime": "t"}));
+        let rejected = apply_unforced(&started, &changed, "responder")
             .expect_err("changing another manager's field must conflict");
-        let expected = "Apply failed with 1 conflict: conflict with \"control\" with subresource \"status\": \
+        let expected = "Apply failed with 1 conflict: conflict with \"controller\" with subresource \"status\": \
             .status.responders[name=\"a.io/x\"].startTime";
         assert_eq!((rejected.code, rejected.message.as_str()), (409, expected));
-        let forced = apply(&first, &entry(json!({"startTime": "t"})), &writer("mine"), true)
-            .expect("a forced apply must not conflict");
+        let forced = apply(&started, &changed, &apply_by("responder"), true).expect("a forced apply must not conflict");
         assert_eq!(forced["status"]["responders"][0]["startTime"], "t");
     }
 
     #[test]
     fn an_apply_that_changes_nothing_writes_nothing() {
         let empty = json!({"metadata": {}, "status": {}});
-        let first = apply(&empty, &entry(json!({"message": "m"})), &writer("mine"), false).expect("no other owner");
-        let later = FieldManagerWrite { time: "2026-01-02T00:00:00Z".to_owned(), ..writer("mine") };
-        assert_eq!(apply(&first, &entry(json!({"message": "m"})), &later, false), Ok(first));
+        let report = status_with_responder(json!({"message": "m"}));
+        let first = apply_unforced(&empty, &report, "responder").expect("no other owner");
+        let later = FieldManagerWrite { time: "2026-01-02T00:00:00Z".to_owned(), ..apply_by("responder") };
+        assert_eq!(apply(&first, &report, &later, false), Ok(first));
     }
 }

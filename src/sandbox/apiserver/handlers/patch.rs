@@ -28,7 +28,7 @@ pub(crate) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<V
     let mut result = object.clone();
     match content_type {
         "application/strategic-merge-patch+json" => {
-            strategic(&mut result, Value::Object(serde_json::from_slice(body).map_err(invalid)?), "");
+            strategic_merge(&mut result, Value::Object(serde_json::from_slice(body).map_err(invalid)?), "");
         }
         "application/merge-patch+json" => {
             json_patch::merge(&mut result, &serde_json::from_slice(body).map_err(invalid)?);
@@ -40,20 +40,23 @@ pub(crate) fn apply(content_type: &str, object: &Value, body: &[u8]) -> Result<V
         }
     }
     types::check(&result).map_err(|reason| {
+        // The error is about the patch, so it names no group, kind or object.
         StatusError::invalid("", "", "", &[Cause::invalid("patch", &String::from_utf8_lossy(body), &reason)])
     })?;
     Ok(result)
 }
 
-fn as_map(value: &mut Value) -> &mut Map<String, Value> {
+/// The value's map. A value that is not an object is first replaced with an empty one.
+fn ensure_map(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = Value::Object(Map::new());
     }
     value.as_object_mut().expect("the value was just set to an object")
 }
 
-/// Strategic merge: like a JSON merge, but lists with a merge key are merged item by item.
-pub(crate) fn strategic(target: &mut Value, patch: Value, parent: &str) {
+/// Like a JSON merge, but lists with a merge key are merged item by item. `parent` is the name of the field that holds
+/// `target`, or empty for the root.
+pub(crate) fn strategic_merge(target: &mut Value, patch: Value, parent: &str) {
     let Value::Object(mut patch) = patch else {
         *target = patch;
         return;
@@ -63,9 +66,9 @@ pub(crate) fn strategic(target: &mut Value, patch: Value, parent: &str) {
         return;
     }
     if let Some(Value::Array(retained)) = patch.remove("$retainKeys") {
-        as_map(target).retain(|key, _| retained.iter().any(|k| k == key));
+        ensure_map(target).retain(|key, _| retained.iter().any(|k| k == key));
     }
-    let map = as_map(target);
+    let map = ensure_map(target);
     for (key, value) in patch {
         if let Some(field) = key.strip_prefix("$deleteFromPrimitiveList/") {
             delete_primitives(map.get_mut(field), &value);
@@ -77,7 +80,7 @@ pub(crate) fn strategic(target: &mut Value, patch: Value, parent: &str) {
             let list = map.entry(key.clone()).or_insert_with(|| Value::Array(Vec::new()));
             merge_list(list, items, parent, &key);
         } else {
-            strategic(map.entry(key.clone()).or_insert(Value::Null), value, &key);
+            strategic_merge(map.entry(key.clone()).or_insert(Value::Null), value, &key);
         }
     }
 }
@@ -109,11 +112,11 @@ fn merge_list(list: &mut Value, items: Vec<Value>, parent: &str, field: &str) {
     }
     let patch_order: Vec<Value> =
         items.iter().filter(|i| i.get("$patch").is_none()).filter_map(|i| i.get(key).cloned()).collect();
-    let before: Vec<Value> = old.iter().filter_map(|o| o.get(key).cloned()).collect();
+    let original_order: Vec<Value> = old.iter().filter_map(|o| o.get(key).cloned()).collect();
     for item in items {
         merge_item(old, item, key, field);
     }
-    reorder(old, key, &patch_order, &before);
+    reorder(old, key, &patch_order, &original_order);
 }
 
 fn merge_item(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
@@ -124,10 +127,10 @@ fn merge_item(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
             list.remove(at);
         }
         (None, true) => {}
-        (Some(at), false) => strategic(&mut list[at], item, field),
+        (Some(at), false) => strategic_merge(&mut list[at], item, field),
         (None, false) => {
             let mut fresh = Value::Null;
-            strategic(&mut fresh, item, field);
+            strategic_merge(&mut fresh, item, field);
             list.push(fresh);
         }
     }
@@ -136,7 +139,7 @@ fn merge_item(list: &mut Vec<Value>, item: Value, key: &str, field: &str) {
 /// Orders a merged list as a real server does. Patched items follow the patch's order and the others keep their order.
 /// The two groups are interleaved by original position, with new items first. A patch that lists two containers in
 /// reverse therefore reorders them.
-fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], before: &[Value]) {
+fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], original_order: &[Value]) {
     let position = |order: &[Value], item: &Value| order.iter().position(|k| Some(k) == item.get(key));
     let (mut patched, others): (Vec<Value>, Vec<Value>) =
         std::mem::take(list).into_iter().partition(|item| position(patch_order, item).is_some());
@@ -144,7 +147,7 @@ fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], before: &[Va
     let (mut patched, mut others) = (patched.into_iter().peekable(), others.into_iter().peekable());
     while let Some(item) = patched.peek() {
         let is_patched_next =
-            others.peek().is_none_or(|other| match (position(before, item), position(before, other)) {
+            others.peek().is_none_or(|other| match (position(original_order, item), position(original_order, other)) {
                 (Some(a), Some(b)) => a < b,
                 _ => true,
             });
@@ -156,7 +159,7 @@ fn reorder(list: &mut Vec<Value>, key: &str, patch_order: &[Value], before: &[Va
 /// Applies an RFC 6902 patch. After an error, `object` is partly patched and must be discarded.
 fn apply_json_patch(object: &mut Value, operations: Vec<Value>) -> Result<(), StatusError> {
     for operation in operations {
-        let done = match serde_json::from_value(operation) {
+        let applied = match serde_json::from_value(operation) {
             // Unlike the RFC, the API server lets a test for null pass on a missing path. Acquiring a free lease
             // relies on that.
             Ok(json_patch::PatchOperation::Test(test)) => {
@@ -165,7 +168,7 @@ fn apply_json_patch(object: &mut Value, operations: Vec<Value>) -> Result<(), St
             Ok(operation) => json_patch::patch(object, &[operation]).ok(),
             Err(_) => None,
         };
-        done.ok_or_else(|| {
+        applied.ok_or_else(|| {
             let message = "the server rejected our request due to an error in our request";
             StatusError { details: serde_json::json!({}), ..StatusError::new(422, "Invalid", message) }
         })?;
@@ -228,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn json_patch_is_all_or_nothing() {
+    fn json_patch_applies_unless_a_test_fails_or_it_is_malformed() {
         let path = "/spec/containers/0/resources/requests/cpu";
         let good = json!([{"op": "test", "path": path, "value": "1"}, {"op": "replace", "path": path, "value": "3"}]);
         let result = patched("json-patch+json", &good).expect("the patch applies");
@@ -239,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn other_content_types_are_refused() {
+    fn unknown_content_types_and_invalid_json_are_rejected() {
         assert_eq!(apply("text/plain", &pod(), b"{}").map_err(|f| f.code), Err(415));
         let message = apply("application/strategic-merge-patch+json", &pod(), b"{bad").map_err(|f| f.message);
         assert_eq!(message, Err("invalid JSON patch".to_owned()));

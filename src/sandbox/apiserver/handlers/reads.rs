@@ -1,4 +1,4 @@
-//! GET handlers: get, paginated list and the start of a watch.
+//! GET handlers (get, paginated list and the start of a watch), and the `Reply` type that all handlers return.
 
 use std::sync::Arc;
 
@@ -22,12 +22,13 @@ pub(crate) enum Reply {
 
 /// The parameters of a watch.
 pub(crate) struct WatchStart {
+    /// The watch sends the changes after this resourceVersion.
     pub version: u64,
     /// Objects to send as initial `ADDED` events.
     pub initial_objects: Vec<Arc<Value>>,
     pub filter: Filter,
-    pub timeout: Option<u64>,
-    pub bookmarks: bool,
+    pub timeout_seconds: Option<u64>,
+    pub allow_bookmarks: bool,
     /// Whether to send a bookmark that marks the end of the initial events.
     pub mark_initial_events_end: bool,
 }
@@ -74,14 +75,15 @@ pub(crate) fn list(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Stat
     let id = req.target.kind.id;
     let limit = req.param("limit").and_then(|l| l.parse::<usize>().ok()).filter(|l| *l > 0);
     let mut version = state.store.version();
-    let mut rest: Box<dyn Iterator<Item = &Arc<Value>>> = Box::new(state.store.list(id, filter.namespace.as_deref()));
+    let mut objects: Box<dyn Iterator<Item = &Arc<Value>>> =
+        Box::new(state.store.list(id, filter.namespace.as_deref()));
     if let Some(token) = req.param("continue") {
         let (token_version, key) = decode_token(token)?;
         state.store.check_version(id, token_version).map_err(|_| token_expired())?;
         version = token_version;
-        rest = Box::new(state.store.after(id, key));
+        objects = Box::new(state.store.list_after(id, key));
     }
-    let mut matching = rest.filter(|object| filter.matches(object));
+    let mut matching = objects.filter(|object| filter.matches(object));
     let items: Vec<Arc<Value>> = matching.by_ref().take(limit.unwrap_or(usize::MAX)).cloned().collect();
     let remaining = matching.count();
     let mut metadata = json!({"resourceVersion": version.to_string()});
@@ -121,6 +123,7 @@ pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Sta
     let invalid = |_| StatusError::bad_request(format!("Invalid value: {requested:?}: strconv.ParseUint"));
     let version: u64 = requested.parse().map_err(invalid)?;
     let send_initial_events = req.flag("sendInitialEvents");
+    // Without a resourceVersion, or with 0, a watch always begins with the current objects.
     let (version, initial_objects) = if version == 0 || send_initial_events {
         let objects = state.store.list(kind.id, filter.namespace.as_deref());
         (state.store.version(), objects.filter(|object| filter.matches(object)).cloned().collect())
@@ -131,8 +134,8 @@ pub(crate) fn watch(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Sta
         version,
         initial_objects,
         filter,
-        timeout: req.param("timeoutSeconds").and_then(|t| t.parse().ok()),
-        bookmarks: req.flag("allowWatchBookmarks"),
+        timeout_seconds: req.param("timeoutSeconds").and_then(|t| t.parse().ok()),
+        allow_bookmarks: req.flag("allowWatchBookmarks"),
         mark_initial_events_end: send_initial_events,
     }))
 }

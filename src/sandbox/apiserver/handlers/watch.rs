@@ -24,8 +24,10 @@ struct Watch {
     shared: Arc<Shared>,
     kind: &'static Kind,
     format: ResponseFormat,
-    /// Advances as events are sent: `version` is the position in the storage log.
+    /// The request's parameters, updated in place: initial events are removed once sent, and `version` advances to
+    /// the last position read from the storage log.
     start: WatchStart,
+    /// Signals each new resourceVersion.
     versions: tokio::sync::watch::Receiver<u64>,
     deadline: Instant,
     next_bookmark: Instant,
@@ -40,7 +42,7 @@ pub(crate) fn lines(
     start: WatchStart,
 ) -> impl Stream<Item = Bytes> + Send {
     let now = Instant::now();
-    let deadline = now + start.timeout.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
+    let deadline = now + start.timeout_seconds.map_or(DEFAULT_TIMEOUT, Duration::from_secs);
     let (versions, next_bookmark) = (shared.versions(), now + BOOKMARK_INTERVAL);
     let watch = Watch { shared, kind, format, start, versions, deadline, next_bookmark, has_ended: false };
     stream::unfold(watch, |mut watch| async move {
@@ -57,7 +59,7 @@ impl Watch {
         loop {
             // Mark the version as seen before reading the log, so that no change is missed.
             self.versions.borrow_and_update();
-            let chunk = self.read();
+            let chunk = self.encode_pending_events();
             if !chunk.is_empty() {
                 return Some(Bytes::from(chunk));
             }
@@ -70,7 +72,7 @@ impl Watch {
                         return None;
                     }
                     self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
-                    if self.start.bookmarks {
+                    if self.start.allow_bookmarks {
                         return Some(Bytes::from(self.bookmark_line(false)));
                     }
                 }
@@ -78,8 +80,7 @@ impl Watch {
         }
     }
 
-    /// Encodes all pending events.
-    fn read(&mut self) -> Vec<u8> {
+    fn encode_pending_events(&mut self) -> Vec<u8> {
         let mut chunk = Vec::new();
         for object in std::mem::take(&mut self.start.initial_objects) {
             self.write_event(&mut chunk, "ADDED", &object);
@@ -88,7 +89,7 @@ impl Watch {
             chunk.extend(self.bookmark_line(true));
         }
         let (id, version) = (self.kind.id, self.start.version);
-        match self.shared.with_state(|state| (state.store.since(id, version), state.store.version())) {
+        match self.shared.with_state(|state| (state.store.changes_since(id, version), state.store.version())) {
             (Ok(changes), newest) => {
                 for change in &changes {
                     self.write_change(&mut chunk, change);

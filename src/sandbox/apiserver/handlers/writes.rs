@@ -1,5 +1,6 @@
 //! POST, PUT and PATCH handlers. Checks run in the real server's order: resourceVersion, update strategy, validation
-//! (422), then admission (403).
+//! (422), then admission (403). `written` is the object as the client submitted it, or with its patch applied; `old` is
+//! the stored object, and `new` is the object to store.
 
 use std::sync::Arc;
 
@@ -63,7 +64,7 @@ fn create_object(
     defaults::apply(kind, &mut object)?;
     workloads::check(kind, &object)?;
     lifecycle::check(kind, None, None, &object, state.clock.wall())?;
-    init_metadata(state, kind, &mut object);
+    init_metadata_and_status(state, kind, &mut object);
     if kind.plural == "pods" {
         defaults::pod(&mut object);
         admission::check_new_pod(state, &object)?;
@@ -111,7 +112,7 @@ fn ensure_name(state: &mut SandboxState, kind: &Kind, object: &mut Value) -> Res
     Ok(name)
 }
 
-fn init_metadata(state: &mut SandboxState, kind: &Kind, object: &mut Value) {
+fn init_metadata_and_status(state: &mut SandboxState, kind: &Kind, object: &mut Value) {
     let metadata = &mut object["metadata"];
     metadata["uid"] = state.ids.uid().into();
     metadata["creationTimestamp"] = state.clock.timestamp().into();
@@ -122,6 +123,7 @@ fn init_metadata(state: &mut SandboxState, kind: &Kind, object: &mut Value) {
         metadata["generation"] = 1.into();
     }
     match kind.plural {
+        // A Node keeps the status that it is created with.
         "nodes" => {}
         "namespaces" => object["status"] = json!({"phase": "Active"}),
         _ if kind.has_status() => object["status"] = json!({}),
@@ -183,12 +185,12 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         remove_field(&mut applied["metadata"], "managedFields");
         if lifecycle::is_lifecycle_kind(kind) {
             lifecycle::truncate_timestamps(&mut applied["status"]);
-            merged = managed_fields::apply(&merged, &applied, &writer(state, req), req.flag("force"))?;
-            // Everything is merged except the preconditions, which `commit_update` checks.
+            merged = managed_fields::apply(&merged, &applied, &field_manager_write(state, req), req.flag("force"))?;
+            // That merge skips the UID and resourceVersion. Merge them below, so that `commit_update` checks them.
             applied = json!({"metadata": {"uid": applied["metadata"]["uid"],
                 "resourceVersion": applied["metadata"]["resourceVersion"]}});
         }
-        patch::strategic(&mut merged, applied, "");
+        patch::strategic_merge(&mut merged, applied, "");
         merged
     } else {
         patch::apply(req.media_type(), &base, &req.body)?
@@ -218,14 +220,15 @@ fn commit_update(
         }
         return Err(StatusError::invalid(kind.group, kind.kind, name, &[cause]));
     }
-    let merged_ownership = written["metadata"]["managedFields"].clone();
+    // The update strategy discards the `managedFields` that a server-side apply computed; they are restored below.
+    let applied_managed_fields = written["metadata"]["managedFields"].clone();
     if let Some(floor) = state.rules.of(old).cpu_floor.filter(|_| sub == Some("resize")) {
         admission::raise_cpu(&mut written, floor);
     }
     let mut new = apply_update_strategy(req, old, written, state.minor())?;
     lifecycle::check(kind, sub, Some(old), &new, state.clock.wall())?;
     if lifecycle::is_lifecycle_kind(kind) && req.is_apply() {
-        new["metadata"]["managedFields"] = merged_ownership;
+        new["metadata"]["managedFields"] = applied_managed_fields;
     }
     if sub.is_none() && kind.group == "apps" {
         policies::on_update(&state.policies, kind, old, &mut new);
@@ -245,7 +248,8 @@ fn commit_update(
         return Ok(reply(sub, Arc::new(new)));
     }
     let stored = state.put(kind, new);
-    if is_deleting(&stored) && !has_finalizers(&stored) && !matches!(kind.plural, "pods" | "namespaces") {
+    let is_removed_by_controller = matches!(kind.plural, "pods" | "namespaces");
+    if is_deleting(&stored) && !has_finalizers(&stored) && !is_removed_by_controller {
         state.remove(kind, &req.target.key());
     }
     Ok(reply(sub, stored))
@@ -301,7 +305,8 @@ fn apply_update_strategy(req: &ApiRequest, old: &Value, mut written: Value, mino
     }
 }
 
-/// Defaults and canonicalizes a written object. As on a real server, the error quotes the patch.
+/// Defaults and canonicalizes a written object. If that fails for a PATCH, the error quotes the patch instead of the
+/// invalid field, as on a real server.
 fn apply_defaults(kind: &Kind, written: &mut Value, req: &ApiRequest) -> Result<(), StatusError> {
     defaults::apply(kind, written).map_err(|mut error| {
         if req.method == http::Method::PATCH
@@ -382,24 +387,24 @@ fn check_immutable_fields(kind: &Kind, old: &Value, new: &Value) -> Result<(), S
     Ok(())
 }
 
-fn writer(state: &SandboxState, req: &ApiRequest) -> FieldManagerWrite {
+fn field_manager_write(state: &SandboxState, req: &ApiRequest) -> FieldManagerWrite {
     let subresource = req.target.sub.clone().filter(|sub| sub != "scale");
     let operation = if req.is_apply() { "Apply" } else { "Update" };
     let api_version = req.target.kind.api_version();
     FieldManagerWrite { manager: req.manager(), operation, subresource, api_version, time: state.clock.timestamp() }
 }
 
-/// Updates `managedFields`. Field ownership is only tracked for the lifecycle API.
+/// Updates `managedFields`. Field ownership is only tracked for `lifecycle.k8s.io`; other entries list no fields.
 fn update_managed_fields(state: &SandboxState, req: &ApiRequest, old: Option<&Value>, object: &mut Value) {
-    let writer = writer(state, req);
+    let write = field_manager_write(state, req);
     if lifecycle::is_lifecycle_kind(req.target.kind) {
         // An apply to an existing object already recorded ownership during the merge.
         if old.is_none() || !req.is_apply() {
-            managed_fields::record_update(old, object, &writer);
+            managed_fields::record_update(old, object, &write);
         }
         return;
     }
-    let mut entry = writer.entry();
+    let mut entry = write.entry();
     entry["fieldsV1"] = json!({});
     let mut list = items_of(&object["metadata"]["managedFields"]).to_vec();
     list.retain(|e| {
