@@ -2,8 +2,8 @@
 //! usable with kube and kubectl.
 //!
 //! It matches a real cluster down to the order of status writes and error messages; the contract suite runs against
-//! both. In process it uses no sockets and only tokio's clock, so tests with paused time are deterministic. It must not
-//! depend on the rest of this crate, and `core` must not depend on it.
+//! both. With an in-process client it uses no sockets and only tokio's clock, so tests with paused time are
+//! deterministic. It must not depend on the rest of this crate, and `core` must not depend on it.
 
 mod admission;
 mod apiserver;
@@ -67,7 +67,7 @@ impl Version {
     pub const V1_33: Self = Self { minor: 33, patch: 0 };
 }
 
-/// An initial node. Its pod capacity is practically unlimited.
+/// A node that the sandbox starts with. The number of pods on it is practically unlimited.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub name: String,
@@ -206,9 +206,10 @@ impl Sandbox {
 
     /// Applies one object; see [`Sandbox::apply_yaml`].
     pub async fn apply(&self, object: Value) -> Result<Value, StatusError> {
-        let (api, kind) = (str_of(&object["apiVersion"]), str_of(&object["kind"]));
-        let kind = registry::of_manifest(api, kind)
-            .ok_or_else(|| StatusError::new(404, "NotFound", format!("the sandbox does not serve {kind} of {api}")))?;
+        let (api_version, kind) = (str_of(&object["apiVersion"]), str_of(&object["kind"]));
+        let kind = registry::of_manifest(api_version, kind).ok_or_else(|| {
+            StatusError::new(404, "NotFound", format!("the sandbox does not serve {kind} of {api_version}"))
+        })?;
         let base = if kind.group.is_empty() { "/api".to_owned() } else { format!("/apis/{}", kind.group) };
         let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
         let scope = if kind.namespaced { format!("/namespaces/{namespace}") } else { String::new() };
@@ -258,21 +259,21 @@ impl Sandbox {
     /// Waits until the predicate holds. On timeout, the error is the last snapshot.
     pub async fn wait_until(
         &self,
-        within: Duration,
+        timeout: Duration,
         mut predicate: impl FnMut(&ClusterSnapshot) -> bool,
     ) -> Result<ClusterSnapshot, ClusterSnapshot> {
-        let mut versions = self.shared.versions();
-        let end = tokio::time::Instant::now() + within;
+        let mut resource_version = self.shared.versions();
+        let deadline = tokio::time::Instant::now() + timeout;
         loop {
-            versions.borrow_and_update();
+            resource_version.borrow_and_update();
             let view = self.view();
             if predicate(&view) {
                 return Ok(view);
             }
             tokio::select! {
                 biased;
-                _ = versions.changed() => {}
-                () = tokio::time::sleep_until(end) => return Err(view),
+                _ = resource_version.changed() => {}
+                () = tokio::time::sleep_until(deadline) => return Err(view),
             }
         }
     }
@@ -304,19 +305,20 @@ impl Sandbox {
         self.shared.with_state(|state| state.observer = hook);
     }
 
-    /// OOM-kills a pod's first container, regardless of its usage.
+    /// OOM-kills a pod's first regular container, regardless of its usage.
     pub fn oom_kill(&self, namespace: &str, pod: &str) {
         self.shared.with_state(|state| {
             let key = Key::new(namespace, pod);
             let running = state.kubelets.pods.values().find(|pod| pod.key == key && pod.started);
             if let Some(uid) = running.map(|pod| pod.uid.clone()) {
-                kubelet::faults::crash(state, &uid, true);
+                let oom = true;
+                kubelet::faults::crash(state, &uid, oom);
             }
         });
     }
 
     /// Stops a node's kubelet. After 40 s the node and its pods are marked not ready. [`Sandbox::set_node_ready`]
-    /// restarts it.
+    /// restarts the kubelet.
     pub fn stop_kubelet(&self, node: &str) {
         self.shared.with_state(|state| kubelet::stop(state, node));
     }
@@ -331,7 +333,7 @@ impl Sandbox {
         self.shared.with_state(|state| state.store.compact());
     }
 
-    /// Replaces the denied permissions.
+    /// Denies these permissions, replacing the rules of any earlier call.
     pub fn deny(&self, denied: Vec<DenyRule>) {
         self.shared.with_state(|state| state.denied = denied);
     }

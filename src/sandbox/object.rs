@@ -1,4 +1,5 @@
-//! Accessors for objects stored as JSON. A missing field reads as empty, like a zero value in Go.
+//! Field accessors and state predicates for objects stored as JSON. A missing string, list or map reads as empty, like
+//! a zero value in Go.
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -22,7 +23,9 @@ pub(super) fn time_of(value: &Value) -> Option<Timestamp> {
 }
 
 pub(super) fn remove_field(map: &mut Value, field: &str) {
-    map.as_object_mut().map(|map| map.remove(field));
+    if let Some(map) = map.as_object_mut() {
+        map.remove(field);
+    }
 }
 
 /// Copies a field, or removes it from `to` if `from` lacks it.
@@ -66,18 +69,18 @@ pub(super) fn has_finalizers(object: &Value) -> bool {
     !items_of(&object["metadata"]["finalizers"]).is_empty()
 }
 
-pub(super) fn find_condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
-    items_of(&object["status"]["conditions"]).iter().find(|condition| condition["type"] == kind)
+pub(super) fn find_condition<'a>(object: &'a Value, condition_type: &str) -> Option<&'a Value> {
+    items_of(&object["status"]["conditions"]).iter().find(|condition| condition["type"] == condition_type)
 }
 
 /// Whether the condition has the status `True`.
-pub(super) fn has_condition(object: &Value, kind: &str) -> bool {
-    find_condition(object, kind).is_some_and(|condition| condition["status"] == "True")
+pub(super) fn has_condition(object: &Value, condition_type: &str) -> bool {
+    find_condition(object, condition_type).is_some_and(|condition| condition["status"] == "True")
 }
 
 /// The `lastTransitionTime` of a condition that is set to `status`: the stored one if the status is unchanged.
-pub(super) fn transition_time(object: &Value, kind: &str, status: &str, now: &str) -> Value {
-    let unchanged = find_condition(object, kind).filter(|condition| condition["status"] == status);
+pub(super) fn transition_time(object: &Value, condition_type: &str, status: &str, now: &str) -> Value {
+    let unchanged = find_condition(object, condition_type).filter(|condition| condition["status"] == status);
     unchanged.map_or_else(|| now.into(), |condition| condition["lastTransitionTime"].clone())
 }
 

@@ -2,10 +2,10 @@
 
 use serde_json::Value;
 
-const NANOS: i128 = 1_000_000_000;
-/// The powers of 1000, from 10^-9.
+const NANOS_PER_UNIT: i128 = 1_000_000_000;
+/// Suffixes for successive powers of 1000, starting at 10^-9.
 const DECIMAL_SUFFIXES: [&str; 10] = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
-/// The powers of 1024, from 1.
+/// Suffixes for successive powers of 1024, starting at 1.
 const BINARY_SUFFIXES: [&str; 7] = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 
 /// A quantity in billionths, rounded up; `None` when the text is not a quantity.
@@ -22,8 +22,9 @@ pub(super) fn nanos(text: &str) -> Option<i128> {
     let mantissa: i128 = format!("0{whole}{fraction}").parse().ok()?;
     let divisor = 10i128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
     let (multiplier, divisor) = match Scale::of(suffix)? {
-        Scale::Binary(power) => (1024i128.pow(power) * NANOS, divisor),
+        Scale::Binary(power) => (1024i128.pow(power) * NANOS_PER_UNIT, divisor),
         Scale::Decimal(power) | Scale::Exponent(power) => {
+            // The result is in units of 10^-9.
             let power = power.checked_add(9)?;
             let factor = 10i128.checked_pow(power.unsigned_abs())?;
             if power >= 0 { (factor, divisor) } else { (1, divisor.checked_mul(factor)?) }
@@ -41,7 +42,7 @@ pub(super) fn millis(text: &str) -> Option<i64> {
 
 /// Whole units, rounded up: the unit of memory.
 pub(super) fn units(text: &str) -> Option<i64> {
-    nanos(text).and_then(|n| i64::try_from((n + NANOS - 1).div_euclid(NANOS)).ok())
+    nanos(text).and_then(|n| i64::try_from((n + NANOS_PER_UNIT - 1).div_euclid(NANOS_PER_UNIT)).ok())
 }
 
 /// The amount in the unit that the scheduler counts: milli for cpu, whole units for everything else.
@@ -78,8 +79,8 @@ enum Scale {
 
 impl Scale {
     fn of(suffix: &str) -> Option<Self> {
-        if let Some((power, _)) = (0..).zip(DECIMAL_SUFFIXES).find(|(_, known)| *known == suffix) {
-            return Some(Self::Decimal(3 * power - 9));
+        if let Some((index, _)) = (0..).zip(DECIMAL_SUFFIXES).find(|(_, known)| *known == suffix) {
+            return Some(Self::Decimal(3 * index - 9));
         }
         if let Some((power, _)) = (0..).zip(BINARY_SUFFIXES).find(|(_, known)| *known == suffix) {
             return Some(Self::Binary(power));
@@ -98,28 +99,28 @@ fn split_suffix(text: &str) -> Option<(&str, &str)> {
 }
 
 fn format_binary(value: i128) -> String {
-    let mut units = (value + NANOS - 1).div_euclid(NANOS);
+    let mut units = (value + NANOS_PER_UNIT - 1).div_euclid(NANOS_PER_UNIT);
     if units.abs() < 1024 {
         return format_decimal(value);
     }
-    let mut steps = 0;
-    while units % 1024 == 0 && steps < 6 {
+    let mut suffix_index = 0;
+    while units % 1024 == 0 && suffix_index + 1 < BINARY_SUFFIXES.len() {
         units /= 1024;
-        steps += 1;
+        suffix_index += 1;
     }
-    format!("{units}{}", BINARY_SUFFIXES[steps])
+    format!("{units}{}", BINARY_SUFFIXES[suffix_index])
 }
 
 fn format_decimal(value: i128) -> String {
     if value == 0 {
         return "0".to_owned();
     }
-    let (mut number, mut steps) = (value, 0);
-    while number % 1000 == 0 && steps < 9 {
+    let (mut number, mut suffix_index) = (value, 0);
+    while number % 1000 == 0 && suffix_index + 1 < DECIMAL_SUFFIXES.len() {
         number /= 1000;
-        steps += 1;
+        suffix_index += 1;
     }
-    format!("{number}{}", DECIMAL_SUFFIXES[steps])
+    format!("{number}{}", DECIMAL_SUFFIXES[suffix_index])
 }
 
 fn format_exponent(value: i128) -> String {

@@ -1,4 +1,5 @@
-//! Calculations on pod `resources`: amounts, sums, `QoS` class and canonical form.
+//! Calculations on a pod spec's containers and their `resources`: lookup, amounts, sums, `QoS` class and canonical
+//! form. A section is `requests` or `limits`.
 
 use serde_json::{Map, Value, json};
 
@@ -113,9 +114,9 @@ pub(super) fn aggregate(spec: &Value, section: &str) -> Amounts {
     running.max(init_peak)
 }
 
-/// The pod-level requests where set, else `otherwise`.
-pub(super) fn pod_level_requests(pod_level: &Value, otherwise: Amounts) -> Amounts {
-    let of = |resource| amount(pod_level, "requests", resource).unwrap_or_else(|| otherwise.get(resource));
+/// The requests in a pod's `spec.resources`, with `fallback` for each resource that it does not set.
+pub(super) fn pod_level_requests(pod_level: &Value, fallback: Amounts) -> Amounts {
+    let of = |resource| amount(pod_level, "requests", resource).unwrap_or_else(|| fallback.get(resource));
     Amounts { cpu: of("cpu"), memory: of("memory") }
 }
 
@@ -145,7 +146,7 @@ pub(super) fn qos(spec: &Value) -> &'static str {
     }
 }
 
-/// Canonicalizes quantities and defaults requests to limits. Applies to pods, not templates.
+/// Canonicalizes quantities and sets each missing container request to its limit. Applies to pods, not templates.
 pub(super) fn normalize(spec: &mut Value) -> Result<(), String> {
     canonicalize(spec)?;
     for field in ["containers", "initContainers"] {
@@ -214,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_writes_canonical_text_and_requests_from_limits() {
+    fn normalize_canonicalizes_quantities_and_defaults_requests_to_limits() {
         let mut pod = spec(json!({"limits": {"cpu": "1000m"}, "requests": {"memory": 1024}}));
         assert_eq!(normalize(&mut pod), Ok(()));
         assert_eq!(
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_init_container_counts_only_when_larger_and_a_sidecar_always() {
+    fn a_larger_init_container_determines_pod_requests_without_later_sidecars() {
         let cpu = |n: &str| json!({"requests": {"cpu": n}});
         let pod = json!({"containers": [{"resources": cpu("1")}], "initContainers": [
             {"resources": cpu("1500m")}, {"restartPolicy": "Always", "resources": cpu("100m")}]});

@@ -35,6 +35,7 @@ pub(crate) enum Work {
     /// An Argo Rollout.
     Rollout(Key),
     DaemonSet(Key),
+    /// A `PodDisruptionBudget`.
     Budget(Key),
     /// An unscheduled pod.
     Schedule(Key),
@@ -45,7 +46,7 @@ pub(crate) enum Work {
         namespace: String,
         pod_uid: String,
     },
-    /// The dependents of a deleted owner.
+    /// The UID of a deleted owner, whose dependents must be garbage collected.
     CollectGarbage(String),
     /// A terminating namespace.
     Namespace(String),
@@ -54,12 +55,15 @@ pub(crate) enum Work {
 /// Pod counts of one controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct OwnedPodCounts {
+    /// Neither terminating nor terminated.
     pub alive: usize,
+    /// Alive and ready.
     pub ready: usize,
 }
 
 pub(crate) struct SandboxState {
     pub config: SandboxConfig,
+    /// The default pod behavior and its overrides.
     pub rules: Rules,
     pub store: Storage,
     pub clock: Clock,
@@ -73,6 +77,7 @@ pub(crate) struct SandboxState {
     pub terminated_at: BTreeMap<String, Instant>,
     /// The evictor's last attempt for each pod, by UID.
     pub last_evict_attempt: BTreeMap<String, Instant>,
+    /// Mutating admission policies.
     pub policies: Policies,
     pub observer: Option<super::Observer>,
     pub denied: Vec<DenyRule>,
@@ -85,12 +90,14 @@ pub(crate) struct SandboxState {
     timer_count: u64,
     queue: VecDeque<Work>,
     queued: BTreeSet<Work>,
+    /// Wakes the task that runs timers and queued work.
     wake: Arc<Notify>,
-    versions: watch::Sender<u64>,
+    /// Publishes the latest resource version to watches.
+    resource_version: watch::Sender<u64>,
 }
 
 impl SandboxState {
-    pub(super) fn new(config: SandboxConfig, wake: Arc<Notify>, versions: watch::Sender<u64>) -> Self {
+    pub(super) fn new(config: SandboxConfig, wake: Arc<Notify>, resource_version: watch::Sender<u64>) -> Self {
         Self {
             rules: Rules::new(config.behavior.clone()),
             store: Storage::new(WATCH_WINDOW),
@@ -114,7 +121,7 @@ impl SandboxState {
             queue: VecDeque::new(),
             queued: BTreeSet::new(),
             wake,
-            versions,
+            resource_version,
         }
     }
 
@@ -127,7 +134,7 @@ impl SandboxState {
         self.store.get(kind.id, key).cloned()
     }
 
-    /// A resource's objects in one namespace, by name.
+    /// A resource's objects in one namespace, sorted by name.
     pub(super) fn list(&self, kind: &Kind, namespace: &str) -> impl Iterator<Item = &Arc<Value>> {
         self.store.list(kind.id, Some(namespace))
     }
@@ -173,7 +180,7 @@ impl SandboxState {
         metadata
     }
 
-    /// An unused name for `generateName`. Five-character suffixes do collide among 10,000 pods.
+    /// An unused name for `generateName`. It retries, because five-character suffixes collide among 10,000 pods.
     pub(super) fn generate_name(&mut self, kind: &Kind, namespace: &str, prefix: &str) -> String {
         loop {
             let key = Key::new(namespace, &format!("{prefix}{}", self.ids.suffix()));
@@ -196,7 +203,7 @@ impl SandboxState {
         Some(work)
     }
 
-    /// Schedules a timer.
+    /// Schedules `timer` to fire after `wait`.
     pub(super) fn after(&mut self, wait: Duration, timer: Timer) {
         self.timer_count += 1;
         self.timers.insert((Instant::now() + wait, self.timer_count), timer);
@@ -213,7 +220,7 @@ impl SandboxState {
         self.timers.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// An owner's dependents of one resource, by name.
+    /// An owner's dependents of one kind, sorted by name.
     pub(super) fn dependents(&self, owner: &Value, kind: &Kind) -> Vec<Arc<Value>> {
         let dependents = self.dependents_by_owner.get(uid_of(owner)).into_iter().flatten();
         dependents.filter(|(id, _)| *id == kind.id).filter_map(|(_, key)| self.get(kind, key)).collect()
@@ -256,7 +263,7 @@ impl SandboxState {
             }
             _ => self.queue_workload(kind.kind, key),
         }
-        self.versions.send_replace(self.store.version());
+        self.resource_version.send_replace(self.store.version());
     }
 
     fn index_owners(&mut self, kind: &'static Kind, before: Option<&Value>, after: Option<&Value>) {
@@ -264,19 +271,19 @@ impl SandboxState {
             let list = object.and_then(|o| o["metadata"]["ownerReferences"].as_array());
             list.into_iter().flatten().filter_map(|o| o["uid"].as_str().map(str::to_owned)).collect()
         };
-        let (old, new) = (owners(before), owners(after));
-        let Some(object) = after.or(before).filter(|_| old != new) else { return };
-        let reference = (kind.id, key_of(object));
-        for uid in old.difference(&new) {
+        let (old_owners, new_owners) = (owners(before), owners(after));
+        let Some(object) = after.or(before).filter(|_| old_owners != new_owners) else { return };
+        let dependent = (kind.id, key_of(object));
+        for uid in old_owners.difference(&new_owners) {
             if let Some(set) = self.dependents_by_owner.get_mut(uid) {
-                set.remove(&reference);
+                set.remove(&dependent);
                 if set.is_empty() {
                     self.dependents_by_owner.remove(uid);
                 }
             }
         }
-        for uid in new.difference(&old) {
-            self.dependents_by_owner.entry(uid.clone()).or_default().insert(reference.clone());
+        for uid in new_owners.difference(&old_owners) {
+            self.dependents_by_owner.entry(uid.clone()).or_default().insert(dependent.clone());
         }
     }
 
@@ -353,8 +360,8 @@ impl SandboxState {
     fn node_changed(&mut self, name: &str, after: Option<&Value>) {
         self.kubelets.node_changed(name, after);
         self.queue_unscheduled();
-        let sets: Vec<Key> = self.store.list(DAEMON_SETS.id, None).map(|set| key_of(set)).collect();
-        for key in sets {
+        let daemon_sets: Vec<Key> = self.store.list(DAEMON_SETS.id, None).map(|set| key_of(set)).collect();
+        for key in daemon_sets {
             self.queue(Work::DaemonSet(key));
         }
     }
@@ -363,7 +370,7 @@ impl SandboxState {
         let Some(pod) = before else { return };
         self.kubelets.unscheduled.remove(&key_of(pod));
         let now = self.clock.wall();
-        self.meters.end(uid_of(pod), now);
+        self.meters.close(uid_of(pod), now);
         if let Some(node) = self.kubelets.remove_pod(uid_of(pod)) {
             super::kubelet::resize::capacity_freed(self, &node);
             self.queue_unscheduled();

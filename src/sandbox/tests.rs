@@ -1,4 +1,4 @@
-//! Tests of the sandbox through its API: workloads, resizes and faults.
+//! Tests of the sandbox through its API: workloads, resizes, preemption, invalid requests and injected faults.
 
 use std::time::Duration;
 
@@ -29,14 +29,14 @@ spec:
     )
 }
 
-async fn with_web(replicas: usize, config: SandboxConfig) -> Sandbox {
+async fn start_with_web(replicas: usize, config: SandboxConfig) -> Sandbox {
     let sandbox = Sandbox::start(config).await;
     sandbox.apply_yaml(&deployment(replicas)).await.expect("the Deployment is created");
     sandbox.wait_until(MINUTE, |v| v.ready_pods("default", "web-") == replicas).await.expect("pods become ready");
     sandbox
 }
 
-fn cpu(to: &str) -> Patch<Value> {
+fn cpu_patch(to: &str) -> Patch<Value> {
     Patch::Strategic(json!({"spec": {"containers": [{"name": "app", "resources": {"requests": {"cpu": to}}}]}}))
 }
 
@@ -52,8 +52,8 @@ fn status<'a>(view: &'a ClusterSnapshot, name: &str) -> &'a Value {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deployment_comes_up_and_rolls() {
-    let sandbox = with_web(3, SandboxConfig::default()).await;
+async fn a_deployment_becomes_ready_and_an_image_update_replaces_its_pods() {
+    let sandbox = start_with_web(3, SandboxConfig::default()).await;
     let view = sandbox.view();
     let web = view.get("deployments", "default", "web").expect("the deployment");
     assert_eq!(web["status"]["readyReplicas"], 3);
@@ -70,7 +70,7 @@ async fn a_deployment_comes_up_and_rolls() {
 
 #[tokio::test(start_paused = true)]
 async fn deleted_pods_are_replaced_and_scaling_works() {
-    let sandbox = with_web(2, SandboxConfig::default()).await;
+    let sandbox = start_with_web(2, SandboxConfig::default()).await;
     let (pods, pod) = first_pod(&sandbox).await;
     let name = pod.metadata.name.expect("a name");
     pods.delete(&name, &kube::api::DeleteParams::default()).await.expect("a deletion");
@@ -85,10 +85,10 @@ async fn deleted_pods_are_replaced_and_scaling_works() {
 
 #[tokio::test(start_paused = true)]
 async fn a_resize_shows_the_old_resources_under_the_new_generation_first() {
-    let sandbox = with_web(1, SandboxConfig::default()).await;
+    let sandbox = start_with_web(1, SandboxConfig::default()).await;
     let (pods, pod) = first_pod(&sandbox).await;
     let name = pod.metadata.name.expect("a name");
-    let response = pods.patch_resize(&name, &PatchParams::default(), &cpu("200m")).await.expect("a resize");
+    let response = pods.patch_resize(&name, &PatchParams::default(), &cpu_patch("200m")).await.expect("a resize");
     assert_eq!(response.metadata.generation, Some(2));
     let observed_generation = |v: &ClusterSnapshot| status(v, &name)["observedGeneration"] == 2;
     let view = sandbox.wait_until(MINUTE, observed_generation).await.expect("the kubelet sees it");
@@ -104,7 +104,7 @@ async fn a_resize_shows_the_old_resources_under_the_new_generation_first() {
 #[tokio::test(start_paused = true)]
 async fn a_deferred_resize_proceeds_when_another_pod_shrinks() {
     let nodes = vec![NodeConfig::new("only", "350m", "64Gi")];
-    let sandbox = with_web(2, SandboxConfig { nodes, ..SandboxConfig::default() }).await;
+    let sandbox = start_with_web(2, SandboxConfig { nodes, ..SandboxConfig::default() }).await;
     let pods: Api<Pod> = Api::default_namespaced(sandbox.client());
     let names: Vec<String> = pods
         .list(&ListParams::default())
@@ -114,14 +114,14 @@ async fn a_deferred_resize_proceeds_when_another_pod_shrinks() {
         .into_iter()
         .filter_map(|p| p.metadata.name)
         .collect();
-    pods.patch_resize(&names[0], &PatchParams::default(), &cpu("300m")).await.expect("a resize");
+    pods.patch_resize(&names[0], &PatchParams::default(), &cpu_patch("300m")).await.expect("a resize");
     let deferred = |v: &ClusterSnapshot| status(v, &names[0])["conditions"][0]["reason"] == "Deferred";
     let view = sandbox.wait_until(MINUTE, deferred).await.expect("it waits");
     assert_eq!(
         status(&view, &names[0])["conditions"][0]["message"],
         "Node didn't have enough resource: cpu, requested: 300, used: 100, capacity: 350"
     );
-    pods.patch_resize(&names[1], &PatchParams::default(), &cpu("50m")).await.expect("a resize");
+    pods.patch_resize(&names[1], &PatchParams::default(), &cpu_patch("50m")).await.expect("a resize");
     let done =
         |v: &ClusterSnapshot| status(v, &names[0])["containerStatuses"][0]["resources"]["requests"]["cpu"] == "300m";
     sandbox.wait_until(MINUTE, done).await.expect("it proceeds");
@@ -129,22 +129,22 @@ async fn a_deferred_resize_proceeds_when_another_pod_shrinks() {
 
 #[tokio::test(start_paused = true)]
 async fn a_crash_after_a_resize_recovers_on_rollback() {
-    let sandbox = with_web(1, SandboxConfig::default()).await;
+    let sandbox = start_with_web(1, SandboxConfig::default()).await;
     sandbox.behave("default", "web-", |b| b.crash_after_resize = Some(Duration::from_secs(5)));
     let (pods, pod) = first_pod(&sandbox).await;
     let name = pod.metadata.name.expect("a name");
-    pods.patch_resize(&name, &PatchParams::default(), &cpu("200m")).await.expect("a resize");
+    pods.patch_resize(&name, &PatchParams::default(), &cpu_patch("200m")).await.expect("a resize");
     let looping = |v: &ClusterSnapshot| {
         status(v, &name)["containerStatuses"][0]["state"]["waiting"]["reason"] == "CrashLoopBackOff"
     };
     sandbox.wait_until(MINUTE, looping).await.expect("it crashes twice");
-    pods.patch_resize(&name, &PatchParams::default(), &cpu("100m")).await.expect("a resize");
+    pods.patch_resize(&name, &PatchParams::default(), &cpu_patch("100m")).await.expect("a resize");
     sandbox.wait_until(MINUTE, |v| v.ready_pods("default", "web-") == 1).await.expect("it is healthy again");
 }
 
 #[tokio::test(start_paused = true)]
 async fn injected_errors_and_drops_reach_the_client_and_are_logged() {
-    let sandbox = with_web(1, SandboxConfig::default()).await;
+    let sandbox = start_with_web(1, SandboxConfig::default()).await;
     sandbox.clear_requests();
     sandbox.intercept(Some(Arc::new(|phase, request| match (phase, request.method.as_str()) {
         (Phase::Before, "PATCH") => Fault::Error(StatusError::new(503, "ServiceUnavailable", "later")),
@@ -152,7 +152,7 @@ async fn injected_errors_and_drops_reach_the_client_and_are_logged() {
         _ => Fault::None,
     })));
     let pods: Api<Pod> = Api::default_namespaced(sandbox.client());
-    let rejected = pods.patch_resize("x", &PatchParams::default(), &cpu("200m")).await;
+    let rejected = pods.patch_resize("x", &PatchParams::default(), &cpu_patch("200m")).await;
     assert!(matches!(rejected, Err(kube::Error::Api(s)) if s.code == 503));
     assert!(matches!(pods.get("x").await, Err(kube::Error::Service(_))));
     let methods: Vec<String> = sandbox.requests().into_iter().map(|r| r.method).collect();
@@ -171,7 +171,7 @@ async fn injected_errors_and_drops_reach_the_client_and_are_logged() {
 #[case::strategic_patch("PATCH", "serviceaccounts/default", "strategic-merge-patch+json", "[]", 400)]
 #[case::patched_object("PATCH", "serviceaccounts/default", "merge-patch+json", r#"{"metadata": 1}"#, 422)]
 #[tokio::test(start_paused = true)]
-async fn a_value_that_must_be_an_object_is_rejected(
+async fn a_non_object_is_rejected_where_an_object_is_required(
     #[case] method: &str,
     #[case] path: &str,
     #[case] format: &str,
@@ -189,16 +189,16 @@ async fn the_same_seed_gives_the_same_uids() {
     let uids = |view: ClusterSnapshot| -> Vec<Value> {
         view.list("pods", "default").iter().map(|p| p["metadata"]["uid"].clone()).collect()
     };
-    let first = uids(with_web(3, SandboxConfig::default()).await.view());
-    let second = uids(with_web(3, SandboxConfig::default()).await.view());
+    let first = uids(start_with_web(3, SandboxConfig::default()).await.view());
+    let second = uids(start_with_web(3, SandboxConfig::default()).await.view());
     assert_eq!((first.len(), &first), (3, &second));
 }
 
 /// No controller may scan all pods for each pod, and generated name collisions must not lose pods.
 #[tokio::test(start_paused = true)]
-async fn thousands_of_pods_in_one_workload() {
+async fn thousands_of_pods_start_without_quadratic_cost() {
     let nodes = vec![NodeConfig::new("big", "2k", "2Ti")];
-    let sandbox = with_web(0, SandboxConfig { nodes, ..SandboxConfig::default() }).await;
+    let sandbox = start_with_web(0, SandboxConfig { nodes, ..SandboxConfig::default() }).await;
     let wall_start = std::time::Instant::now();
     sandbox.apply_yaml(&deployment(2_000)).await.expect("the Deployment is created");
     let scale_up = async {
@@ -216,7 +216,7 @@ async fn thousands_of_pods_in_one_workload() {
     let (pods, pod) = first_pod(&sandbox).await;
     let list_time = wall_start.elapsed().saturating_sub(startup_time);
     let name = pod.metadata.name.expect("a name");
-    pods.patch_resize(&name, &PatchParams::default(), &cpu("150m")).await.expect("a resize");
+    pods.patch_resize(&name, &PatchParams::default(), &cpu_patch("150m")).await.expect("a resize");
     // The bound is generous for busy machines. Quadratic behavior would take many minutes.
     assert!(startup_time < 2 * MINUTE && list_time < MINUTE, "{startup_time:?}, {list_time:?}");
 }
@@ -236,6 +236,8 @@ spec:
     )
 }
 
+const NO_PDB: &str = "";
+
 const CLASSES: &str = "
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
@@ -253,21 +255,23 @@ kind: PriorityClass
 metadata: {name: low}
 value: 1";
 
-/// Resizes the first pod to 900m on a 2-CPU node. Returns the remaining pods and the resize's pending reason.
+/// Resizes the pod `a-first`, whose priority class is `class`, from 200m to 900m on a 2-CPU node. `others` are the
+/// name, CPU request and priority class of the node's other pods, and `pdb` is a manifest or [`NO_PDB`]. Returns the
+/// names of the remaining pods and the resize's pending reason.
 async fn resize_with_preemption(
     version: Version,
     class: &str,
     others: &[(&str, &str, &str)],
-    budget: &str,
+    pdb: &str,
 ) -> (Vec<String>, Value) {
     let nodes = vec![NodeConfig::new("only", "2", "64Gi")];
     let sandbox = Sandbox::start(SandboxConfig { version, nodes, ..SandboxConfig::default() }).await;
     let pods = others.iter().map(|(name, cpu, class)| bare_pod(name, cpu, class)).collect::<String>();
-    let all = format!("{CLASSES}{}{pods}{budget}", bare_pod("a-first", "200m", class));
+    let all = format!("{CLASSES}{}{pods}{pdb}", bare_pod("a-first", "200m", class));
     sandbox.apply_yaml(&all).await.expect("the pods are created");
     sandbox.wait_until(MINUTE, |v| v.ready_pods("default", "") == others.len() + 1).await.expect("all run");
     let pods: Api<Pod> = Api::default_namespaced(sandbox.client());
-    pods.patch_resize("a-first", &PatchParams::default(), &cpu("900m")).await.expect("a resize");
+    pods.patch_resize("a-first", &PatchParams::default(), &cpu_patch("900m")).await.expect("a resize");
     tokio::time::sleep(Duration::from_secs(10)).await;
     let view = sandbox.view();
     let pods = view.list("pods", "default").into_iter();
@@ -277,51 +281,48 @@ async fn resize_with_preemption(
 
 #[tokio::test(start_paused = true)]
 async fn on_1_38_a_resize_preempts_lower_priority_pods() {
-    let (new, old) = (Version::V1_38, Version::V1_37);
-    let single = [("low", "1400m", "low")];
-    assert_eq!(resize_with_preemption(new, "high", &single, "").await, (vec!["a-first".to_owned()], Value::Null));
-    let expected = vec!["a-first".to_owned(), "low".to_owned()];
-    assert_eq!(resize_with_preemption(old, "high", &single, "").await, (expected.clone(), "Deferred".into()));
-    assert_eq!(resize_with_preemption(new, "non-preempting", &single, "").await, (expected.clone(), "Deferred".into()));
-    assert_eq!(
-        resize_with_preemption(new, "low", &single, "").await,
-        (expected, "Deferred".into()),
-        "equal priority is not preempted"
-    );
+    let (v1_38, v1_37) = (Version::V1_38, Version::V1_37);
+    let one_low = [("low", "1400m", "low")];
+    let preempted = (vec!["a-first".to_owned()], Value::Null);
+    let deferred = (vec!["a-first".to_owned(), "low".to_owned()], Value::from("Deferred"));
+    assert_eq!(resize_with_preemption(v1_38, "high", &one_low, NO_PDB).await, preempted);
+    assert_eq!(resize_with_preemption(v1_37, "high", &one_low, NO_PDB).await, deferred);
+    assert_eq!(resize_with_preemption(v1_38, "non-preempting", &one_low, NO_PDB).await, deferred);
+    assert_eq!(resize_with_preemption(v1_38, "low", &one_low, NO_PDB).await, deferred, "the priorities are equal");
     // No preemption if the resize would not fit even without the low-priority pod.
-    let equal = [("b-high", "1200m", "high"), ("low", "300m", "low")];
-    assert_eq!(resize_with_preemption(new, "high", &equal, "").await.0.len(), 3);
+    let high_and_low = [("b-high", "1200m", "high"), ("low", "300m", "low")];
+    assert_eq!(resize_with_preemption(v1_38, "high", &high_and_low, NO_PDB).await.0.len(), 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn preemption_victims_are_chosen_like_the_scheduler() {
+async fn preemption_chooses_the_same_victims_as_kube_scheduler() {
     let others = [("b-low", "500m", "low"), ("c-low", "500m", "low"), ("d-low", "500m", "low")];
     let survivors = |names: [&str; 3]| names.map(str::to_owned).to_vec();
-    let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, "").await;
+    let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, NO_PDB).await;
     assert_eq!(names, survivors(["a-first", "b-low", "c-low"]), "as many as fit are reprieved");
-    let budget = "
+    let pdb = "
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata: {name: d}
 spec: {minAvailable: 1, selector: {matchLabels: {of: d-low}}}";
-    let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, budget).await;
+    let (names, _) = resize_with_preemption(Version::V1_38, "high", &others, pdb).await;
     assert_eq!(names, survivors(["a-first", "b-low", "d-low"]), "pods covered by a PDB are reprieved first");
     let only_victim = [("b-low", "1700m", "low")];
-    let budget = budget.replace("d-low", "b-low");
-    let (names, _) = resize_with_preemption(Version::V1_38, "high", &only_victim, &budget).await;
+    let pdb = pdb.replace("d-low", "b-low");
+    let (names, _) = resize_with_preemption(Version::V1_38, "high", &only_victim, &pdb).await;
     assert_eq!(names, ["a-first"], "a PDB does not prevent preemption of the only candidate");
 }
 
 #[tokio::test(start_paused = true)]
 async fn admission_can_mutate_a_resize() {
-    let sandbox = with_web(1, SandboxConfig::default()).await;
+    let sandbox = start_with_web(1, SandboxConfig::default()).await;
     sandbox.behave("default", "web-", |b| b.cpu_floor = Some(50));
     let (pods, pod) = first_pod(&sandbox).await;
     let name = pod.metadata.name.expect("a name");
     for dry_run in [true, false] {
         let params = PatchParams { dry_run, ..PatchParams::default() };
-        let response = pods.patch_resize(&name, &params, &cpu("30m")).await.expect("a resize");
+        let response = pods.patch_resize(&name, &params, &cpu_patch("30m")).await.expect("a resize");
         let requests = response.spec.expect("a spec").containers[0].resources.clone().and_then(|r| r.requests);
         assert_eq!(requests.expect("requests")["cpu"].0, "50m", "dry run: {dry_run}");
     }

@@ -1,6 +1,7 @@
 //! Diagnostics for input files: a message, a position and a source snippet.
 //!
-//! All displayed input is sanitized with [`clean`], so a file cannot inject terminal escape sequences.
+//! All displayed input is sanitized, so a file cannot inject terminal escape sequences. Source lines that may contain a
+//! secret are omitted.
 
 use std::fmt;
 
@@ -33,14 +34,14 @@ impl InputError {
     /// Attaches the file's name and a snippet of its `content`.
     pub(crate) fn in_source(self, source: &str, content: &str) -> Diagnostic {
         let snippet = self.span.and_then(|span| snippet(content, span));
-        Diagnostic { name: clean(source), span: self.span, text: self.text, snippet }
+        Diagnostic { source_name: clean(source), span: self.span, text: self.text, snippet }
     }
 }
 
 /// Displays as `FILE:LINE:COLUMN: message`, followed by the underlined source line.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct Diagnostic {
-    name: String,
+    source_name: String,
     span: Option<SourceSpan>,
     text: String,
     snippet: Option<String>,
@@ -55,7 +56,7 @@ impl Diagnostic {
 
 impl fmt::Display for Diagnostic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.name)?;
+        f.write_str(&self.source_name)?;
         if let Some(span) = self.span {
             write!(f, ":{}:{}", span.line, span.column)?;
         }
@@ -67,16 +68,17 @@ impl fmt::Display for Diagnostic {
 /// Maximum width of a snippet.
 const SNIPPET_WIDTH: usize = 100;
 
-/// Keys whose values may be secret, as in Prometheus settings.
-const SECRET_KEYS: [&str; 8] =
+/// Words that mark a line, and the lines nested under it, as possibly secret. Prometheus settings can hold credentials.
+const SECRET_WORDS: [&str; 8] =
     ["authorization", "bearer", "cookie", "headers", "password", "prometheus", "secret", "token"];
 
 /// Whether the line or one of its YAML ancestors may contain a secret.
 fn may_hold_a_secret(content: &str, line_number: usize) -> bool {
-    // A list item may have the same indentation as its parent key, so its dash counts as half a column.
+    // Indentation in half columns. A dash adds one, because a list item may be in the same column as its parent key.
     let indent =
         |line: &str| 2 * (line.len() - line.trim_start().len()) + usize::from(line.trim_start().starts_with('-'));
     let lines = content.lines().take(line_number).collect::<Vec<_>>();
+    // Going upward, each ancestor is the next line with less indentation.
     let mut child_indent = usize::MAX;
     lines.iter().rev().any(|line| {
         if line.trim().is_empty() || indent(line) >= child_indent {
@@ -88,7 +90,7 @@ fn may_hold_a_secret(content: &str, line_number: usize) -> bool {
         }
         let lowercase = line.to_ascii_lowercase();
         let has_url_credentials = line.contains("://") && line.contains(['@', '?']);
-        has_url_credentials || SECRET_KEYS.iter().any(|key| lowercase.contains(key))
+        has_url_credentials || SECRET_WORDS.iter().any(|word| lowercase.contains(word))
     })
 }
 
@@ -99,13 +101,13 @@ fn snippet(content: &str, span: SourceSpan) -> Option<String> {
         return None;
     }
     let column = span.column.checked_sub(1)?;
-    let first = column.saturating_sub(SNIPPET_WIDTH / 2);
-    let shown = line.chars().skip(first).take(SNIPPET_WIDTH).map(|c| if is_unprintable(c) { ' ' } else { c });
+    let skipped = column.saturating_sub(SNIPPET_WIDTH / 2);
+    let shown = line.chars().skip(skipped).take(SNIPPET_WIDTH).map(|c| if is_unprintable(c) { ' ' } else { c });
     let shown = shown.collect::<String>();
     let number = span.line.to_string();
     let gutter = " ".repeat(number.len());
-    let remaining = SNIPPET_WIDTH - (column - first);
-    let mark = format!("{}{}", " ".repeat(column - first), "^".repeat(span.width.clamp(1, remaining)));
+    let remaining = SNIPPET_WIDTH - (column - skipped);
+    let mark = format!("{}{}", " ".repeat(column - skipped), "^".repeat(span.width.clamp(1, remaining)));
     Some(format!("{gutter} |\n{number} | {}\n{gutter} | {mark}", shown.trim_end()))
 }
 
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_is_shown_with_a_mark() {
+    fn the_span_is_underlined_in_its_source_line() {
         assert_snapshot!(diagnostic("a: 1\nbb: 22\n", 2, 5, 2), @r"
         web.yaml:2:5: wrong
           |
@@ -181,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn long_texts_are_cut() {
+    fn long_quoted_input_is_truncated() {
         assert_eq!(quote(&"x".repeat(100)), format!("\"{}...\"", "x".repeat(60)));
     }
 

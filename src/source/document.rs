@@ -21,7 +21,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 pub(crate) const API_VERSION: &str = "kapr.dev/v1alpha1";
 pub const KIND: &str = "Recommendation";
 
-/// The fields that identify an object's kind.
+/// The fields that identify an object's kind and, for a list, the kinds of its items.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct ObjectHeader {
@@ -102,8 +102,8 @@ struct Amounts {
 pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<SourceContents, Diagnostic> {
     let mut contents = SourceContents::default();
     for document in documents(content) {
-        let read = read_document(source, &document, default_namespace, &mut contents);
-        read.map_err(|error| error.in_source(source, content))?;
+        let result = read_document(source, &document, default_namespace, &mut contents);
+        result.map_err(|error| error.in_source(source, content))?;
     }
     Ok(contents)
 }
@@ -119,7 +119,7 @@ pub(crate) fn read_function_config(
     struct ResourceList<T> {
         function_config: Option<Spanned<T>>,
     }
-    let read = || {
+    let parse = || {
         let Some(document) = documents(content).into_iter().next() else { return Ok(None) };
         let list = document.read_first::<ResourceList<ObjectHeader>>()?;
         let Some(header) = list.function_config else { return Ok(None) };
@@ -131,13 +131,13 @@ pub(crate) fn read_function_config(
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(span.line) };
         file.value.into_recommendation(&document, default_namespace, origin).map(Some)
     };
-    read().map_err(|error: InputError| error.in_source(source, content))
+    parse().map_err(|error: InputError| error.in_source(source, content))
 }
 
 fn read_document(
     source: &str,
     document: &Document<'_>,
-    namespace: &str,
+    default_namespace: &str,
     contents: &mut SourceContents,
 ) -> Result<(), InputError> {
     let label = format!("document {}", document.number);
@@ -164,9 +164,9 @@ fn read_document(
         let origin = Origin { source: source.to_owned(), document: Some(document.number), line: Some(span.line) };
         match object {
             Object::Recommendation(file) => {
-                contents.recommendations.push(file.into_recommendation(document, namespace, origin)?);
+                contents.recommendations.push(file.into_recommendation(document, default_namespace, origin)?);
             }
-            Object::Vpa(object) => match object.into_recommendation(document, namespace, origin) {
+            Object::Vpa(object) => match object.into_recommendation(document, default_namespace, origin) {
                 Ok(loaded) => contents.recommendations.push(loaded),
                 Err(unusable) => contents.unusable.push(unusable),
             },
@@ -202,7 +202,8 @@ fn identify_kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label:
     }
 }
 
-/// Deserializes the items of a list, given the kind of each. It visits the List object, then its `items`.
+/// Deserializes the items of a list, given the kind of each. The same visitor handles the List object (`visit_map`) and
+/// its `items` (`visit_seq`).
 struct ListSeed<'a>(&'a [Kind]);
 
 impl<'de> DeserializeSeed<'de> for ListSeed<'_> {
@@ -237,6 +238,7 @@ impl<'de> Visitor<'de> for ListSeed<'_> {
         for kind in self.0 {
             objects.extend(match kind {
                 Kind::Vpa => items.next_element()?.map(Object::Vpa),
+                // `read_document` has already rejected nested lists.
                 Kind::Recommendation | Kind::List => items.next_element()?.map(Object::Recommendation),
             });
         }
@@ -257,15 +259,14 @@ impl RecommendationFile {
         let namespace_name = namespace.as_ref().map_or(default_namespace, |namespace| &namespace.value).to_owned();
         let reference = WorkloadRef { kind, namespace: namespace_name, name: workload.name.value };
         let at_containers = document.span(containers.referenced);
-        let (containers, name_spans) = resources(document, containers.value.unwrap_or_default(), at_containers)?;
+        let (containers, name_spans) = parse_containers(document, containers.value.unwrap_or_default(), at_containers)?;
         if let Some(policy) = &policy
             && let Some(text) = policy.value.validation_error()
         {
             return Err(InputError::at(document.span(policy.referenced), format!("spec.policy: {text}")));
         }
         let policy = policy.map(|policy| policy.value).unwrap_or_default();
-        // Maps a validation error to its position.
-        let span = |error: &RecommendationError| match error {
+        let span_of = |error: &RecommendationError| match error {
             RecommendationError::NoContainers(_) | RecommendationError::TooManyContainers { .. } => Some(at_containers),
             RecommendationError::BadName { what: "workload name", .. } => Some(document.span(workload.name.referenced)),
             RecommendationError::BadName { what: "namespace", .. } => {
@@ -276,7 +277,7 @@ impl RecommendationFile {
             | RecommendationError::BadName { name, .. } => name_spans.get(name).copied().or(Some(at_containers)),
         };
         let recommendation = Recommendation::new(reference, containers)
-            .map_err(|error| InputError { span: span(&error), text: error.to_string() })?;
+            .map_err(|error| InputError { span: span_of(&error), text: error.to_string() })?;
         Ok(LoadedRecommendation {
             recommendation,
             policy,
@@ -293,7 +294,7 @@ impl Workload {
         let names = [&WorkloadKind::RECOMMENDED[..], &[WorkloadKind::Job]].concat();
         let names = names.into_iter().map(WorkloadKind::name).collect::<Vec<_>>();
         let known = WorkloadKind::from_kind(given);
-        // Report a wrong version first, because it may cause the other errors.
+        // Report a wrong `apiVersion` first, because it may explain an unknown kind.
         let expected = known.unwrap_or(WorkloadKind::Deployment).api_version();
         if let Some(version) = self.api_version.as_ref().filter(|version| version.value != expected) {
             let text = format!("spec.workload.apiVersion is {}; expected {expected}", quote(&version.value));
@@ -311,28 +312,28 @@ impl Workload {
 }
 
 /// The containers' resources, and the position of each container name.
-fn resources(
+fn parse_containers(
     document: &Document<'_>,
     entries: Vec<Container>,
-    span: SourceSpan,
+    list_span: SourceSpan,
 ) -> Result<(ContainerResources, BTreeMap<String, SourceSpan>), InputError> {
     if entries.len() > MAX_CONTAINERS {
         let text = format!("spec.containers names {} containers: at most {MAX_CONTAINERS} are allowed", entries.len());
-        return Err(InputError::at(span, text));
+        return Err(InputError::at(list_span, text));
     }
     let (mut containers, mut spans) = (ContainerResources::new(), BTreeMap::new());
     for Container { name, requests, limits } in entries {
         let (requests, limits) = (requests.unwrap_or_default(), limits.unwrap_or_default());
-        let given = [
+        let fields = [
             (ResourceKey::RequestsCpu, requests.cpu),
             (ResourceKey::RequestsMemory, requests.memory),
             (ResourceKey::LimitsCpu, limits.cpu),
             (ResourceKey::LimitsMemory, limits.memory),
         ];
         let mut values = Resources::default();
-        for (key, given) in given.into_iter().filter_map(|(key, given)| Some((key, given?))) {
-            let value = quantity::parse(key, &given.value);
-            let error = |why| InputError::at(document.span(given.referenced), format!("{key}: {why}"));
+        for (key, field) in fields.into_iter().filter_map(|(key, field)| Some((key, field?))) {
+            let value = quantity::parse(key, &field.value);
+            let error = |why| InputError::at(document.span(field.referenced), format!("{key}: {why}"));
             values.set(key, Some(value.map_err(error)?));
         }
         let span = document.span(name.referenced);

@@ -1,5 +1,5 @@
-//! In-place resize in the simulated kubelet: admission, then actuation. Like a real kubelet, it first reports the new
-//! generation with the old resources, then the new resources.
+//! In-place resize in the simulated kubelet: admission, actuation, retries of deferred resizes, and resize events. Like
+//! a real kubelet, it first reports the new generation with the old resources, then the new resources.
 
 use std::time::Duration;
 
@@ -85,10 +85,10 @@ fn check_fit(state: &SandboxState, kubelet_pod: &KubeletPod, pod: &Value, behavi
     }
     let Some(node) = state.kubelets.nodes.get(&kubelet_pod.node) else { return ResizeAdmission::Fits };
     let requested = resources::pod_requests(&pod["spec"]);
-    let others = node.used.minus(kubelet_pod.used);
+    let used_by_others = node.used.minus(kubelet_pod.used);
     let by_resource = [
-        ("cpu", requested.cpu, others.cpu, node.allocatable.cpu),
-        ("memory", requested.memory, others.memory, node.allocatable.memory),
+        ("cpu", requested.cpu, used_by_others.cpu, node.allocatable.cpu),
+        ("memory", requested.memory, used_by_others.memory, node.allocatable.memory),
     ];
     for (name, requested, _, capacity) in by_resource {
         if requested > capacity {
@@ -146,10 +146,11 @@ pub(crate) fn actuate(state: &mut SandboxState, uid: &str) {
     let containers = kubelet_pod.containers.iter().enumerate();
     let restarting: Vec<usize> = containers.filter(|(_, c)| needs_restart(c, &pod)).map(|(index, _)| index).collect();
     if restarting.is_empty() {
-        complete(state, uid, &pod, &behavior);
+        complete_resize(state, uid, &pod, &behavior);
     } else {
         for index in restarting {
-            faults::terminate(state, uid, index, "Completed", 0);
+            let exit_code = 0;
+            faults::terminate(state, uid, index, "Completed", exit_code);
         }
         status::write(state, uid);
         schedule(state, uid, behavior.restart_delay, PodAction::RestartAfterResize);
@@ -192,14 +193,14 @@ fn memory_limit_error(kubelet_pod: &KubeletPod, pod: &Value, usage: i64, minor: 
     }
 }
 
-/// The pod-level part of `memory_limit_error`, possible if every container has a limit. Real 1.34 and 1.37 kubelets
-/// sometimes omit this part. The sandbox includes it only before 1.36, so that both forms are tested.
-fn pod_memory_limit_error(kubelet_pod: &KubeletPod, usage: i64) -> Option<String> {
+/// The part of the error about the pod's total limit, which exists only if every container has a limit. Real 1.34 and
+/// 1.37 kubelets sometimes omit this part. The sandbox includes it only before 1.36, so that both forms are tested.
+fn pod_memory_limit_error(kubelet_pod: &KubeletPod, container_usage: i64) -> Option<String> {
     let total = |of: fn(&KubeletContainer) -> &Value| -> Option<i64> {
         kubelet_pod.containers.iter().map(|c| resources::amount(of(c), "limits", "memory")).sum()
     };
     let (new, old) = (total(|c| &c.allocated)?, total(|c| &c.actual));
-    let usage = usage * i64::try_from(kubelet_pod.containers.len()).ok()?;
+    let usage = container_usage * i64::try_from(kubelet_pod.containers.len()).ok()?;
     let rejected = new <= usage && old.is_none_or(|old| new < old);
     rejected.then(|| format!("attempting to set pod memory limit ({new}) below current usage ({usage})"))
 }
@@ -229,20 +230,20 @@ pub(crate) fn restart_containers(state: &mut SandboxState, uid: &str) {
         }
     }
     super::startup::begin(state, uid);
-    complete(state, uid, &pod, &behavior);
+    complete_resize(state, uid, &pod, &behavior);
     if !behavior.never_ready {
         schedule(state, uid, behavior.ready_delay, PodAction::BecomeReady);
     }
 }
 
-fn complete(state: &mut SandboxState, uid: &str, pod: &Value, behavior: &Behavior) {
+fn complete_resize(state: &mut SandboxState, uid: &str, pod: &Value, behavior: &Behavior) {
     let minor = state.minor();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
-    // Older kubelets update the pod-level cgroup only together with a running container.
+    // Before 1.37, the pod-level cgroup keeps its old memory limit if all containers are waiting during the resize.
     let all_waiting = kubelet_pod.containers.iter().all(|c| matches!(c.state, ContainerState::Waiting { .. }));
-    let limits = kubelet_pod.containers.iter().map(|c| resources::amount(&c.actual, "limits", "memory"));
+    let old_limits = kubelet_pod.containers.iter().map(|c| resources::amount(&c.actual, "limits", "memory"));
     kubelet_pod.stale_memory_limit =
-        kubelet_pod.stale_memory_limit.or_else(|| limits.sum()).filter(|_| all_waiting && minor < 37);
+        kubelet_pod.stale_memory_limit.or_else(|| old_limits.sum()).filter(|_| all_waiting && minor < 37);
     for container in &mut kubelet_pod.containers {
         container.actual = container.allocated.clone();
         if behavior.diverges && !resources::are_equal(&container.allocated, &container.initial) {
@@ -276,8 +277,8 @@ pub(crate) fn capacity_freed(state: &mut SandboxState, node: &str) {
     }
 }
 
-/// Retries a node's deferred resizes in the kubelet's order: non-increasing first, then by priority, then Guaranteed
-/// before Burstable, then longest waiting.
+/// Retries a node's deferred resizes in the kubelet's order: those that raise no request first, then highest priority,
+/// then Guaranteed before Burstable, then longest waiting.
 pub(crate) fn retry_deferred(state: &mut SandboxState, node: &str) {
     let Some(kubelet_node) = state.kubelets.nodes.get(node) else { return };
     let mut waiting: Vec<_> = kubelet_node
@@ -301,11 +302,12 @@ pub(crate) fn retry_deferred(state: &mut SandboxState, node: &str) {
 
 /// Records the event `Resize{stage}`, which is a warning if there is an `error`.
 fn record_resize_event(state: &mut SandboxState, pod: &Value, stage: &str, generation: i64, error: Option<&str>) {
-    let entries = |sidecars: bool| -> Vec<Value> {
-        let containers = resources::long_running(&pod["spec"]).filter(|(_, sidecar)| *sidecar == sidecars);
-        containers.map(|(c, _)| json!({"name": c["name"], "resources": c["resources"]})).collect()
-    };
-    let (mut details, sidecars) = (json!({"containers": entries(false)}), entries(true));
+    let (mut containers, mut sidecars) = (Vec::new(), Vec::new());
+    for (container, is_sidecar) in resources::long_running(&pod["spec"]) {
+        let list = if is_sidecar { &mut sidecars } else { &mut containers };
+        list.push(json!({"name": container["name"], "resources": container["resources"]}));
+    }
+    let mut details = json!({"containers": containers});
     if !sidecars.is_empty() {
         details["initContainers"] = sidecars.into();
     }
@@ -315,9 +317,9 @@ fn record_resize_event(state: &mut SandboxState, pod: &Value, stage: &str, gener
     if let Some(error) = error {
         details["error"] = error.into();
     }
-    let kind = if error.is_some() { "Warning" } else { "Normal" };
-    // The kubelet capitalizes only the reasons of a pending resize.
+    let event_type = if error.is_some() { "Warning" } else { "Normal" };
+    // In the message, the kubelet capitalizes only the stages of a pending resize.
     let word = if matches!(stage, "Deferred" | "Infeasible") { stage.to_owned() } else { stage.to_lowercase() };
     let message = format!("Pod resize {word}: {details}");
-    super::record_event(state, "kubelet", pod, kind, &format!("Resize{stage}"), &message);
+    super::record_event(state, "kubelet", pod, event_type, &format!("Resize{stage}"), &message);
 }

@@ -1,4 +1,5 @@
-//! Containers that need more memory or CPU to start than to run, and `activeDeadlineSeconds`.
+//! Simulates the startup of containers that need more memory or CPU to start than to run. Also fails pods that exceed
+//! their `activeDeadlineSeconds`.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use crate::sandbox::state::SandboxState;
 
 const STARTUP_TIME: Duration = Duration::from_secs(1);
 
-/// Begins the main container's startup after a start or restart. If it has startup requirements, it becomes unready.
+/// Begins the startup of the first regular container after a start or restart, during which it is unready. Does nothing
+/// unless the pod's behavior sets `startup_memory` or `startup_cpu`.
 pub(crate) fn begin(state: &mut SandboxState, uid: &str) {
     let Some((_, behavior)) = find_pod(state, uid) else { return };
     if behavior.startup_memory.or(behavior.startup_cpu).is_some()
@@ -21,7 +23,8 @@ pub(crate) fn begin(state: &mut SandboxState, uid: &str) {
     }
 }
 
-/// Ends startup. With too little memory the container is OOM-killed, and with too little CPU it keeps starting.
+/// Tries to end startup. If a memory limit is too low the container is OOM-killed, and if the CPU limit is too low it
+/// keeps starting.
 pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
     let Some((_, behavior)) = find_pod(state, uid) else { return };
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
@@ -31,7 +34,8 @@ pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
         |limit: Option<i64>, needed: Option<i64>| limit.zip(needed).is_some_and(|(limit, needed)| limit < needed);
     let pod_lacks_memory = is_below(kubelet_pod.stale_memory_limit, behavior.startup_memory);
     if pod_lacks_memory || is_below(limit("memory"), behavior.startup_memory) {
-        faults::crash(state, uid, true);
+        let oom = true;
+        faults::crash(state, uid, oom);
     } else if is_below(limit("cpu"), behavior.startup_cpu) {
         schedule(state, uid, STARTUP_TIME, PodAction::FinishStartup);
     } else {

@@ -8,7 +8,7 @@ use crate::sandbox::object::{find_condition, has_condition, items_of, remove_fie
 use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
-/// Writes a pod's status, assuming that its node is ready.
+/// Writes a pod's status, assuming that its node is ready. Also updates its cAdvisor meters and its node's usage.
 pub(crate) fn write(state: &mut SandboxState, uid: &str) {
     write_with_node_readiness(state, uid, true);
 }
@@ -30,9 +30,7 @@ pub(crate) fn write_with_node_readiness(state: &mut SandboxState, uid: &str, nod
 
 fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
     let spec = &pod["spec"];
-    let statuses = |sidecar: bool| -> Vec<Value> {
-        kubelet_pod.containers.iter().filter(|c| c.sidecar == sidecar).map(container_status).collect()
-    };
+    let regular_statuses: Vec<_> = kubelet_pod.containers.iter().filter(|c| !c.sidecar).map(container_status).collect();
     let phase = match (has_stopped(kubelet_pod), kubelet_pod.started) {
         _ if kubelet_pod.failed.is_some() => "Failed",
         (true, _) => "Succeeded",
@@ -44,7 +42,7 @@ fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
         "conditions": conditions(kubelet_pod, pod, now, minor, node_ready),
         "hostIP": "192.0.2.1", "hostIPs": [{"ip": "192.0.2.1"}],
         "startTime": kubelet_pod.start_time,
-        "containerStatuses": statuses(false),
+        "containerStatuses": regular_statuses,
         "qosClass": resources::qos(spec),
     });
     if minor >= 34 {
@@ -53,10 +51,10 @@ fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
     if let Some(reason) = kubelet_pod.failed.filter(|reason| !reason.is_empty()) {
         status["reason"] = reason.into();
     }
-    let mut init = statuses(true);
-    init.extend(finished_init_containers(spec, &kubelet_pod.start_time));
-    if !init.is_empty() {
-        status["initContainerStatuses"] = init.into();
+    let mut init_statuses: Vec<_> = kubelet_pod.containers.iter().filter(|c| c.sidecar).map(container_status).collect();
+    init_statuses.extend(finished_init_containers(spec, &kubelet_pod.start_time));
+    if !init_statuses.is_empty() {
+        status["initContainerStatuses"] = init_statuses.into();
     }
     if kubelet_pod.started {
         let pod_ip = pod_ip(&kubelet_pod.uid);
@@ -86,11 +84,10 @@ fn total(kubelet_pod: &KubeletPod, of: impl Fn(&KubeletContainer) -> &Value) -> 
     for section in ["requests", "limits"] {
         for resource in ["cpu", "memory"] {
             let amounts = kubelet_pod.containers.iter().map(|c| resources::amount(of(c), section, resource));
-            let known: Option<Vec<i64>> =
+            let summands: Option<Vec<i64>> =
                 if section == "limits" { amounts.collect() } else { Some(amounts.flatten().collect()) };
-            let Some(known) = known.filter(|k| !k.is_empty()) else { continue };
-            let n: i64 = known.iter().sum();
-            sum[section][resource] = resources::format_amount(resource, n).into();
+            let Some(summands) = summands.filter(|summands| !summands.is_empty()) else { continue };
+            sum[section][resource] = resources::format_amount(resource, summands.iter().sum()).into();
         }
     }
     sum
@@ -101,14 +98,15 @@ fn pod_ip(uid: &str) -> String {
     format!("10.244.{}.{}", (hash >> 8) & 0xff, hash & 0xff)
 }
 
-fn finished_init_containers(spec: &Value, at: &str) -> Vec<Value> {
+/// The statuses of non-sidecar init containers. The sandbox does not run them, so they complete at `start_time`.
+fn finished_init_containers(spec: &Value, start_time: &str) -> Vec<Value> {
     let containers = items_of(&spec["initContainers"]).iter();
     containers
         .filter(|c| c["restartPolicy"] != "Always")
         .map(|c| {
             json!({"name": c["name"], "image": c["image"], "imageID": "", "ready": true, "started": false,
                 "restartCount": 0, "lastState": {}, "state": {"terminated":
-                {"exitCode": 0, "reason": "Completed", "startedAt": at, "finishedAt": at}}})
+                {"exitCode": 0, "reason": "Completed", "startedAt": start_time, "finishedAt": start_time}}})
         })
         .collect()
 }
@@ -138,22 +136,22 @@ fn container_status(container: &KubeletContainer) -> Value {
 fn conditions(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node_ready: bool) -> Value {
     let mut list = resize_conditions(kubelet_pod);
     list.extend(find_condition(pod, "DisruptionTarget").cloned());
-    let ended = has_stopped(kubelet_pod);
+    let stopped = has_stopped(kubelet_pod);
     let unready: Vec<&str> = kubelet_pod.containers.iter().filter(|c| !c.ready).map(|c| c.name.as_str()).collect();
-    let ready = unready.is_empty() && !ended;
+    let containers_ready = unready.is_empty() && !stopped;
     let mut gates = items_of(&pod["spec"]["readinessGates"]).iter();
     let gates_pass = gates.all(|gate| has_condition(pod, str_of(&gate["conditionType"])));
     for (kind, is_true) in [
-        ("PodReadyToStartContainers", kubelet_pod.started && !ended),
+        ("PodReadyToStartContainers", kubelet_pod.started && !stopped),
         ("Initialized", true),
-        ("Ready", ready && node_ready && gates_pass),
-        ("ContainersReady", ready),
+        ("Ready", containers_ready && node_ready && gates_pass),
+        ("ContainersReady", containers_ready),
         ("PodScheduled", true),
     ] {
         let mut entry = json!({"type": kind, "status": if is_true { "True" } else { "False" }, "lastProbeTime": null});
-        if matches!(kind, "Ready" | "ContainersReady") && ended {
+        if matches!(kind, "Ready" | "ContainersReady") && stopped {
             entry["reason"] = "PodCompleted".into();
-        } else if matches!(kind, "Ready" | "ContainersReady") && !ready {
+        } else if matches!(kind, "Ready" | "ContainersReady") && !containers_ready {
             entry["reason"] = "ContainersNotReady".into();
             entry["message"] = format!("containers with unready status: [{}]", unready.join(" ")).into();
         }

@@ -1,5 +1,5 @@
-//! Simulated cAdvisor counters: CPU usage, CFS periods and memory. Each container's history is stored as intervals of
-//! constant load, from which any sample can be computed.
+//! Simulated container metrics: cAdvisor's CPU usage, CFS periods, memory and OOM kills, and the counts of HTTP
+//! requests served. Each container's usage is stored as intervals of constant load, from which any sample is computed.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +12,18 @@ use crate::sandbox::kubelet::find_pod;
 use crate::sandbox::resources::amount;
 use crate::sandbox::state::SandboxState;
 
-/// The rate of CFS periods.
+/// A CFS period lasts 100 ms.
 const PERIODS_PER_SECOND: f64 = 10.0;
 
 /// Tolerance for floating-point error when rounding down.
-const ROUNDING: f64 = 1e-6;
+const FLOOR_TOLERANCE: f64 = 1e-6;
 
 /// CPU demand, in millicores, below which a container starts almost no CFS periods.
 const IDLE_MILLICORES: i64 = 5;
 
-/// While child processes lack memory: kills per second, and the share of requests that fail.
-const OOM_KILL_RATE: f64 = 0.1;
+/// How often child processes are OOM-killed while the memory limit is too low for them.
+const OOM_KILLS_PER_SECOND: f64 = 0.1;
+/// The share of HTTP requests that fail meanwhile.
 const OOM_ERROR_RATE: f64 = 0.1;
 
 /// An interval in which one container instance had constant load and limits.
@@ -36,6 +37,7 @@ struct UsageInterval {
     load: ContainerLoad,
 }
 
+/// The inputs of a container's metrics: its limits and the relevant fields of its [`Behavior`].
 #[derive(Clone, Debug, PartialEq)]
 struct ContainerLoad {
     /// In millicores. Without a limit there are no CFS counters.
@@ -46,10 +48,10 @@ struct ContainerLoad {
     unscraped: bool,
     lag_ms: i64,
     request_rate: u32,
-    kills_children: bool,
+    children_lack_memory: bool,
 }
 
-/// The usage history of one container.
+/// The recorded usage of one container, across its restarts.
 #[derive(Clone, Debug)]
 pub(crate) struct Meter {
     pub namespace: String,
@@ -58,6 +60,7 @@ pub(crate) struct Meter {
     pub node: String,
     pub container: String,
     pub image: String,
+    /// Synthetic usage from before the pod started.
     pub history: Option<UsageHistory>,
     intervals: Vec<UsageInterval>,
 }
@@ -65,8 +68,8 @@ pub(crate) struct Meter {
 /// A cAdvisor sample of one container instance.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct CadvisorSample {
-    pub id: String,
-    pub usage_seconds: f64,
+    pub container_id: String,
+    pub cpu_seconds: f64,
     /// Total and throttled CFS periods; `None` without a CPU limit.
     pub periods: Option<(f64, f64)>,
     /// The working set in bytes.
@@ -77,7 +80,7 @@ pub(crate) struct CadvisorSample {
     pub requests: RequestCounts,
 }
 
-/// The requests that a container instance has served.
+/// The HTTP requests that a container instance has served.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct RequestCounts {
     pub fast: f64,
@@ -96,9 +99,9 @@ impl Meters {
     }
 
     /// Closes the meters of a deleted pod.
-    pub(crate) fn end(&mut self, uid: &str, now: Timestamp) {
-        let first = (uid.to_owned(), String::new());
-        for (_, meter) in self.0.range_mut(first..).take_while(|((pod_uid, _), _)| pod_uid == uid) {
+    pub(crate) fn close(&mut self, uid: &str, now: Timestamp) {
+        let first_key = (uid.to_owned(), String::new());
+        for (_, meter) in self.0.range_mut(first_key..).take_while(|((pod_uid, _), _)| pod_uid == uid) {
             meter.record(None, now);
         }
     }
@@ -139,7 +142,7 @@ impl ContainerLoad {
         let memory_limit = amount(resources, "limits", "memory");
         Self {
             request_rate: behavior.request_rate,
-            kills_children: behavior.child_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
+            children_lack_memory: behavior.child_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
             cpu_limit,
             cpu_demand: behavior.cpu_demand,
             cpu_granted: behavior.cpu_granted,
@@ -149,8 +152,7 @@ impl ContainerLoad {
         }
     }
 
-    /// Millicores in use.
-    fn usage(&self) -> i64 {
+    fn used_millicores(&self) -> i64 {
         [self.cpu_limit, self.cpu_granted].into_iter().flatten().fold(self.cpu_demand, i64::min)
     }
 
@@ -191,28 +193,29 @@ impl Meter {
             return None;
         }
         let read_at = at.as_millisecond() - current.load.lag_ms;
-        let (mut usage_seconds, mut periods, mut throttled) = (0.0, 0.0, 0.0);
+        let (mut cpu_seconds, mut periods, mut throttled) = (0.0, 0.0, 0.0);
         let (mut oom_kills, mut requests) = (0.0, RequestCounts::default());
         for interval in self.intervals.iter().filter(|interval| interval.id == current.id) {
             let end = interval.to.map_or(read_at, |to| to.as_millisecond().min(read_at));
             let seconds = (end - interval.from.as_millisecond()).max(0) as f64 / 1e3;
             let load = &interval.load;
-            usage_seconds += seconds * load.usage() as f64 / 1e3;
+            cpu_seconds += seconds * load.used_millicores() as f64 / 1e3;
             let served = seconds * f64::from(load.request_rate);
-            let failed = if load.kills_children { served * OOM_ERROR_RATE } else { 0.0 };
+            let failed = if load.children_lack_memory { served * OOM_ERROR_RATE } else { 0.0 };
             requests.failed += failed;
             requests.slow += (served - failed) * load.throttled_ratio();
             requests.fast += (served - failed) * (1.0 - load.throttled_ratio());
-            oom_kills += if load.kills_children { (seconds * OOM_KILL_RATE).floor() } else { 0.0 };
+            oom_kills += if load.children_lack_memory { (seconds * OOM_KILLS_PER_SECOND).floor() } else { 0.0 };
             if load.cpu_limit.is_some() && load.cpu_demand >= IDLE_MILLICORES {
                 periods += seconds * PERIODS_PER_SECOND;
                 throttled += seconds * PERIODS_PER_SECOND * load.throttled_ratio();
             }
         }
-        let periods = current.load.cpu_limit.map(|_| ((periods + ROUNDING).floor(), (throttled + ROUNDING).floor()));
+        let floor = |count: f64| (count + FLOOR_TOLERANCE).floor();
+        let periods = current.load.cpu_limit.map(|_| (floor(periods), floor(throttled)));
         let (memory, throttled_seconds) = (current.load.memory_usage as f64, throttled / PERIODS_PER_SECOND);
-        let id = current.id.clone();
-        Some(CadvisorSample { id, usage_seconds, periods, memory, throttled_seconds, oom_kills, requests })
+        let container_id = current.id.clone();
+        Some(CadvisorSample { container_id, cpu_seconds, periods, memory, throttled_seconds, oom_kills, requests })
     }
 }
 
@@ -233,7 +236,7 @@ mod tests {
             unscraped: false,
             lag_ms: 10_000,
             request_rate: 0,
-            kills_children: false,
+            children_lack_memory: false,
         }
     }
 
@@ -248,14 +251,14 @@ mod tests {
         let mut meter = meter();
         meter.record(Some(("a".into(), load(Some(60), 75))), at(0));
         meter.record(Some(("a".into(), load(Some(30), 75))), at(100));
-        let before = meter.scrape(at(100)).expect("the container is running");
-        assert_eq!(before.periods, Some((900.0, 180.0)));
+        let at_resize = meter.scrape(at(100)).expect("the container is running");
+        assert_eq!(at_resize.periods, Some((900.0, 180.0)));
         // Because of the lag, the counters do not reflect the new limit yet.
-        let after = meter.scrape(at(110)).expect("the container is running");
-        assert_eq!(after.periods, Some((1000.0, 200.0)));
+        let within_lag = meter.scrape(at(110)).expect("the container is running");
+        assert_eq!(within_lag.periods, Some((1000.0, 200.0)));
         let later = meter.scrape(at(210)).expect("the container is running");
         assert_eq!(later.periods, Some((2000.0, 800.0)));
-        assert!((later.usage_seconds - 9.0).abs() < 1e-9, "{}", later.usage_seconds);
+        assert!((later.cpu_seconds - 9.0).abs() < 1e-9, "{}", later.cpu_seconds);
     }
 
     #[test]
@@ -265,8 +268,8 @@ mod tests {
         meter.record(None, at(50));
         assert_eq!(meter.scrape(at(55)), None);
         meter.record(Some(("b".into(), load(Some(60), 30))), at(60));
-        let second = meter.scrape(at(80)).expect("the container is running");
-        assert_eq!((second.id.as_str(), second.periods), ("b", Some((100.0, 0.0))));
+        let restarted = meter.scrape(at(80)).expect("the container is running");
+        assert_eq!((restarted.container_id.as_str(), restarted.periods), ("b", Some((100.0, 0.0))));
     }
 
     #[test]
@@ -275,6 +278,6 @@ mod tests {
         meter.record(Some(("a".into(), load(None, 75))), at(0));
         assert_eq!(meter.scrape(at(60)).expect("the container is running").periods, None);
         let starved = ContainerLoad { cpu_granted: Some(20), ..load(Some(60), 75) };
-        assert_eq!((starved.usage(), starved.throttled_ratio()), (20, 0.0));
+        assert_eq!((starved.used_millicores(), starved.throttled_ratio()), (20, 0.0));
     }
 }

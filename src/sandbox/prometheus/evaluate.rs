@@ -8,7 +8,7 @@ use super::promql::Expression::{self, Number, Text};
 use super::promql::Selector;
 use super::{Labels, millis};
 
-/// Series with their points in order.
+/// Each series' `(time, value)` points, oldest first.
 pub(super) type Matrix = BTreeMap<Labels, Vec<(i64, f64)>>;
 
 /// Returns a selector's raw samples in `(start, end]`.
@@ -47,10 +47,10 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
         let (matrix, length) = range(inner, *first, *last, storage)?;
         let series = matrix.into_iter().map(|(mut labels, points)| {
             labels.remove("__name__");
-            let index = |time: i64| points.partition_point(|(at, _)| *at <= time);
+            let index_after = |time: i64| points.partition_point(|(at, _)| *at <= time);
             let point_at = |&end: &i64| {
                 let start = end - length;
-                Some((end, function(&points[index(start)..index(end)], start, end)?))
+                Some((end, function(&points[index_after(start)..index_after(end)], start, end)?))
             };
             (labels, times.iter().filter_map(point_at).collect())
         });
@@ -67,9 +67,9 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             ("count_over_time", [inner]) => {
                 over_time(inner, &|points, _, _| (!points.is_empty()).then(|| points.iter().map(|_| 1.0).sum()))
             }
-            ("clamp_max", [inner, Number(max)]) => Ok(map(instant(inner, times, storage)?, |value| value.min(*max))),
+            ("clamp_max", [inner, Number(max)]) => Ok(map_values(instant(inner, times, storage)?, |v| v.min(*max))),
             ("quantile_over_time", [Number(rank), inner]) => over_time(inner, &|points, _, _| quantile(*rank, points)),
-            ("clamp_min", [inner, Number(min)]) => Ok(map(instant(inner, times, storage)?, |value| value.max(*min))),
+            ("clamp_min", [inner, Number(min)]) => Ok(map_values(instant(inner, times, storage)?, |v| v.max(*min))),
             ("label_replace", [inner, Text(target), Text(replacement), Text(source), Text(pattern)]) => {
                 label_replace(instant(inner, times, storage)?, [target, replacement, source, pattern])
             }
@@ -78,7 +78,7 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
         Expression::Aggregate { operator, by, arguments } => match (operator.as_str(), &arguments[..]) {
             ("max", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::max)),
             ("sum", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, |a, b| a + b)),
-            ("topk", [Number(1.0), inner]) => Ok(top(&instant(inner, times, storage)?, by)),
+            ("topk", [Number(1.0), inner]) => Ok(top_one(&instant(inner, times, storage)?, by)),
             _ => Err(format!("the sandbox does not support this use of {operator}")),
         },
         Expression::Binary { operator, left, right } => {
@@ -94,13 +94,14 @@ fn values(points: &[(i64, f64)]) -> impl Iterator<Item = f64> {
     points.iter().map(|(_, value)| *value)
 }
 
-fn map(mut matrix: Matrix, function: impl Fn(f64) -> f64) -> Matrix {
+fn map_values(mut matrix: Matrix, function: impl Fn(f64) -> f64) -> Matrix {
     matrix.values_mut().flatten().for_each(|(_, value)| *value = function(*value));
     matrix
 }
 
-/// The per-second rate. It extrapolates to each end of the range, or by half a scrape interval if the series starts or
-/// ends inside the range. Counter resets are not handled, because a restart starts a new series in the sandbox.
+/// The per-second rate. As in Prometheus, it extrapolates to each end of the range if a point is within 1.1 scrape
+/// intervals of that end, and otherwise by half an interval. Counter resets are not handled, because a restart starts a
+/// new series in the sandbox.
 #[expect(clippy::cast_precision_loss, reason = "ranges in milliseconds are far below 2^53")]
 fn rate(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
     let [(first_at, first), .., (last_at, last)] = points else { return None };
@@ -137,14 +138,14 @@ fn label_replace(matrix: Matrix, [target, replacement, source, pattern]: [&Strin
     Ok(matrix.into_iter().map(relabel).collect())
 }
 
-fn group(labels: &Labels, by: &[String]) -> Labels {
+fn group_key(labels: &Labels, by: &[String]) -> Labels {
     labels.iter().filter(|(name, _)| by.contains(name)).map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 pub(super) fn aggregate(matrix: Matrix, by: &[String], combine: fn(f64, f64) -> f64) -> Matrix {
     let mut groups = BTreeMap::<Labels, BTreeMap<i64, f64>>::new();
     for (labels, points) in matrix {
-        let totals = groups.entry(group(&labels, by)).or_default();
+        let totals = groups.entry(group_key(&labels, by)).or_default();
         for (at, value) in points {
             totals.entry(at).and_modify(|total| *total = combine(*total, value)).or_insert(value);
         }
@@ -152,11 +153,11 @@ pub(super) fn aggregate(matrix: Matrix, by: &[String], combine: fn(f64, f64) -> 
     groups.into_iter().map(|(labels, points)| (labels, points.into_iter().collect())).collect()
 }
 
-/// At each time, the point of the highest series in each group.
-fn top(matrix: &Matrix, by: &[String]) -> Matrix {
+/// `topk(1, ...)`: keeps, at each time, only the point of the highest series in each group.
+fn top_one(matrix: &Matrix, by: &[String]) -> Matrix {
     let mut groups = BTreeMap::<Labels, BTreeMap<i64, (f64, usize)>>::new();
     for (index, (labels, points)) in matrix.iter().enumerate() {
-        let highest = groups.entry(group(labels, by)).or_default();
+        let highest = groups.entry(group_key(labels, by)).or_default();
         for (at, value) in points {
             if highest.get(at).is_none_or(|(max, _)| value > max) {
                 highest.insert(*at, (*value, index));
@@ -170,7 +171,8 @@ fn top(matrix: &Matrix, by: &[String]) -> Matrix {
     matrix.keys().cloned().zip(points).collect()
 }
 
-/// Applies a binary operator. Series are matched on all their labels.
+/// Applies `*`, `/`, `-` or `or`. Series are matched on all their labels. With `or`, a left series replaces the
+/// matching right series entirely, even at times when it has no point.
 fn binary(
     operator: &str,
     mut left: Matrix,
@@ -184,7 +186,7 @@ fn binary(
         _ => a - b,
     };
     if let Number(number) = right {
-        return Ok(map(left, |value| apply(value, *number)));
+        return Ok(map_values(left, |value| apply(value, *number)));
     }
     let mut right = instant(right, times, storage)?;
     if operator == "or" {
@@ -192,8 +194,8 @@ fn binary(
         return Ok(right);
     }
     for (labels, points) in &mut left {
-        let others = right.remove(labels).into_iter().flatten().collect::<BTreeMap<_, _>>();
-        *points = points.iter().filter_map(|(at, value)| Some((*at, apply(*value, *others.get(at)?)))).collect();
+        let operands = right.remove(labels).into_iter().flatten().collect::<BTreeMap<_, _>>();
+        *points = points.iter().filter_map(|(at, value)| Some((*at, apply(*value, *operands.get(at)?)))).collect();
     }
     Ok(left)
 }

@@ -1,5 +1,5 @@
-//! The OpenTelemetry HTTP server histogram of containers that serve requests, and the one aggregation that is applied
-//! to it: `sum by (LABELS) (increase(SELECTOR[RANGE]))`.
+//! The OpenTelemetry histogram of HTTP request durations, for containers that serve requests. Queries on it bypass
+//! `evaluate.rs` and may only be a selector or `sum by (LABELS) (increase(SELECTOR[RANGE]))`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::cadvisor::RequestCounts;
 use super::evaluate::{Matrix, aggregate};
 use super::promql::{Expression, Selector, parse};
-use super::{encode, labels, may_match, scrapes};
+use super::{ResultType, encode, labels, may_match, scrapes};
 use crate::sandbox::state::SandboxState;
 
 const HISTOGRAM: &str = "http_server_request_duration_seconds";
@@ -25,13 +25,16 @@ const SLOW_SECONDS: f64 = 0.2;
 pub(super) fn evaluate(state: &SandboxState, query: &str, at: i64) -> Option<Value> {
     let aggregation = split_aggregation(query);
     let inner = aggregation.map_or(query, |(_, selector)| selector);
-    let Ok(Expression::Select(selector)) = parse(inner.starts_with(HISTOGRAM).then_some(inner)?) else { return None };
+    if !inner.starts_with(HISTOGRAM) {
+        return None;
+    }
+    let Ok(Expression::Select(selector)) = parse(inner) else { return None };
     let series = select(state, &selector, at);
-    let Some((grouping, _)) = aggregation else { return Some(encode(series, selector.range.is_some(), at)) };
+    let Some((grouping, _)) = aggregation else { return Some(encode(series, ResultType::of(&selector), at)) };
     let series = series.into_iter().filter(|(_, points)| points.len() > 1);
     let increases = series.map(|(labels, points)| (labels, vec![(at, increase(&points))])).collect();
     let by: Vec<String> = grouping.split(',').map(|label| label.trim().to_owned()).collect();
-    Some(encode(aggregate(increases, &by, |a, b| a + b), false, at))
+    Some(encode(aggregate(increases, &by, |a, b| a + b), ResultType::Vector, at))
 }
 
 /// Splits `sum by (LABELS) (increase(SELECTOR))` into the labels and the selector.
@@ -45,6 +48,7 @@ fn increase(points: &[(i64, f64)]) -> f64 {
 }
 
 fn select(state: &SandboxState, selector: &Selector, at: i64) -> Matrix {
+    // The first matcher is `__name__`.
     let name = selector.matchers.first().map(|matcher| matcher.value.as_str()).unwrap_or_default();
     let mut series = Matrix::new();
     for meter in state.meters.all().filter(|meter| !state.prometheus.drops(name) && may_match(selector, meter)) {
@@ -64,7 +68,8 @@ fn select(state: &SandboxState, selector: &Selector, at: i64) -> Matrix {
     series
 }
 
-/// The values of one metric by status code and bucket bound. As in a real client, a series exists from its first use.
+/// The values of one metric by status code and bucket bound. As with a real client library, a status code has no
+/// series until a request has returned it.
 fn exposition(name: &str, requests: RequestCounts) -> Vec<((&'static str, &'static str), f64)> {
     let statuses = [("200", requests.fast, requests.slow), ("500", requests.failed, 0.0)];
     let statuses = statuses.map(|(status, fast, slow)| (status, fast.floor(), slow.floor()));

@@ -1,5 +1,7 @@
-//! Usage from before the sandbox started. Pods with the `history` behavior have a predecessor that followed a daily
-//! cycle up to their own CPU demand and memory usage.
+//! Synthetic CPU and memory samples from before a pod started, so that usage history queries return data.
+//!
+//! If a pod's behavior sets `history`, Prometheus reports a fictitious earlier pod of the same workload: its
+//! predecessor. The predecessor's usage rises and falls once a day, and peaks at `cpu_demand` and `memory_usage`.
 
 use std::f64::consts::TAU;
 
@@ -7,7 +9,7 @@ use jiff::Timestamp;
 
 use crate::sandbox::behavior::Behavior;
 
-/// Longer than the live scrape interval, because every query recomputes its samples.
+/// Longer than the scrape interval of running pods, to limit the number of samples that each query must compute.
 const SCRAPE_INTERVAL_MS: i64 = 120_000;
 
 const DAY_SECONDS: f64 = 86_400.0;
@@ -16,22 +18,26 @@ const DAY_SECONDS: f64 = 86_400.0;
 const CPU_SWING: f64 = 0.6;
 const MEMORY_SWING: f64 = 0.15;
 
-/// The predecessor restarted this many scrapes before it ended. That one sample shows its startup memory.
-const RESTART_AGE: i64 = 4000;
+/// If the behavior sets `startup_memory`, the memory sample this many scrapes (5.6 days) before the last one has that
+/// value, as if the container had restarted.
+const STARTUP_SAMPLE_AGE: i64 = 4000;
 
+/// The usage of one container of a predecessor.
 #[derive(Clone, Debug)]
 pub(crate) struct UsageHistory {
-    /// A name that the pod's controller could have generated.
+    /// The predecessor's name: the real pod's name with another suffix.
     pub pod: String,
+    /// The time of the last sample.
     pub until: Timestamp,
     scrape_count: i64,
-    cores: f64,
-    memory: f64,
+    peak_cores: f64,
+    peak_memory: f64,
     startup_memory: Option<f64>,
 }
 
 #[expect(clippy::cast_precision_loss, reason = "millicores, bytes and milliseconds fit in an f64 mantissa")]
 impl UsageHistory {
+    /// `None` if `history` is shorter than one scrape interval, or if the pod's name has no suffix.
     pub(crate) fn of(pod: &str, behavior: &Behavior, now: Timestamp) -> Option<Self> {
         let scrape_count = i64::try_from(behavior.history.as_millis()).ok()? / SCRAPE_INTERVAL_MS;
         let (prefix, _) = pod.rsplit_once('-').filter(|_| scrape_count > 0)?;
@@ -39,26 +45,26 @@ impl UsageHistory {
             pod: format!("{prefix}-99999"),
             until: now,
             scrape_count,
-            cores: behavior.cpu_demand as f64 / 1e3,
-            memory: behavior.memory_usage as f64,
+            peak_cores: behavior.cpu_demand as f64 / 1e3,
+            peak_memory: behavior.memory_usage as f64,
             startup_memory: behavior.startup_memory.map(|bytes| bytes as f64),
         })
     }
 
-    /// The samples of a metric in `(start, end]`, in milliseconds. Empty for a metric without history.
+    /// The samples of a metric in `(start, end]` (Unix milliseconds). Only CPU usage and the working set have any.
     pub(crate) fn samples(&self, metric: &str, start: i64, end: i64) -> Vec<(i64, f64)> {
         // An age is the number of scrapes before `until`.
         let value = |age: i64| {
             let seconds = ((self.scrape_count - age) * SCRAPE_INTERVAL_MS) as f64 / 1e3;
             let phase = TAU * seconds / DAY_SECONDS;
             match (metric, self.startup_memory) {
-                // The integral of the daily cycle.
+                // A counter, so its value is the integral of the daily cycle.
                 ("container_cpu_usage_seconds_total", _) => {
-                    Some(self.cores * (seconds - CPU_SWING / 2.0 * (seconds - phase.sin() * DAY_SECONDS / TAU)))
+                    Some(self.peak_cores * (seconds - CPU_SWING / 2.0 * (seconds - phase.sin() * DAY_SECONDS / TAU)))
                 }
-                ("container_memory_working_set_bytes", Some(startup)) if age == RESTART_AGE => Some(startup),
+                ("container_memory_working_set_bytes", Some(startup)) if age == STARTUP_SAMPLE_AGE => Some(startup),
                 ("container_memory_working_set_bytes", _) => {
-                    Some((self.memory * (1.0 - MEMORY_SWING / 2.0 * (1.0 - phase.cos()))).round())
+                    Some((self.peak_memory * (1.0 - MEMORY_SWING / 2.0 * (1.0 - phase.cos()))).round())
                 }
                 _ => None,
             }

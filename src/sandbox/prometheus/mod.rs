@@ -47,11 +47,11 @@ pub enum PrometheusMode {
     Normal,
     /// The connection is refused or dropped.
     Stopped,
-    /// A login page with 200.
+    /// A login page with status 200.
     LoginPage,
     /// A redirect to a login page.
     Redirect,
-    /// 503 `timeout`.
+    /// A query timeout, with status 503.
     TimedOut,
     /// A truncated response body.
     Truncated,
@@ -65,7 +65,7 @@ pub struct PrometheusConfig {
     pub mode: PrometheusMode,
     /// Scraping stopped at this time.
     pub scraped_until: Option<Timestamp>,
-    /// Metrics that ingestion drops.
+    /// The names of metrics that have no samples, as if a relabeling rule dropped them.
     pub dropped: Vec<String>,
     /// Added to each response.
     pub warnings: Vec<String>,
@@ -122,17 +122,18 @@ pub(super) fn handle(
     }
     let (namespace, rest) = path.strip_prefix("/api/v1/namespaces/")?.split_once("/services/")?;
     let (service, path) = rest.split_once("/proxy/")?;
+    // The proxy path names the Service as `[https:]NAME[:PORT]`.
     let name = service.strip_prefix("https:").unwrap_or(service).split(':').next().unwrap_or_default();
-    let status =
+    let api_error =
         |code, reason, message: &str| PrometheusReply::json(code, &StatusError::new(code, reason, message).body());
     Some(Ok(match state.get(&SERVICES, &Key::new(namespace, name)) {
-        None => status(404, "NotFound", &format!("services {name:?} not found")),
+        None => api_error(404, "NotFound", &format!("services {name:?} not found")),
         Some(object) if object["metadata"]["labels"]["app.kubernetes.io/name"] != "prometheus" => {
-            status(503, "ServiceUnavailable", &format!("no endpoints available for service {name:?}"))
+            api_error(503, "ServiceUnavailable", &format!("no endpoints available for service {name:?}"))
         }
         Some(_) => respond(state, request, path).unwrap_or_else(|| {
             let message = "error trying to reach service: dial tcp 192.0.2.2:9090: connect: connection refused";
-            status(503, "ServiceUnavailable", message)
+            api_error(503, "ServiceUnavailable", message)
         }),
     }))
 }
@@ -210,15 +211,32 @@ fn evaluate(state: &SandboxState, query: &str, at: i64) -> Result<Value, String>
         Expression::Time => scalar(seconds(at).to_string()),
         Expression::Number(number) => scalar(number.to_string()),
         Expression::Select(selector) if selector.offset.is_zero() => {
-            encode(storage(selector, at - selector.window(), at), selector.range.is_some(), at)
+            encode(storage(selector, at - selector.window(), at), ResultType::of(selector), at)
         }
-        subquery @ Expression::Subquery { .. } => encode(evaluate::range(subquery, at, at, &storage)?.0, true, at),
-        expression => encode(evaluate::instant(expression, &[at], &storage)?, false, at),
+        subquery @ Expression::Subquery { .. } => {
+            let (matrix, _) = evaluate::range(subquery, at, at, &storage)?;
+            encode(matrix, ResultType::Matrix, at)
+        }
+        expression => encode(evaluate::instant(expression, &[at], &storage)?, ResultType::Vector, at),
     })
 }
 
-/// A `matrix` result with all points, or a `vector` result with the last point of each series.
-fn encode(matrix: Matrix, is_range: bool, at: i64) -> Value {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ResultType {
+    /// All points of each series.
+    Matrix,
+    /// The last point of each series.
+    Vector,
+}
+
+impl ResultType {
+    fn of(selector: &Selector) -> Self {
+        if selector.range.is_some() { Self::Matrix } else { Self::Vector }
+    }
+}
+
+fn encode(matrix: Matrix, result_type: ResultType, at: i64) -> Value {
+    let is_range = result_type == ResultType::Matrix;
     let point = |(at, value): (i64, f64)| json!([seconds(at), value.to_string()]);
     let series = matrix.into_iter().filter_map(|(labels, points)| {
         Some(if is_range {
@@ -230,11 +248,11 @@ fn encode(matrix: Matrix, is_range: bool, at: i64) -> Value {
     json!({"resultType": if is_range { "matrix" } else { "vector" }, "result": series.collect::<Value>()})
 }
 
-/// The selector's samples from before the sandbox started, in `(start, end]`.
+/// The selector's synthetic samples of predecessor pods (see `history.rs`), in `(start, end]`.
 fn history_samples(state: &SandboxState, selector: &Selector, start: i64, end: i64) -> Matrix {
     let mut predecessors =
         state.meters.all().filter_map(|meter| Some((meter, meter.history.as_ref()?))).collect::<Vec<_>>();
-    // Replicas share a predecessor, which ended when the first of them started.
+    // Replicas have the same predecessor. Sorting makes it end when the first of them started.
     predecessors.sort_by_key(|(_, history)| history.until);
     let mut series = Matrix::new();
     for (meter, history) in predecessors {
@@ -255,7 +273,7 @@ fn samples(state: &SandboxState, selector: &Selector, start: i64, end: i64) -> M
     for meter in state.meters.all().filter(|meter| may_match(selector, meter)) {
         let mut instances = BTreeMap::<String, Vec<(i64, CadvisorSample)>>::new();
         for (at, sample) in scrapes(state, meter, start, end) {
-            instances.entry(sample.id.clone()).or_default().push((at, sample));
+            instances.entry(sample.container_id.clone()).or_default().push((at, sample));
         }
         for (id, instance_samples) in instances {
             for (metric, value) in METRICS.iter().filter(|(metric, _)| !state.prometheus.drops(metric)) {
@@ -271,7 +289,7 @@ fn samples(state: &SandboxState, selector: &Selector, start: i64, end: i64) -> M
     series
 }
 
-/// A cheap prefilter, since most containers in a large cluster do not match.
+/// Checks only the namespace, pod and container labels, to skip most containers before computing their samples.
 fn may_match(selector: &Selector, meter: &Meter) -> bool {
     let value = |label: &str| match label {
         "namespace" => Some(meter.namespace.as_str()),
@@ -285,6 +303,7 @@ fn may_match(selector: &Selector, meter: &Meter) -> bool {
 /// A container's samples in `(start, end]`, at the scrape times of its node.
 fn scrapes(state: &SandboxState, meter: &Meter, start: i64, end: i64) -> Vec<(i64, CadvisorSample)> {
     let interval = millis(state.prometheus.interval).max(1);
+    // Like Prometheus, spread the scrapes of different nodes over the interval.
     let offset = i64::try_from(fnv(&meter.node) % interval.unsigned_abs()).unwrap_or(0);
     let scraped_until = state.clock.wall().min(state.prometheus.scraped_until.unwrap_or(Timestamp::MAX));
     let end = end.min(scraped_until.as_millisecond());
@@ -300,7 +319,7 @@ type Accessor = fn(&CadvisorSample) -> Option<f64>;
 const METRICS: [(&str, Accessor); 6] = [
     ("container_cpu_cfs_periods_total", |sample| sample.periods.map(|(periods, _)| periods)),
     ("container_cpu_cfs_throttled_periods_total", |sample| sample.periods.map(|(_, throttled)| throttled)),
-    ("container_cpu_usage_seconds_total", |sample| Some(sample.usage_seconds)),
+    ("container_cpu_usage_seconds_total", |sample| Some(sample.cpu_seconds)),
     ("container_memory_working_set_bytes", |sample| Some(sample.memory)),
     ("container_oom_events_total", |sample| Some(sample.oom_kills)),
     // Under cgroup v2, throttling counts as waiting for CPU.

@@ -12,6 +12,7 @@ const LOOKBACK: Duration = Duration::from_mins(5);
 
 #[derive(Clone, Debug)]
 pub(crate) enum Expression {
+    /// `time()`, which is supported only as the whole query.
     Time,
     Number(f64),
     Text(String),
@@ -86,9 +87,9 @@ pub(crate) fn parse(text: &str) -> Result<Expression, String> {
     if let Ok(number) = text.parse() {
         return Ok(Expression::Number(number));
     }
-    let mut parser = Parser { text, at: 0, terms: 0 };
-    let expression = parser.expression(0).ok_or_else(|| parser.error())?;
-    if parser.at < text.len() {
+    let mut parser = Parser { text, position: 0, term_count: 0 };
+    let expression = parser.expression().ok_or_else(|| parser.error())?;
+    if parser.position < text.len() {
         return Err(parser.error());
     }
     Ok(expression)
@@ -96,26 +97,26 @@ pub(crate) fn parse(text: &str) -> Result<Expression, String> {
 
 struct Parser<'a> {
     text: &'a str,
-    at: usize,
-    terms: usize,
+    position: usize,
+    term_count: usize,
 }
 
 impl<'a> Parser<'a> {
     fn error(&self) -> String {
-        let next = self.text[self.at..].chars().next();
+        let next = self.text[self.position..].chars().next();
         let unexpected = next.map_or_else(|| "end of input".to_owned(), |c| format!("character {c:?}"));
-        format!("1:{}: parse error: unexpected {unexpected}", self.at + 1)
+        format!("1:{}: parse error: unexpected {unexpected}", self.position + 1)
     }
 
     fn take(&mut self, token: &str) -> Option<()> {
-        self.text[self.at..].starts_with(token).then(|| self.at += token.len())
+        self.text[self.position..].starts_with(token).then(|| self.position += token.len())
     }
 
     /// Consumes the ASCII characters that `is_part` accepts.
     fn take_while(&mut self, is_part: impl Fn(&u8) -> bool) -> &'a str {
-        let rest = &self.text[self.at..];
+        let rest = &self.text[self.position..];
         let length = rest.bytes().take_while(is_part).count();
-        self.at += length;
+        self.position += length;
         &rest[..length]
     }
 
@@ -127,30 +128,35 @@ impl<'a> Parser<'a> {
         self.take_while(|byte| byte.is_ascii_alphanumeric() || b"_:".contains(byte))
     }
 
-    fn expression(&mut self, precedence: usize) -> Option<Expression> {
+    fn expression(&mut self) -> Option<Expression> {
+        self.binary(0)
+    }
+
+    /// Terms joined by the operators in `OPERATORS[precedence..]`.
+    fn binary(&mut self, precedence: usize) -> Option<Expression> {
         let Some(operators) = OPERATORS.get(precedence) else { return self.term() };
-        let mut left = self.expression(precedence + 1)?;
+        let mut left = self.binary(precedence + 1)?;
         loop {
             self.skip_spaces();
             let Some(operator) = operators.iter().copied().find(|operator| self.take(operator).is_some()) else {
                 return Some(left);
             };
-            let right = Box::new(self.expression(precedence + 1)?);
+            let right = Box::new(self.binary(precedence + 1)?);
             left = Expression::Binary { operator, left: Box::new(left), right };
         }
     }
 
     fn term(&mut self) -> Option<Expression> {
-        if self.terms >= MAX_TERMS {
+        if self.term_count >= MAX_TERMS {
             return None;
         }
-        self.terms += 1;
+        self.term_count += 1;
         self.skip_spaces();
         let number = self.take_while(|byte| byte.is_ascii_digit() || *byte == b'.');
         if !number.is_empty() {
             return number.parse().ok().map(Expression::Number);
         }
-        if self.text[self.at..].starts_with('"') {
+        if self.text[self.position..].starts_with('"') {
             return self.quoted().map(Expression::Text);
         }
         if self.take("(").is_some() {
@@ -160,11 +166,11 @@ impl<'a> Parser<'a> {
         if self.take(" by (").is_some() {
             let by = self.list(|parser| Some(parser.name().to_owned()))?;
             self.take(" (")?;
-            let arguments = self.list(|parser| parser.expression(0))?;
+            let arguments = self.list(Self::expression)?;
             return Some(Expression::Aggregate { operator: name.to_owned(), by, arguments });
         }
         if self.take("(").is_some() {
-            let arguments = self.list(|parser| parser.expression(0))?;
+            let arguments = self.list(Self::expression)?;
             return Some(Expression::Call { function: name.to_owned(), arguments });
         }
         self.selector(name).map(Expression::Select)
@@ -172,7 +178,7 @@ impl<'a> Parser<'a> {
 
     /// The rest of `(expression)` or `(expression)[range:step]`.
     fn parenthesized(&mut self) -> Option<Expression> {
-        let inner = self.expression(0)?;
+        let inner = self.expression()?;
         self.take(")")?;
         if self.take("[").is_none() {
             return Some(inner);
@@ -228,7 +234,7 @@ impl<'a> Parser<'a> {
             };
             matchers.push(Matcher { label, operator, value });
             self.skip_spaces();
-            if self.take(",").is_none() && !self.text[self.at..].starts_with('}') {
+            if self.take(",").is_none() && !self.text[self.position..].starts_with('}') {
                 return None;
             }
         }
@@ -237,11 +243,11 @@ impl<'a> Parser<'a> {
     fn quoted(&mut self) -> Option<String> {
         self.take("\"")?;
         let mut out = String::new();
-        let mut chars = self.text[self.at..].char_indices();
+        let mut chars = self.text[self.position..].char_indices();
         while let Some((offset, c)) = chars.next() {
             match c {
                 '"' => {
-                    self.at += offset + 1;
+                    self.position += offset + 1;
                     return Some(out);
                 }
                 '\\' => out.push(match chars.next()?.1 {
@@ -255,9 +261,9 @@ impl<'a> Parser<'a> {
     }
 
     fn duration(&mut self, terminator: &str) -> Option<Duration> {
-        let digits = self.text[self.at..].bytes().take_while(u8::is_ascii_digit).count();
-        let number: u64 = self.text[self.at..self.at + digits].parse().ok()?;
-        self.at += digits;
+        let digits = self.text[self.position..].bytes().take_while(u8::is_ascii_digit).count();
+        let number: u64 = self.text[self.position..self.position + digits].parse().ok()?;
+        self.position += digits;
         let units = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
         let unit = units.into_iter().find_map(|(suffix, ms)| self.take(suffix).map(|()| ms))?;
         self.take(terminator)?;
@@ -275,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_pods_match() {
+    fn regex_matchers_match_the_whole_pod_name() {
         let deployment = "web-[a-z0-9]{1,10}-[a-z0-9]{5}";
         assert!(matches(deployment, "web-7d9f8c6b5-x2x4z"));
         assert!(!matches(deployment, "web-api-7d9f8c6b5-x2x4z"));

@@ -37,7 +37,8 @@ fn rewrite_quantities(spec: &mut Value, rewrite: fn(&mut Value) -> Result<(), St
     rewrite(spec).map_err(|text| {
         let message = "quantities must match the regular expression \
                        '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'";
-        StatusError::invalid("", "", "", &[Cause::invalid("patch", &text, message)])
+        let (group, kind, name) = ("", "", "");
+        StatusError::invalid(group, kind, name, &[Cause::invalid("patch", &text, message)])
     })
 }
 
@@ -63,7 +64,11 @@ fn default_workload(plural: &str, spec: &mut Value) {
                 set_default(&mut spec["updateStrategy"]["rollingUpdate"], "partition", 0);
             }
         }
-        _ => default_strategy(&mut spec["updateStrategy"], 0, 1),
+        "daemonsets" => {
+            let (max_surge, max_unavailable) = (0, 1);
+            default_strategy(&mut spec["updateStrategy"], max_surge, max_unavailable);
+        }
+        _ => {}
     }
 }
 

@@ -13,8 +13,9 @@ pub(crate) fn is_set(spec: &Value) -> bool {
     has_section("requests") || has_section("limits")
 }
 
-/// Defaults missing values from the containers. Requests default to the aggregate requests, or to the limit if no
-/// container has any. Limits default to the aggregate limits if every container has one, and are at least the request.
+/// Fills in missing pod-level values, if any is set. A request defaults to the containers' aggregate request, or to the
+/// pod-level limit if no container has a request. A limit defaults only if every container has one: to the larger of
+/// their aggregate limit and the pod-level request.
 pub(crate) fn apply_defaults(spec: &mut Value) {
     if !is_set(spec) {
         return;
@@ -26,10 +27,10 @@ pub(crate) fn apply_defaults(spec: &mut Value) {
         let any_requests = resources::all_containers(spec).any(|container| has_amount("requests", container));
         let all_limited = resources::all_containers(spec).all(|container| has_amount("limits", container));
         let aggregate = |section: &str| resources::aggregate(spec, section).get(resource);
-        let request = if any_requests { Some(aggregate("requests")) } else { pod_level(spec, "limits") };
-        let request = pod_level(spec, "requests").or(request);
-        let limit = all_limited.then(|| aggregate("limits").max(request.unwrap_or(0)));
-        let limit = pod_level(spec, "limits").or(limit);
+        let default_request = if any_requests { Some(aggregate("requests")) } else { pod_level(spec, "limits") };
+        let request = pod_level(spec, "requests").or(default_request);
+        let default_limit = all_limited.then(|| aggregate("limits").max(request.unwrap_or(0)));
+        let limit = pod_level(spec, "limits").or(default_limit);
         for (section, value) in [("requests", request), ("limits", limit)] {
             if let Some(value) = value.filter(|_| pod_level(spec, section).is_none()) {
                 spec["resources"][section][resource] = format_amount(resource, value).into();

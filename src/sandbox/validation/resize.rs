@@ -1,4 +1,5 @@
-//! The `pods/NAME/resize` subresource: its update strategy and validation (422). Admission (403) runs afterwards.
+//! The `pods/NAME/resize` subresource: which fields of a write it keeps, and their validation (status 422). Admission
+//! (status 403) runs afterwards.
 
 use serde_json::Value;
 
@@ -52,9 +53,9 @@ pub(crate) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), StatusEr
     let mut causes = workloads::check_containers(&new["spec"], "spec");
     causes.extend(pod_resources::check(&new["spec"]));
     causes.extend(pod_resources::check_removals(&old["spec"], &new["spec"]));
-    let container_causes = check_same_containers(old, new);
-    if !container_causes.is_empty() {
-        causes.extend(container_causes);
+    let mismatch_causes = check_same_containers(old, new);
+    if !mismatch_causes.is_empty() {
+        causes.extend(mismatch_causes);
         return reject(&causes);
     }
     if resources::qos(&old["spec"]) != resources::qos(&new["spec"]) {
@@ -65,7 +66,7 @@ pub(crate) fn check(old: &Value, new: &Value, minor: u32) -> Result<(), StatusEr
     if minor == 33 {
         check_memory_limits_on_1_33(old, new, &mut causes);
     }
-    check_only_cpu_and_memory(old, new, minor, &mut causes);
+    check_immutable_resources(old, new, minor, &mut causes);
     if causes.is_empty() { Ok(()) } else { reject(&causes) }
 }
 
@@ -77,7 +78,7 @@ fn check_same_containers(old: &Value, new: &Value) -> Vec<Cause> {
             causes.push(Cause::forbidden(format!("spec.{field}"), detail));
             continue;
         }
-        for (index, ..) in pairs(old, new, field).filter(|(_, a, b)| a["name"] != b["name"]) {
+        for (index, ..) in container_pairs(old, new, field).filter(|(_, a, b)| a["name"] != b["name"]) {
             let detail = "containers may not be renamed or reordered on resize";
             causes.push(Cause::forbidden(format!("spec.{field}[{index}].name"), detail));
         }
@@ -86,14 +87,18 @@ fn check_same_containers(old: &Value, new: &Value) -> Vec<Cause> {
 }
 
 /// The index, old container and new container for each item of `spec.FIELD`.
-fn pairs<'a>(old: &'a Value, new: &'a Value, field: &'a str) -> impl Iterator<Item = (usize, &'a Value, &'a Value)> {
+fn container_pairs<'a>(
+    old: &'a Value,
+    new: &'a Value,
+    field: &'a str,
+) -> impl Iterator<Item = (usize, &'a Value, &'a Value)> {
     let list = |pod: &'a Value| items_of(&pod["spec"][field]).iter();
     list(old).zip(list(new)).enumerate().map(|(i, (a, b))| (i, a, b))
 }
 
 fn check_removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
     for field in ["containers", "initContainers"] {
-        for (index, before, after) in pairs(old, new, field) {
+        for (index, before, after) in container_pairs(old, new, field) {
             for section in resources::sections_with_removals(&before["resources"], &after["resources"]) {
                 let at = format!("spec.{field}[{index}].resources.{section}");
                 causes.push(Cause::forbidden(at, &format!("resource {section} cannot be removed")));
@@ -103,7 +108,7 @@ fn check_removals(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
 }
 
 fn check_memory_limits_on_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>) {
-    for (index, before, after) in pairs(old, new, "containers") {
+    for (index, before, after) in container_pairs(old, new, "containers") {
         if resources::restarts_on_resize(before, "memory") {
             continue;
         }
@@ -119,7 +124,7 @@ fn check_memory_limits_on_1_33(old: &Value, new: &Value, causes: &mut Vec<Cause>
     }
 }
 
-fn check_only_cpu_and_memory(old: &Value, new: &Value, minor: u32, causes: &mut Vec<Cause>) {
+fn check_immutable_resources(old: &Value, new: &Value, minor: u32, causes: &mut Vec<Cause>) {
     let immutable_part = |container: &Value| {
         let mut container = container.clone();
         for section in ["requests", "limits"] {
@@ -132,13 +137,13 @@ fn check_only_cpu_and_memory(old: &Value, new: &Value, minor: u32, causes: &mut 
         }
         container
     };
-    let changed = ["containers", "initContainers"]
+    let immutable_part_changed = ["containers", "initContainers"]
         .into_iter()
-        .any(|field| pairs(old, new, field).any(|(_, a, b)| immutable_part(a) != immutable_part(b)));
-    if changed {
+        .any(|field| container_pairs(old, new, field).any(|(_, a, b)| immutable_part(a) != immutable_part(b)));
+    if immutable_part_changed {
         causes.push(Cause::forbidden("spec", "only cpu and memory resources are mutable"));
     }
-    let resizes_init_container = pairs(old, new, "initContainers")
+    let resizes_init_container = container_pairs(old, new, "initContainers")
         .any(|(_, a, b)| a["restartPolicy"] != "Always" && !resources::are_equal(&a["resources"], &b["resources"]));
     if resizes_init_container && minor < 36 {
         causes.push(Cause::forbidden("spec", "resources for non-sidecar init containers are immutable"));
@@ -160,8 +165,9 @@ mod tests {
         json!({"requests": {"cpu": "20m", "memory": "20Mi"}, "limits": {"memory": "64Mi"}})
     }
 
-    fn rejection(old: &Value, new: Value, minor: u32) -> String {
-        let new = prepare(old, &pod(new));
+    /// The error message for a resize on Kubernetes `1.minor`, or an empty string if the resize is valid.
+    fn rejection(old: &Value, new_resources: Value, minor: u32) -> String {
+        let new = prepare(old, &pod(new_resources));
         check(old, &new, minor).err().map(|f| f.message).unwrap_or_default()
     }
 

@@ -10,6 +10,8 @@ pub(crate) fn check(body: &Value) -> Result<(), String> {
     check_object(body, "body")
 }
 
+/// Checks `value` recursively. `field` is its key in the parent, or the key of its list, and selects the children to
+/// check.
 fn check_object(value: &Value, field: &str) -> Result<(), String> {
     if value.is_null() {
         return Ok(());

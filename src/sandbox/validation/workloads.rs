@@ -53,7 +53,7 @@ fn check_pod_spec(spec: &Value, path: &str) -> Vec<Cause> {
     check_containers(spec, path).into_iter().chain(lifecycle::check_pod_responders(spec, path)).collect()
 }
 
-/// Validates a pod or workload. Other objects always pass.
+/// Validates a pod or an `apps/v1` workload. Other objects, including Jobs and Argo Rollouts, always pass.
 pub(crate) fn check(kind: &Kind, object: &Value) -> Result<(), StatusError> {
     let causes = match kind.plural {
         "pods" => check_pod_spec(&object["spec"], "spec"),

@@ -24,6 +24,7 @@ spec:
     onDeferred: skip
 ";
 
+/// Parses `content` and returns the diagnostic, or one line per recommendation.
 fn show(content: &str) -> String {
     match read("web.yaml", content, "default") {
         Err(diagnostic) => diagnostic.to_string(),
@@ -44,7 +45,7 @@ fn show_one(loaded: &LoadedRecommendation) -> String {
     )
 }
 
-/// Parses the valid file with one replacement.
+/// Like `show`, for `VALID` with the first `old` replaced by `new`.
 fn show_edited(old: &str, new: &str) -> String {
     assert!(VALID.contains(old), "{old:?} is not in the file");
     show(&VALID.replacen(old, new, 1))
@@ -63,7 +64,7 @@ fn a_valid_file_is_read() {
 }
 
 #[test]
-fn the_example_of_the_documentation_is_read() {
+fn the_reference_page_has_a_valid_example_and_lists_every_policy_field() {
     let page = include_str!("../../../docs/reference/recommendation.md");
     let example = page.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
     assert_eq!(show(example), show(VALID));
@@ -74,7 +75,7 @@ fn the_example_of_the_documentation_is_read() {
 }
 
 #[test]
-fn the_analysis_is_read_field_by_field() {
+fn analysis_settings_are_read_and_typos_are_rejected() {
     let policy = "policy:\n    analysis:\n      evaluators: [cpu-throttling, \"memory-headroom:0.9\"]\n      threshold: 30%\n      looks: 1\n      prometheus: {url: \"https://p.example\", headers: {X-Scope-OrgID: a}}\n";
     let text = VALID.split("  policy:").next().unwrap().to_owned() + "  " + policy;
     let analysis = read("web.yaml", &text, "default").unwrap().recommendations.remove(0).policy.analysis.unwrap();
@@ -87,7 +88,7 @@ fn the_analysis_is_read_field_by_field() {
 }
 
 #[test]
-fn a_password_in_a_wrong_place_is_not_shown() {
+fn a_diagnostic_omits_a_line_that_contains_a_password() {
     let text = VALID.split("  policy:").next().unwrap().to_owned();
     let shown = show(&format!("{text}  policy:\n    analysis:\n      prometheus: http://ann:hunter2@p.example/\n"));
     assert_snapshot!(shown, @"web.yaml:12:19: a mapping is expected here");
@@ -131,7 +132,7 @@ fn several_documents_and_lists_are_read() {
 }
 
 #[test]
-fn unknown_fields_name_the_nearest() {
+fn unknown_fields_are_rejected_with_a_hint() {
     assert_snapshot!(show_edited("cpu:", "cpuu:"), @r#"
     web.yaml:8:16: unknown field "cpuu"; did you mean "cpu"?
       |
@@ -276,6 +277,7 @@ fn wrong_policies_are_shown_in_their_line() {
     11 |     steps: [10%, 3, '100%']
        |     ^
     ");
+    // A quoted boolean is not an error.
     assert_snapshot!(show_edited("allowOneWay: true", "allowOneWay: 'true'"), @"web.yaml:1 shop/deployment/web app=requests.cpu=250m,requests.memory=256Mi,limits.memory=512Mi");
     assert_snapshot!(show_edited("onDeferred: skip", "onDeferred: skp"), @r#"
     web.yaml:15:17: "skp" is not a valid value; did you mean "skip"?

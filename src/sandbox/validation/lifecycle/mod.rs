@@ -11,7 +11,7 @@ use serde_json::Value;
 pub(crate) use self::status::in_activation_order;
 use crate::sandbox::apiserver::error::{Cause, StatusError};
 use crate::sandbox::apiserver::registry::{EVICTION_REQUESTS, EVICTIONS, Kind};
-use crate::sandbox::object::{name_of, time_of};
+use crate::sandbox::object::{name_of, remove_field, time_of};
 
 /// Name and priority of the built-in responder.
 pub(crate) const EVICTOR: (&str, i64) = ("imperative-eviction.k8s.io/evictor", 100);
@@ -27,7 +27,9 @@ pub(crate) fn is_lifecycle_kind(kind: &Kind) -> bool {
 /// Drops `evictionResponders`, as a server without this API does.
 pub(crate) fn drop_responders(kind: &Kind, object: &mut Value) {
     let spec = if kind.plural == "pods" { object.get_mut("spec") } else { object.pointer_mut("/spec/template/spec") };
-    spec.and_then(Value::as_object_mut).map(|spec| spec.remove("evictionResponders"));
+    if let Some(spec) = spec {
+        remove_field(spec, "evictionResponders");
+    }
 }
 
 /// Validates a create (`old` is `None`), an update or a status update.
@@ -90,7 +92,7 @@ fn check_new_spec(kind: &Kind, spec: &Value) -> Vec<Cause> {
         let at = |field: &str| format!("spec.target.pod.{field}");
         match non_empty(&pod["name"]) {
             None => causes.push(Cause::required(at("name"), "")),
-            Some(name) if !is_subdomain(name) => causes.push(Cause::invalid(at("name"), name, SUBDOMAIN)),
+            Some(name) if !is_subdomain(name) => causes.push(Cause::invalid(at("name"), name, SUBDOMAIN_MESSAGE)),
             Some(_) => {}
         }
         match non_empty(&pod["uid"]) {
@@ -130,7 +132,7 @@ pub(crate) fn check_pod_responders(spec: &Value, path: &str) -> Vec<Cause> {
         match responder["priority"].as_i64() {
             None => causes.push(Cause::required(field, "")),
             Some(low @ ..0) => causes.push(Cause::invalid_unquoted(field, low, "must be greater than or equal to 0")),
-            Some(low @ 0..1000) => causes.push(Cause::invalid_unquoted(field, low, RESERVED_PRIORITY)),
+            Some(low @ 0..1000) => causes.push(Cause::invalid_unquoted(field, low, RESERVED_PRIORITY_MESSAGE)),
             Some(high @ 100_001..) => {
                 causes.push(Cause::invalid_unquoted(field, high, "must be less than or equal to 100000"));
             }
@@ -140,18 +142,18 @@ pub(crate) fn check_pod_responders(spec: &Value, path: &str) -> Vec<Cause> {
     causes
 }
 
-const RESERVED_PRIORITY: &str = "priorities 0-999 are reserved for responders with *.k8s.io suffix";
+const RESERVED_PRIORITY_MESSAGE: &str = "priorities 0-999 are reserved for responders with *.k8s.io suffix";
 
-const SUBDOMAIN: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', \
-    and must start and end with an alphanumeric character (e.g. 'example.com', regex used for validation is \
-    '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
+const SUBDOMAIN_MESSAGE: &str = "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, \
+    '-' or '.', and must start and end with an alphanumeric character (e.g. 'example.com', regex used for \
+    validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')";
 
 /// Validates a third-party requester or responder name: `DOMAIN/KEY`.
 fn check_third_party_name(field: &str, name: &Value) -> Option<Cause> {
     let Some(name) = non_empty(name) else { return Some(Cause::required(field, "")) };
     let reason = match name.split_once('/') {
         None => "must include a prefix (e.g. 'example.com/key')".to_owned(),
-        Some((domain, _)) if !is_subdomain(domain) => format!("prefix part {SUBDOMAIN}"),
+        Some((domain, _)) if !is_subdomain(domain) => format!("prefix part {SUBDOMAIN_MESSAGE}"),
         Some((domain, _)) if is_reserved(domain) => "domain names *.k8s.io, *.kubernetes.io are reserved".to_owned(),
         Some(_) => return None,
     };

@@ -1,5 +1,7 @@
-//! Validation of Eviction status updates: responders become active in order, one at a time, and only the active one may
-//! report. A target is an item of `status.targetResponders`, and a report is an item of `status.responders`.
+//! Validation of status updates of an `Eviction` or an `EvictionRequest`.
+//!
+//! An Eviction's responders become active in order, one at a time, and only the active one may report. Here a `target`
+//! is an item of `status.targetResponders`, not the pod to evict, and a `report` is an item of `status.responders`.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -7,7 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{EVICTOR, HEARTBEAT_DEADLINE, RESERVED_PRIORITY, check_one_of, non_empty};
+use super::{EVICTOR, HEARTBEAT_DEADLINE, RESERVED_PRIORITY_MESSAGE, check_one_of, non_empty};
 use crate::sandbox::apiserver::error::Cause;
 use crate::sandbox::object::{items_of, str_of, time_of};
 
@@ -26,7 +28,7 @@ pub(super) fn check_request(old: &Value, new: &Value) -> Vec<Cause> {
 
 pub(super) fn check_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let mut is_final = false;
+    let mut eviction_ended = false;
     for kind in ["Failed", "TargetEvicted"] {
         let [before, after] = [old, new].map(|status| status_condition(status, kind));
         let was_true = before.is_some_and(|c| c["status"] == "True");
@@ -37,9 +39,9 @@ pub(super) fn check_eviction(old: &Value, new: &Value, now: Timestamp) -> Vec<Ca
             let detail = format!("{kind} condition status cannot be reverted");
             causes.push(Cause::invalid_unquoted("status.conditions", format_conditions(new), &detail));
         }
-        is_final |= is_reverted || after.is_some_and(|c| c["status"] == "True");
+        eviction_ended |= is_reverted || after.is_some_and(|c| c["status"] == "True");
     }
-    causes.extend(check_target_responders(old, new, is_final, now));
+    causes.extend(check_target_responders(old, new, eviction_ended, now));
     causes.extend(check_reports(old, new, now));
     causes.extend(check_generation(old, new));
     causes.extend(check_conditions(new));
@@ -105,31 +107,33 @@ pub(crate) fn in_activation_order(responders: &[Value]) -> Vec<&Value> {
 
 /// The responder states before a write, and how the write changes them.
 struct ResponderTransition<'a> {
+    /// The stored targets, in activation order.
     before: Vec<&'a Value>,
+    /// The index of the active responder in `before`.
     active: Option<usize>,
     /// Whether the write moves the active responder to another state.
     active_has_ended: bool,
     /// Whether the Eviction has failed or its target is evicted.
-    is_final: bool,
+    eviction_ended: bool,
 }
 
 impl ResponderTransition<'_> {
-    /// The states that a responder may have after this write, and why.
+    /// The states that the responder at `index` in activation order may have after this write, and why.
     fn allowed(&self, index: usize) -> (Vec<&str>, &'static str) {
         let state = |at: usize| self.before.get(at).and_then(|r| r["state"].as_str()).unwrap_or_default();
         let all_done = self.before.last().is_some_and(|last| FINAL_STATES.iter().any(|state| last["state"] == *state));
-        let settled = !self.before.is_empty() && self.active.is_none() && (self.is_final || all_done);
-        let follows_ended = self.active_has_ended && self.active.map(|a| a + 1) == Some(index);
-        let is_next = follows_ended || (self.before.is_empty() && index == 0);
-        if settled || self.active.is_some_and(|active| index < active) {
+        let is_frozen = !self.before.is_empty() && self.active.is_none() && (self.eviction_ended || all_done);
+        let follows_ended_responder = self.active_has_ended && self.active.map(|a| a + 1) == Some(index);
+        let is_next = follows_ended_responder || (self.before.is_empty() && index == 0);
+        if is_frozen || self.active.is_some_and(|active| index < active) {
             (vec![state(index)], "final state is immutable")
         } else if self.active == Some(index) && self.active_has_ended {
             (FINAL_STATES.to_vec(), "this responder must reach a final state")
-        } else if self.active == Some(index) && self.is_final {
+        } else if self.active == Some(index) && self.eviction_ended {
             (FINAL_STATES.to_vec(), "the eviction request has finished processing")
         } else if self.active == Some(index) {
             (vec!["Active"], "the eviction request stays active")
-        } else if is_next && self.is_final {
+        } else if is_next && self.eviction_ended {
             (vec!["Inactive"], "the eviction request has finished processing")
         } else if is_next {
             (vec!["Active"], "this responder is next in line")
@@ -139,7 +143,7 @@ impl ResponderTransition<'_> {
     }
 }
 
-fn check_target_responders(old: &Value, new: &Value, is_final: bool, now: Timestamp) -> Vec<Cause> {
+fn check_target_responders(old: &Value, new: &Value, eviction_ended: bool, now: Timestamp) -> Vec<Cause> {
     const FIELD: &str = "status.targetResponders";
     let (before, after) = (items_of(&old["targetResponders"]), items_of(&new["targetResponders"]));
     let display = || format_list(after, format_target);
@@ -147,48 +151,49 @@ fn check_target_responders(old: &Value, new: &Value, is_final: bool, now: Timest
         if before.len() != after.len() {
             return vec![Cause::invalid_unquoted(FIELD, display(), "must preserve the same length and the same keys")];
         }
-        if before.iter().any(|responder| find_by_name(after, &responder["name"]).is_none()) {
+        if before.iter().any(|target| find_by_name(after, &target["name"]).is_none()) {
             return vec![Cause::invalid_unquoted(FIELD, display(), "must preserve the same keys")];
         }
     }
-    let (sorted, before) = (in_activation_order(after), in_activation_order(before));
-    let active = before.iter().position(|r| r["state"] == "Active");
-    let active_has_ended = active.is_some_and(|active| sorted.get(active).is_some_and(|r| r["state"] != "Active"));
-    let transition = ResponderTransition { before, active, active_has_ended, is_final };
+    let (sorted_before, sorted_after) = (in_activation_order(before), in_activation_order(after));
+    let active = sorted_before.iter().position(|r| r["state"] == "Active");
+    let active_has_ended = active.is_some_and(|index| sorted_after.get(index).is_some_and(|r| r["state"] != "Active"));
+    let transition = ResponderTransition { before: sorted_before, active, active_has_ended, eviction_ended };
     let mut causes = Vec::new();
-    for (rank, responder) in sorted.into_iter().enumerate() {
-        let position = after.iter().position(|r| r["name"] == responder["name"]).unwrap_or(rank);
-        let report = find_by_name(items_of(&new["responders"]), &responder["name"]);
+    for (rank, target) in sorted_after.into_iter().enumerate() {
+        let position = after.iter().position(|r| r["name"] == target["name"]).unwrap_or(rank);
+        let report = find_by_name(items_of(&new["responders"]), &target["name"]);
         let at = format!("{FIELD}[{position}]");
-        causes.extend(check_target_responder(responder, &at, report, &transition.allowed(rank), is_final, now));
+        causes.extend(check_target_responder(target, &at, report, &transition.allowed(rank), eviction_ended, now));
     }
     causes
 }
 
 fn check_target_responder(
-    responder: &Value,
+    target: &Value,
     at: &str,
     report: Option<&Value>,
     (allowed, because): &(Vec<&str>, &str),
-    is_final: bool,
+    eviction_ended: bool,
     now: Timestamp,
 ) -> Vec<Cause> {
-    let name = str_of(&responder["name"]);
+    let name = str_of(&target["name"]);
     let Some(report) = report else {
         let detail = format!("{name:?} has to be tracked in status.responders first");
-        return vec![Cause::invalid_unquoted(at, format_target(responder), &detail)];
+        return vec![Cause::invalid_unquoted(at, format_target(target), &detail)];
     };
     let mut causes = Vec::new();
-    if let Some(priority) = responder["priority"].as_i64() {
+    if let Some(priority) = target["priority"].as_i64() {
         let mut reject =
             |reason: &str| causes.push(Cause::invalid_unquoted(format!("{at}.priority"), priority, reason));
-        if name == EVICTOR.0 && priority != EVICTOR.1 {
+        let (evictor_name, evictor_priority) = EVICTOR;
+        if name == evictor_name && priority != evictor_priority {
             reject("core k8s responder is expected to have priority: 100");
-        } else if name != EVICTOR.0 && (0..1000).contains(&priority) {
-            reject(RESERVED_PRIORITY);
+        } else if name != evictor_name && (0..1000).contains(&priority) {
+            reject(RESERVED_PRIORITY_MESSAGE);
         }
     }
-    let state = str_of(&responder["state"]);
+    let state = str_of(&target["state"]);
     let field = format!("{at}.state");
     if !allowed.contains(&state) {
         let detail = format!("must be one of: {}, because {because}", allowed.join(", "));
@@ -197,11 +202,9 @@ fn check_target_responder(
     }
     let completed_at = time_of(&report["completionTime"]);
     let last_seen = time_of(&report["startTime"]).map(|start| time_of(&report["heartbeatTime"]).unwrap_or(start));
-    if state != "Active"
-        && completed_at.is_none()
-        && !is_final
-        && last_seen.is_some_and(|last_seen| now < last_seen + HEARTBEAT_DEADLINE - SKEW)
-    {
+    let is_in_progress =
+        completed_at.is_none() && last_seen.is_some_and(|last_seen| now < last_seen + HEARTBEAT_DEADLINE - SKEW);
+    if is_in_progress && state != "Active" && !eviction_ended {
         let detail = "must stay Active because the responder is in progress and it should report \
             status.responders.heartbeatTime or status.responders.completionTime";
         causes.push(Cause::forbidden(field.clone(), detail));
@@ -222,11 +225,8 @@ fn check_reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
         return vec![Cause::invalid_unquoted(FIELD, display(), detail)];
     }
     if targets.iter().any(|target| find_by_name(after, &target["name"]).is_none()) {
-        return vec![Cause::invalid_unquoted(
-            FIELD,
-            display(),
-            "must contain the same keys as status.targetResponders",
-        )];
+        let detail = "must contain the same keys as status.targetResponders";
+        return vec![Cause::invalid_unquoted(FIELD, display(), detail)];
     }
     let mut causes = Vec::new();
     for (index, report) in after.iter().enumerate() {
@@ -245,7 +245,7 @@ fn check_reports(old: &Value, new: &Value, now: Timestamp) -> Vec<Cause> {
 /// Validates a responder's timestamps.
 fn check_timestamps(old: &Value, new: &Value, active: bool, at: &str, now: Timestamp) -> Vec<Cause> {
     let start = time_of(&new["startTime"]);
-    let is_near = |time: Timestamp| time > now - SKEW && time < now + SKEW;
+    let is_present_time = |time: Timestamp| time > now - SKEW && time < now + SKEW;
     let mut causes = Vec::new();
     if start.is_none() && active && time_of(&old["startTime"]).is_none() {
         causes.push(Cause::required(format!("{at}.startTime"), "is required for an active responder"));
@@ -263,7 +263,7 @@ fn check_timestamps(old: &Value, new: &Value, active: bool, at: &str, now: Times
             continue;
         }
         let reason = match (field, start) {
-            ("startTime", _) if is_near(after) => continue,
+            ("startTime", _) if is_present_time(after) => continue,
             (_, None) => format!("cannot be set before {at}.startTime is set"),
             ("heartbeatTime", _) if before.is_some_and(|before| after < before) => "cannot be decreased".to_owned(),
             (_, Some(start)) if after < start => format!("must occur after {at}.startTime"),
@@ -272,7 +272,7 @@ fn check_timestamps(old: &Value, new: &Value, active: bool, at: &str, now: Times
                 "must complete within 10 years".to_owned()
             }
             ("expectedCompletionTime", _) => continue,
-            _ if is_near(after) => continue,
+            _ if is_present_time(after) => continue,
             _ => "must be set to the present time".to_owned(),
         };
         causes.push(Cause::invalid(path, str_of(&new[field]), &reason));
