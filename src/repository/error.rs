@@ -1,4 +1,4 @@
-//! Reasons to refuse a commit.
+//! Reasons why no edit can be placed for a workload. An `origin` is the label of the source that renders it.
 
 use crate::core::model::workload::WorkloadRef;
 use crate::source::diagnostic::{Diagnostic, InputError};
@@ -6,7 +6,7 @@ use crate::source::diagnostic::{Diagnostic, InputError};
 /// The most names that a message lists.
 const MAX_NAMES: usize = 4;
 
-const HARD_CODED: &str =
+const HARD_CODED_HINT: &str =
     ": the chart hard-codes them; add a value to its template, or patch its output with a post-renderer";
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -31,12 +31,13 @@ pub enum PlacementError {
     AboveLimit { origin: String, reason: String },
     #[error("cannot find the values key for container {container:?}: {reason}")]
     UnknownKey { container: String, reason: String },
-    #[error("no key in {origin} sets the resources of container {container:?}{}", if *is_hard_coded { HARD_CODED } else { "" })]
+    #[error("no key in {origin} sets the resources of container {container:?}{}", if *is_hard_coded { HARD_CODED_HINT } else { "" })]
     NoEffect { container: String, origin: String, is_hard_coded: bool },
     #[error("the search for the resources of container {container:?} in {origin} is incomplete: {reason}")]
     IncompleteSearch { container: String, origin: String, reason: String },
     #[error("{file} overrides the resources of container {container:?}")]
     Overridden { container: String, file: String },
+    /// `other`: another environment that reads the file.
     #[error("editing {file} would also change {other}")]
     Shared { file: String, other: String },
     #[error("editing {file} would also change {field}")]

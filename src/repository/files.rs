@@ -22,6 +22,7 @@ const MAX_LINKED_DIRECTORIES: usize = 3;
 #[derive(Debug)]
 pub struct Files {
     root: PathBuf,
+    /// The paths of the tracked files and symbolic links.
     names: BTreeSet<String>,
     /// The contents of YAML and JSON files.
     texts: BTreeMap<String, String>,
@@ -77,6 +78,7 @@ impl Files {
         self.deleted.get(name).map_or_else(|| std::fs::read(self.root.join(name)), |text| Ok(text.clone().into()))
     }
 
+    /// Adds the path through `link` of each file below the directory `target`, with the file that it resolves to.
     fn collect_aliases(&self, link: &str, target: &str, depth: usize, aliases: &mut BTreeMap<String, String>) {
         let prefix = child(target, "");
         for file in self.under(target) {
@@ -110,12 +112,14 @@ impl Files {
         self.links.iter().filter(|(_, target)| *target == file).map(|(link, _)| link.as_str()).collect()
     }
 
-    /// The kustomization files that are symbolic links, with their contents. Their paths are relative to the link.
+    /// The kustomization files that are symbolic links, with their contents. Paths in the contents are relative to the
+    /// link, not to its target.
     pub(crate) fn linked_kustomizations(&self) -> impl Iterator<Item = (&str, &str)> {
         let links = self.links.keys().filter(|link| is_kustomization(link) && self.names.contains(*link));
         links.filter_map(|link| Some((link.as_str(), self.text(link)?)))
     }
 
+    /// The final target, if `name` is a symbolic link or a path through one.
     pub fn link(&self, name: &str) -> Option<&str> {
         self.links.get(name).map(String::as_str)
     }
@@ -128,8 +132,8 @@ impl Files {
     /// The files below a directory, at any depth. Links to directories below it are not followed.
     pub fn under(&self, directory: &str) -> impl Iterator<Item = &str> + use<'_> {
         let prefix = child(directory, "");
-        let is_tracked = self.names.range(prefix.clone()..).next().is_some_and(|name| name.starts_with(&prefix));
-        let names = if is_tracked { &self.names } else { &self.aliases };
+        let is_real_directory = self.names.range(prefix.clone()..).next().is_some_and(|name| name.starts_with(&prefix));
+        let names = if is_real_directory { &self.names } else { &self.aliases };
         names.range(prefix.clone()..).map(String::as_str).take_while(move |name| name.starts_with(&prefix))
     }
 
@@ -192,7 +196,7 @@ impl<'a> Snapshot<'a> {
         known.map(Cow::Borrowed).or_else(|| self.files.has(name).then(on_disk).flatten())
     }
 
-    /// The text of a file with template actions masked.
+    /// The text of a file; empty if it is missing. The actions of a `.gotmpl` file are masked, so that it parses.
     pub fn yaml(&self, name: &str) -> Cow<'a, str> {
         let text = self.text(name).unwrap_or_default();
         if is_template(name) { Cow::Owned(gotmpl::masked(&text)) } else { text }

@@ -20,6 +20,7 @@ pub(crate) struct Write<'a> {
     pub file: &'a str,
     /// The expected current contents; `None` for a new file.
     pub before: Option<&'a str>,
+    /// The contents to commit.
     pub after: &'a str,
 }
 
@@ -114,6 +115,7 @@ impl Git {
                 self.restore(&writes[..written]).await;
                 return Err(error);
             }
+            // Best effort: update the index to match the commit.
             let _ = self.run("reset", &["--quiet"], files, "").await;
         }
         self.head().await
@@ -150,6 +152,7 @@ impl Git {
         Ok(())
     }
 
+    /// Undoes `writes`. Failures are ignored, so that the error of the commit is the one reported.
     async fn restore(&self, writes: &[Write<'_>]) {
         let new = new_files(writes);
         if !new.is_empty() {
@@ -174,11 +177,11 @@ impl Git {
         subcommand: &'static str,
         options: &[&str],
         files: impl Iterator<Item = &str>,
-        input: &str,
+        stdin_text: &str,
     ) -> Result<String, GitError> {
         let mut command = Command::new("git");
         command.arg("-C").arg(&self.root).arg(subcommand).args(options);
-        // Literal pathspecs are set per argument, because hooks would inherit an environment variable.
+        // File names must not be read as globs. `GIT_LITERAL_PATHSPECS` prevents that too, but hooks would inherit it.
         let files = files.map(|file| format!(":(literal){file}")).collect::<Vec<_>>();
         if !files.is_empty() {
             command.arg("--").args(files);
@@ -197,7 +200,7 @@ impl Git {
         let mut child = command.spawn().map_err(GitError::Spawn)?;
         if let Some(mut stdin) = child.stdin.take() {
             // A write error means that git has already exited, which its status reports.
-            let _ = stdin.write_all(input.as_bytes()).await;
+            let _ = stdin.write_all(stdin_text.as_bytes()).await;
         }
         let output = child.wait_with_output().await.map_err(GitError::Spawn)?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -1,4 +1,4 @@
-//! Queries on Kubernetes objects and Helm values as JSON.
+//! Helpers to read, edit and compare Kubernetes objects and Helm values as JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -79,7 +79,7 @@ pub(crate) fn merge_maps(values: &mut Value, documents: &[Value]) {
     documents.iter().filter(|document| document.is_object()).for_each(|document| merge(values, document));
 }
 
-/// Replaces the placeholders between `delimiters` in every string. Those that `resolve` does not know stay.
+/// Replaces the placeholders between `delimiters` in every string, except those for which `resolve` returns `None`.
 pub(crate) fn substitute<'a>(value: &mut Value, delimiters: [&str; 2], resolve: &impl Fn(&str) -> Option<&'a String>) {
     let [open, close] = delimiters;
     match value {
@@ -134,7 +134,7 @@ pub(crate) fn quantity(key: ResourceKey, value: &Value) -> Option<u64> {
     parse_quantity(key, &scalar_text(value))
 }
 
-/// `requests.cpu` as a path.
+/// The path of a key within a resources block, such as `requests.cpu`.
 pub(crate) fn key_path(key: ResourceKey) -> JsonPath {
     key.path().split('.').map(self::key).collect()
 }

@@ -1,4 +1,4 @@
-//! What the cluster says about a workload's source: its owner, the owner's object and its Helm release.
+//! The live objects that identify a workload's source: the workload, its Argo CD or Flux owners and its Helm release.
 
 use std::fmt;
 
@@ -57,7 +57,7 @@ pub struct GitOpsOwner {
 }
 
 impl GitOpsOwner {
-    /// The owner that an object's labels and annotations name.
+    /// The owner that deploys `object`, according to the object's labels and annotations.
     pub fn of(object: &Value) -> Option<Self> {
         let metadata = &object["metadata"];
         let label = |key: &str| metadata["labels"][key].as_str();
@@ -106,7 +106,7 @@ impl fmt::Display for GitOpsOwner {
 pub struct LiveSource {
     /// `null` if the workload no longer exists.
     pub workload: Value,
-    /// The readable owners: the workload's own, then the Kustomization or Application of a `HelmRelease`.
+    /// The owners that could be read: the workload's owner and, if that is a `HelmRelease`, the owner that deploys it.
     pub owners: Vec<Value>,
     /// The deployed Helm release, decoded from its Secret.
     pub release: Option<Value>,
@@ -123,7 +123,7 @@ impl LiveSource {
         self.owners.iter().find(|object| owner.is(object))
     }
 
-    /// The name of the Helm release that installed the workload. `helm template` output has none.
+    /// The name of the Helm release that installed the workload; `None` if it was applied from `helm template` output.
     pub(crate) fn release_name(&self) -> Option<&str> {
         self.workload["metadata"]["annotations"]["meta.helm.sh/release-name"].as_str()
     }

@@ -19,7 +19,7 @@ mod render;
 use self::config::{ChartEntry, FILE, RepositoryConfig};
 use self::discovery::catalog::Catalog;
 use self::discovery::select::Lookup;
-use self::edit::generated::Generators;
+use self::edit::generated::ScriptOutputs;
 pub(crate) use self::edit::search::Placement;
 use self::edit::search::place;
 use self::error::PlacementError;
@@ -34,7 +34,7 @@ use crate::core::model::workload::WorkloadRef;
 #[derive(Debug)]
 pub struct Repository {
     catalog: Catalog,
-    generators: Generators,
+    script_outputs: ScriptOutputs,
     edits: Edits,
 }
 
@@ -53,6 +53,7 @@ pub struct PlacementOptions {
 }
 
 impl PlacementOptions {
+    /// The path given with `--values-file` or, failing that, with `--file`.
     fn path(&self) -> Option<&str> {
         self.values_file.as_deref().or(self.file.as_deref())
     }
@@ -62,15 +63,16 @@ impl Repository {
     /// `remotes`: the URLs of the git remotes.
     pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
         let edits = Edits::new();
-        let generators = Generators::scan(Snapshot { files: &files, edits: &edits });
-        Self { catalog: Catalog::new(files, renderer, remotes), generators, edits }
+        let script_outputs = ScriptOutputs::scan(Snapshot { files: &files, edits: &edits });
+        Self { catalog: Catalog::new(files, renderer, remotes), script_outputs, edits }
     }
 
     fn snapshot(&self) -> Snapshot<'_> {
         Snapshot { files: &self.catalog.files, edits: &self.edits }
     }
 
-    /// The edit that gives the workload the `desired` resources.
+    /// The edit that gives the workload the `desired` resources. A `--values-file` is saved in `.kapr.yaml` as part of
+    /// the edit. Without `--values-file` and `--file`, the saved entry applies.
     pub fn place(
         &self,
         workload: &WorkloadRef,
@@ -78,10 +80,10 @@ impl Repository {
         desired: &ContainerResources,
         options: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
-        check_containers(workload, live, desired, options)?;
+        check_values_paths(workload, live, desired, options)?;
         self.catalog.renderer.trim_cache();
-        let text = self.snapshot().text(FILE);
-        let config = RepositoryConfig::read(text.as_deref().unwrap_or_default())
+        let config_text = self.snapshot().text(FILE);
+        let config = RepositoryConfig::read(config_text.as_deref().unwrap_or_default())
             .map_err(|error| PlacementError::uneditable(error, FILE))?;
         let mut entry = ChartEntry {
             namespace: workload.namespace.clone(),
@@ -103,26 +105,23 @@ impl Repository {
                 entry.values_paths = earlier.into_iter().flatten().chain(options.values_paths.clone()).collect();
                 let mut placement = search_entry(&entry)?;
                 if saved != Some(&entry) && !placement.changes.is_empty() {
-                    placement.before.extend(text.map(|text| (FILE.to_owned(), text.into_owned())));
+                    placement.before.extend(config_text.map(|text| (FILE.to_owned(), text.into_owned())));
                     placement.files.insert(FILE.to_owned(), config.with(entry));
                 }
                 placement
             }
             (None, None) => search(options)?,
+            // The saved entry may be out of date. Its error is reported only if the regular search fails too.
             (None, Some(saved)) if saved.cluster.is_some() => {
                 search_entry(saved).or_else(|error| search(options).map_err(|_| error))?
             }
             // An entry without a cluster may be another cluster's, so it never breaks a tie.
             (None, Some(saved)) => match search(options) {
                 Err(error @ PlacementError::Ambiguous { .. }) => return Err(error),
-                Ok(placement)
-                    if placement.files.contains_key(&saved.values_file)
-                        || entry.owner.is_some()
-                        || live.release.is_some() =>
-                {
+                Ok(placement) if placement.files.contains_key(&saved.values_file) || is_environment_known(live) => {
                     placement
                 }
-                _ => mark_unverified_if_unscoped(search_entry(saved)?, live),
+                _ => mark_unverified_if_environment_unknown(search_entry(saved)?, live),
             },
         };
         match placement.unverified {
@@ -141,7 +140,7 @@ impl Repository {
     ) -> Result<Placement, PlacementError> {
         let search = |options: &PlacementOptions| {
             let lookup = Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, options };
-            place(lookup, &self.generators, desired)
+            place(lookup, &self.script_outputs, desired)
         };
         search(&PlacementOptions { allow_shared: false, ..options.clone() })
             .or_else(|error| if options.allow_shared { search(options) } else { Err(error) })
@@ -164,7 +163,7 @@ impl Repository {
 }
 
 /// Rejects a `--values-path` for a container that the workload does not have.
-fn check_containers(
+fn check_values_paths(
     workload: &WorkloadRef,
     live: &LiveSource,
     desired: &ContainerResources,
@@ -177,9 +176,14 @@ fn check_containers(
     Err(PlacementError::UnknownContainer { workload, container, present: present.into_iter().collect() })
 }
 
-/// Marks a placement as unverified if neither an owner nor a Helm release confirms its environment.
-fn mark_unverified_if_unscoped(mut placement: Placement, live: &LiveSource) -> Placement {
-    if live.owner().is_none() && live.release.is_none() {
+/// Whether an owner or a Helm release identifies the workload's environment.
+fn is_environment_known(live: &LiveSource) -> bool {
+    live.owner().is_some() || live.release.is_some()
+}
+
+/// For a placement from an entry without a cluster, which may belong to another environment.
+fn mark_unverified_if_environment_unknown(mut placement: Placement, live: &LiveSource) -> Placement {
+    if !is_environment_known(live) {
         placement.unverified.get_or_insert_with(|| format!("the entry in {FILE} names no cluster"));
     }
     placement

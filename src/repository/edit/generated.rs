@@ -13,43 +13,45 @@ const HEADER_LINES: usize = 10;
 static VARIABLE: LazyLock<Regex> =
     LazyLock::new(|| Regex::new(r"\$(?:\{[^}]*\}|\([^)]*\)|\w+)").expect("the pattern is valid"));
 
-/// The outputs of the repository's scripts, each with its location, such as `line 3 of Makefile`.
+/// The paths that the repository's scripts write, each with the command's location, such as `line 3 of Makefile`.
 #[derive(Debug, Default)]
-pub(crate) struct Generators {
+pub(crate) struct ScriptOutputs {
     /// Files and directories. `*/NAME` is a file in a computed directory.
     paths: BTreeMap<String, String>,
     /// Files with a computed name.
     patterns: Vec<(Regex, String)>,
 }
 
-impl Generators {
+impl ScriptOutputs {
     pub(crate) fn scan(snapshot: Snapshot<'_>) -> Self {
-        let (mut outputs, mut patterns) = (BTreeMap::new(), Vec::new());
+        let (mut paths, mut patterns) = (BTreeMap::new(), Vec::new());
         for script in snapshot.files.under("").filter(|file| is_script(file)) {
             let text = snapshot.text(script).unwrap_or_default();
             for (number, line) in text.lines().enumerate() {
-                // A downloaded manifest has no source here; a patch can override it.
+                // A downloaded manifest does not count as generated: it has no source here, so a patch may override it.
                 if line.trim_start().starts_with('#') || line.contains("curl ") || line.contains("wget ") {
                     continue;
                 }
-                let paths =
+                // The script may run in the root or in its own directory.
+                let written =
                     output_paths(line).into_iter().flat_map(|path| [join("", &path), join(folder(script), &path)]);
-                let paths = paths.chain([computed_target(line, &text).map(|name| child("*", name))]);
+                let written = written.chain([name_in_computed_directory(line, &text).map(|name| child("*", name))]);
                 let location = || format!("line {} of {script}", number + 1);
-                outputs.extend(paths.flatten().map(|path| (path, location())));
+                paths.extend(written.flatten().map(|path| (path, location())));
                 patterns.extend(computed_name_pattern(line).map(|pattern| (pattern, location())));
             }
         }
-        outputs.remove("");
-        Self { paths: outputs, patterns }
+        // Output to the root directory says nothing about any one file.
+        paths.remove("");
+        Self { paths, patterns }
     }
 
     /// The likely generator of a file, if its source is in this repository.
-    pub(crate) fn of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
-        let mut paths = [file].into_iter().chain(ancestors(file));
-        let hydrated =
+    pub(crate) fn generator_of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
+        let mut file_and_ancestors = [file].into_iter().chain(ancestors(file));
+        let hydrator =
             || snapshot.has(&child(folder(file), "hydrator.metadata")).then(|| "Argo CD's source hydrator".to_owned());
-        let chart = || {
+        let helm_template = || {
             let text = snapshot.text(file)?;
             let (chart, _) =
                 text.lines().find_map(|line| line.strip_prefix("# Source: "))?.split_once("/templates/")?;
@@ -58,8 +60,8 @@ impl Generators {
         // The name alone is weak evidence, so the file must also be a stream of objects, as a renderer's output is.
         let by_name = || self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
         let by_pattern = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
-        let script = paths.find_map(|path| self.paths.get(path)).or_else(by_name).or_else(by_pattern);
-        script.cloned().or_else(hydrated).or_else(chart)
+        let script = file_and_ancestors.find_map(|path| self.paths.get(path)).or_else(by_name).or_else(by_pattern);
+        script.cloned().or_else(hydrator).or_else(helm_template)
     }
 }
 
@@ -96,8 +98,9 @@ fn runs_generator(line: &str) -> bool {
         .any(|name| line.contains(name))
 }
 
-/// The name of the file in `generator > $DIR/NAME`, or in `generator > $FILE` if the script assigns `FILE`.
-fn computed_target<'a>(line: &'a str, script: &'a str) -> Option<&'a str> {
+/// The name of the YAML file in `generator > $DIR/NAME`, or in `generator > $FILE` if the script assigns `FILE`.
+/// Temporary files are ignored.
+fn name_in_computed_directory<'a>(line: &'a str, script: &'a str) -> Option<&'a str> {
     let (_, target) = line.rsplit_once('>').filter(|(command, _)| runs_generator(command))?;
     let variable = target.trim().trim_matches('"').strip_prefix('$')?.trim_matches(['{', '}']);
     let mut statements = script.lines().map(|statement| statement.trim_start().trim_start_matches("local "));
@@ -106,7 +109,8 @@ fn computed_target<'a>(line: &'a str, script: &'a str) -> Option<&'a str> {
     (is_yaml(name) && !path.to_lowercase().contains("tmp")).then_some(name)
 }
 
-/// The paths that `generator > $NAME.patch.yaml` may write. The name needs a fixed part besides the extension.
+/// A pattern for the paths that `generator > $NAME.patch.yaml` may write. `None` for `>>`, or if the name has no fixed
+/// part besides the extension.
 fn computed_name_pattern(line: &str) -> Option<Regex> {
     let converts = |command: &str| command.split_whitespace().any(|word| ["yq", "jq", "istioctl"].contains(&word));
     let (command, target) =
@@ -126,7 +130,7 @@ fn output_paths(line: &str) -> Vec<String> {
     // `>>` only appends, so its target is not a generated file.
     let line = line.replace(">>", " append ").replace('>', " > ").replace('=', " ");
     let tokens = line.split_whitespace().map(|token| token.trim_matches(['"', '\'', ';', ')'])).collect::<Vec<_>>();
-    let is_output = |token: &str| {
+    let precedes_output = |token: &str| {
         token == ">" || is_generator && ["-o", "-m", "--output", "--output-dir", "--output-files"].contains(&token)
     };
     let target = |pair: &[&str]| match pair[1].split_once(['$', '{', '%']) {
@@ -134,7 +138,8 @@ fn output_paths(line: &str) -> Vec<String> {
         Some((start, _)) => is_generator.then(|| folder(start).to_owned()),
         None => Some(pair[1].to_owned()),
     };
-    tokens.windows(2).filter(|pair| is_output(pair[0])).filter_map(target).filter(|path| !path.is_empty()).collect()
+    let targets = tokens.windows(2).filter(|pair| precedes_output(pair[0])).filter_map(target);
+    targets.filter(|path| !path.is_empty()).collect()
 }
 
 #[cfg(test)]

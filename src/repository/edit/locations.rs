@@ -17,6 +17,10 @@ use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 /// The keys under which app-of-apps charts commonly take the values of one application.
 const VALUES_KEYS: [&str; 3] = ["helmValues", "values", "valuesObject"];
 
+/// The most levels between an application's entry in an app-of-apps chart and its values.
+const MAX_VALUES_DEPTH: usize = 3;
+
+/// The order in which locations are tried.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Preference {
     /// The location already sets the resources.
@@ -66,8 +70,8 @@ impl SourceDocument {
     }
 }
 
-/// The documents in those inputs of the manifest builds that contain one of `keywords`, highest precedence first.
-fn documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
+/// The documents of each input file that contains one of `keywords`, highest precedence first. Skips Helm builds.
+fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) -> Vec<SourceDocument> {
     let manifests = builds.iter().filter(|build| matches!(build, Build::Manifests(_)));
     let files =
         manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
@@ -132,8 +136,8 @@ pub(crate) fn in_manifests(
     let leaf = narrow(lookup.catalog, &resolved.leaf, &lookup.definitions());
     let builds = resolved.parents.last().map(|stage| &stage.build).into_iter().chain([&leaf]).collect::<Vec<_>>();
     // "ontainers" matches both `containers` and `initContainers`.
-    let documents = documents(lookup, &builds, &["ontainers"]);
-    let is_match = |(_, entry): &(JsonPath, &Value)| entry["name"] == container;
+    let documents = input_documents(lookup, &builds, &["ontainers"]);
+    let is_container = |(_, entry): &(JsonPath, &Value)| entry["name"] == container;
     let target = json::resources_path(workload, container);
     let mut locations = Vec::new();
     for document in &documents {
@@ -145,10 +149,10 @@ pub(crate) fn in_manifests(
         let appended =
             appended.map(|(index, operation)| (vec![Segment::Index(index), key("value")], &operation["value"]));
         let listed = json::containers(&document.value).filter(|_| document.may_define(workload));
-        for (path, node) in listed.chain(appended).filter(is_match) {
+        for (path, node) in listed.chain(appended).filter(is_container) {
             // A patch for something else, such as the image, may be copied between environments on promotion.
-            let is_unrelated =
-                document.value["spec"]["selector"].is_null() && node.as_object().is_some_and(|fields| fields.len() > 1);
+            let is_patch = document.value["spec"]["selector"].is_null();
+            let is_unrelated = is_patch && node.as_object().is_some_and(|fields| fields.len() > 1);
             let preference = match (node["resources"].is_null(), is_unrelated) {
                 (false, _) => Preference::Existing,
                 (true, false) => Preference::Nearby,
@@ -168,14 +172,14 @@ pub(crate) fn in_manifests(
             spec["template"]["spec"][list] =
                 containers[..=last].iter().map(|entry| json!({"name": entry["name"]})).collect();
         }
-        let path = target.as_ref().map(|path| &path[..path.len() - 1]).unwrap_or_default();
-        locations.extend(new_patches(lookup, &leaf, &documents, workload, &spec, path, Shape::Container));
+        let container_path = target.as_ref().map(|path| &path[..path.len() - 1]).unwrap_or_default();
+        locations.extend(new_patches(lookup, &leaf, &documents, workload, &spec, container_path, Shape::Container));
     }
     locations
 }
 
 /// Locations in a new strategic merge patch of the deployed kustomization, one for each name and namespace that the
-/// object may have there.
+/// object may have there. `spec`: the initial `spec` of the patch, or `null` for none.
 fn new_patches(
     lookup: &Lookup<'_>,
     build: &Build,
@@ -194,18 +198,21 @@ fn new_patches(
         if !inputs.has_remote && !definitions.iter().any(|definition| inputs.files.contains(*definition)) {
             continue;
         }
-        let name = json::name(object).strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
-        let name = name.unwrap_or_else(|| json::name(object));
-        let mut manifests = documents.iter().rev().map(|document| &document.value);
-        let defined =
-            manifests.find(|manifest| manifest["kind"] == object["kind"] && may_become(json::name(manifest), name));
-        let defined = defined.map(|manifest| (json::name(manifest), json::namespace(manifest)));
-        for (name, namespace) in defined.into_iter().chain([(name, None), (name, json::namespace(object))]) {
-            let names = (1..)
+        let rendered_name = json::name(object);
+        let unaffixed = rendered_name.strip_prefix(&parsed.prefix).and_then(|name| name.strip_suffix(&parsed.suffix));
+        let unaffixed = unaffixed.unwrap_or(rendered_name);
+        let original = documents
+            .iter()
+            .rev()
+            .map(|document| &document.value)
+            .find(|manifest| manifest["kind"] == object["kind"] && may_become(json::name(manifest), unaffixed))
+            .map(|manifest| (json::name(manifest), json::namespace(manifest)));
+        for (name, namespace) in original.into_iter().chain([(unaffixed, None), (unaffixed, json::namespace(object))]) {
+            let mut file_names = (1..=100)
                 .map(|n| if n == 1 { format!("{name}-resources.yaml") } else { format!("{name}-resources-{n}.yaml") });
-            let patch =
-                names.take(100).find(|patch| !lookup.snapshot.has(&child(folder(file), patch))).unwrap_or_default();
-            let Ok(updated_kustomization) = kustomization::with_patch(&text, &patch) else { continue };
+            let patch_name =
+                file_names.find(|candidate| !lookup.snapshot.has(&child(folder(file), candidate))).unwrap_or_default();
+            let Ok(updated_kustomization) = kustomization::with_patch(&text, &patch_name) else { continue };
             let mut skeleton =
                 json!({"apiVersion": object["apiVersion"], "kind": object["kind"], "metadata": {"name": name}});
             if let Some(namespace) = namespace {
@@ -214,7 +221,7 @@ fn new_patches(
             if !spec.is_null() {
                 skeleton["spec"] = spec.clone();
             }
-            let patch = child(folder(file), &patch);
+            let patch = child(folder(file), &patch_name);
             let location = EditLocation::new(&patch, [&[Segment::Document(0)], path].concat(), shape, Preference::New);
             let setup = [(file.clone(), updated_kustomization), (patch, yaml(&skeleton))].into();
             locations.push(EditLocation { setup, ..location });
@@ -238,14 +245,14 @@ pub(crate) fn in_values(
             _ => layers.add_owner_manifests(parent, upstream.last()),
         }
     }
-    // A HelmRelease's chart files are shared by design; its own values are inline.
+    // The files of a HelmRelease's chart are shared by all its releases, so only its inline values are candidates.
     if resolved.parents.last().is_none_or(|parent| OwnerKind::of(&parent.owner) != Some(OwnerKind::HelmRelease)) {
-        // Without declared environments, there is no way to tell which other releases read the lower layers.
-        let is_named = |file: &str| lookup.options.path() == Some(file);
-        for (depth, file) in values_files(lookup, helm).iter().enumerate() {
-            if depth == 0 || !resolved.parents.is_empty() || is_named(file) {
-                let is_lower_layer = depth > 0 || file.ends_with("/values.yaml") && helm.files.is_empty();
-                layers.add_file(file, is_lower_layer);
+        for (index, file) in values_files(lookup, helm).iter().enumerate() {
+            let is_top_layer = index == 0;
+            // Without an owner, there is no way to tell which other releases read the lower layers.
+            if is_top_layer || !resolved.parents.is_empty() || lookup.options.path() == Some(file.as_str()) {
+                let has_only_defaults = file.ends_with("/values.yaml") && helm.files.is_empty();
+                layers.add_file(file, !is_top_layer || has_only_defaults);
             }
         }
     }
@@ -257,14 +264,14 @@ pub(crate) fn at_values_path(
     lookup: &Lookup<'_>,
     resolved: &ResolvedPipeline,
     file: &str,
-    given: &str,
+    values_path: &str,
 ) -> Vec<EditLocation> {
     let in_layer = |layer: EditLocation| {
-        let path = [layer.path.clone(), path_below_layer(&layer.path, given)?].concat();
+        let path = [layer.path.clone(), path_below_layer(&layer.path, values_path)?].concat();
         Some(EditLocation { path, ..layer })
     };
     let in_document = |index| {
-        let path = [vec![Segment::Document(index)], segments(given)].concat();
+        let path = [vec![Segment::Document(index)], segments(values_path)].concat();
         EditLocation::new(file, path, Shape::Block, Preference::LastResort)
     };
     let layers = in_values(lookup, resolved, &[], Shape::Block).into_iter().filter_map(in_layer);
@@ -272,8 +279,9 @@ pub(crate) fn at_values_path(
 }
 
 /// The rest of a `--values-path` after the path of a values layer.
-pub(crate) fn path_below_layer(layer: &[Segment], given: &str) -> Option<JsonPath> {
-    segments(given).strip_prefix(segments(&dotted(layer)).as_slice()).filter(|rest| !rest.is_empty()).map(<[_]>::to_vec)
+pub(crate) fn path_below_layer(layer: &[Segment], values_path: &str) -> Option<JsonPath> {
+    let (path, prefix) = (segments(values_path), segments(&dotted(layer)));
+    path.strip_prefix(prefix.as_slice()).filter(|rest| !rest.is_empty()).map(<[_]>::to_vec)
 }
 
 /// The existing values files of a build, highest precedence first.
@@ -333,8 +341,9 @@ impl Layers<'_> {
         let has_values_from = owner["spec"]["valuesFrom"].is_array();
         let builds = upstream.into_iter().chain([parent]).map(|stage| &stage.build).collect::<Vec<_>>();
         // With `valuesFrom`, any file may hold values. The empty keyword matches all files.
-        let documents =
-            documents(lookup, &builds, &[if has_values_from { "" } else { string(&owner["kind"]) }, "/spec/"]);
+        let keyword = if has_values_from { "" } else { string(&owner["kind"]) };
+        // A JSON patch names no kind, but its paths start with `/spec/`.
+        let documents = input_documents(lookup, &builds, &[keyword, "/spec/"]);
         let prefixes = values_prefixes(owner);
         for document in &documents {
             for prefix in &prefixes {
@@ -345,11 +354,8 @@ impl Layers<'_> {
                 }
             }
             // The sources of a ConfigMap in `valuesFrom`: a generator's file, or a literal.
-            if has_values_from
-                && document.value.is_object()
-                && document.value["kind"].is_null()
-                && !is_kustomization(&document.file)
-            {
+            let is_plain_map = document.value.is_object() && document.value["kind"].is_null();
+            if has_values_from && is_plain_map && !is_kustomization(&document.file) {
                 self.add_in(document, &[]);
             }
             let references = items(&owner["spec"]["valuesFrom"])
@@ -367,14 +373,14 @@ impl Layers<'_> {
     }
 
     /// The entries of an Application's `helm.parameters` that set the key.
-    fn add_parameters(&mut self, document: &SourceDocument, helm: &[Segment]) {
+    fn add_parameters(&mut self, document: &SourceDocument, helm_path: &[Segment]) {
         let name =
             |key| if self.shape == Shape::Block { format!("{}.{key}", dotted(self.path)) } else { dotted(self.path) };
-        for (index, parameter) in items(&json::get(&document.value, helm)["parameters"]).iter().enumerate() {
+        for (index, parameter) in items(&json::get(&document.value, helm_path)["parameters"]).iter().enumerate() {
             let keys =
                 ResourceKey::ALL.into_iter().filter(|key| [Shape::Block, Shape::Quantity(*key)].contains(&self.shape));
             for resource in keys.filter(|key| parameter["name"] == name(*key)) {
-                let path = [helm, &[key("parameters"), Segment::Index(index), key("value")]].concat();
+                let path = [helm_path, &[key("parameters"), Segment::Index(index), key("value")]].concat();
                 self.locations.push(document.location(&path, Shape::Quantity(resource), Preference::Existing));
             }
         }
@@ -382,33 +388,30 @@ impl Layers<'_> {
 
     /// The entry for an Application in the values of the chart that renders it. `inline`: the Application's own values.
     fn add_app_of_apps(&mut self, root: &HelmBuild, application: &Value, inline: &Value) {
-        let is_named = |name: &str| may_become(name, json::name(application));
+        let fits = |name: &str| may_become(name, json::name(application));
         for file in values_files(self.lookup, root) {
             let mut entries = Vec::new();
             let values = self.lookup.snapshot.documents(&file).into_iter().next().unwrap_or_default();
             json::walk(&values, &mut vec![Segment::Document(0)], &mut |path, node| {
                 let name = node["name"].as_str().unwrap_or_else(|| last_key(path));
-                entries.extend(
-                    (node.is_object() && is_named(name)).then(|| (name.len(), path.len(), path.to_vec(), node)),
-                );
+                entries.extend((node.is_object() && fits(name)).then(|| (name.len(), path.len(), path.to_vec(), node)));
             });
             // The longest name fits best; deeper matches are references to the application.
             entries.sort_by_key(|(length, depth, ..)| (std::cmp::Reverse(*length), *depth));
-            let Some((.., entry, node)) = entries.first() else { continue };
-            json::walk(node, &mut entry.clone(), &mut |path, node| {
+            let Some((.., entry_path, entry)) = entries.first() else { continue };
+            json::walk(entry, &mut entry_path.clone(), &mut |path, node| {
                 // The chart probably passes this map on, because the Application's inline values have all its keys.
                 let is_passed_on =
                     node.as_object().is_some_and(|fields| fields.keys().all(|key| inline.get(key).is_some()));
-                if path.len() <= entry.len() + 3
-                    && (is_passed_on && node != &json!({}) || VALUES_KEYS.contains(&last_key(path)))
-                {
+                let may_hold_values = is_passed_on && node != &json!({}) || VALUES_KEYS.contains(&last_key(path));
+                if may_hold_values && path.len() <= entry_path.len() + MAX_VALUES_DEPTH {
                     self.add(&file, path, node);
                 } else if last_key(path) == "helm" && node["values"].is_null() && node["valuesObject"].is_null() {
                     self.add(&file, &[path, &[key("valuesObject")]].concat(), &Value::Null);
                 }
             });
-            for name in VALUES_KEYS.into_iter().filter(|name| node[name].is_null()) {
-                self.add(&file, &[entry.as_slice(), &[key(name)]].concat(), &Value::Null);
+            for name in VALUES_KEYS.into_iter().filter(|name| entry[name].is_null()) {
+                self.add(&file, &[entry_path.as_slice(), &[key(name)]].concat(), &Value::Null);
             }
         }
     }

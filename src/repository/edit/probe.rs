@@ -27,7 +27,8 @@ static VALUES_REFERENCE: LazyLock<Regex> =
 /// A values path, and whether it holds a resources block or a single CPU or memory quantity.
 type Candidate = (JsonPath, Shape);
 
-/// The values paths that set the `desired` keys of a container.
+/// The values paths that set the `desired` keys of a container. A chart may reject unknown keys, so this tries all
+/// candidates, then only those that the chart declares, then those one by one.
 pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desired: &Resources) -> Vec<Candidate> {
     let release = lookup.live.release.as_ref();
     let values = effective_values(lookup.snapshot, helm, release);
@@ -49,14 +50,14 @@ pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desi
         let build = Build::Helm(with_markers(helm, &values, &candidates));
         let output = lookup.catalog.renderer.render(lookup.snapshot, &build, release);
         let rendered = json::container_resources(&output.objects[lookup.position(&output.objects)?], container)?;
-        let source = |key: ResourceKey| {
+        let candidate_behind = |key: ResourceKey| {
             let index =
                 (0..candidates.len()).find(|index| json::quantity(key, &marker(*index, key)) == rendered.get(key))?;
             let (path, shape) = candidates[index].clone();
             Some((path, if shape == Shape::Block { shape } else { Shape::Quantity(key) }))
         };
-        let consumed = desired.present().filter_map(|(key, _)| source(key)).collect::<BTreeSet<_>>();
-        // If a render with several candidates put no marker in the container, a subset will not either.
+        let consumed = desired.present().filter_map(|(key, _)| candidate_behind(key)).collect::<BTreeSet<_>>();
+        // `Some` ends the search. If several candidates put no marker in the container, a subset will not either.
         (!consumed.is_empty() || candidates.len() > 1).then_some(consumed)
     });
     consumed.unwrap_or_default().into_iter().collect()
@@ -69,7 +70,7 @@ fn marker(index: usize, key: ResourceKey) -> Value {
 fn with_markers(helm: &HelmBuild, values: &Value, candidates: &[Candidate]) -> HelmBuild {
     let mut helm = HelmBuild { values: helm.inline_values(), parameters: BTreeMap::new(), ..helm.clone() };
     for (path, _) in candidates {
-        // Helm replaces lists instead of merging them.
+        // Helm replaces lists instead of merging them, so a marker in one item needs a copy of the whole list.
         if let Some(list) = path.iter().position(|segment| matches!(segment, Segment::Index(_))).map(|at| &path[..at]) {
             json::set(&mut helm.values, list, json::get(values, list).clone());
         }
@@ -86,6 +87,7 @@ fn with_markers(helm: &HelmBuild, values: &Value, candidates: &[Candidate]) -> H
     helm
 }
 
+/// Whether a value is a resources block.
 pub(crate) fn is_block(value: &Value) -> bool {
     value["requests"].is_object() || value["limits"].is_object()
 }
@@ -123,7 +125,9 @@ fn candidates_in_values(values: &Value) -> BTreeSet<Candidate> {
         } else if let Some(key) = named_resource(path).filter(|_| !is_in_block) {
             let is_quantity = json::quantity(key, value).is_some();
             let is_unset = value.is_null() || value == "";
-            if is_quantity && value.is_string() || mentions_request_or_limit(path) && (is_quantity || is_unset) {
+            // A bare number may be anything, such as a target utilization, so it needs more evidence than a string.
+            let is_quantity_string = is_quantity && value.is_string();
+            if is_quantity_string || mentions_request_or_limit(path) && (is_quantity || is_unset) {
                 candidates.insert((path.to_vec(), Shape::Quantity(key)));
             }
         }
@@ -160,18 +164,18 @@ fn conventional_candidates(values: &Value, workload: &str) -> Vec<Candidate> {
     candidates
 }
 
-/// For a chart that cannot be rendered: the one resources block whose quantities are those of the live container. The
-/// block's path must contain every part of the workload's name that is not in the release or chart name, because other
+/// For a chart that cannot be rendered: the one resources block whose quantities are the live or the desired ones. Its
+/// path must contain every part of the workload's name that is not in the release or chart name, because other
 /// workloads may read a more general block.
 pub(crate) fn matching_block(
     lookup: &Lookup<'_>,
-    release: &str,
+    release_name: &str,
     values: &Value,
     container: &str,
     desired: &Resources,
 ) -> Option<JsonPath> {
     let live = json::container_resources(&lookup.live.workload, container)?;
-    let common = format!("{release}-{}", lookup.live.label("helm.sh/chart").unwrap_or_default());
+    let common = format!("{release_name}-{}", lookup.live.label("helm.sh/chart").unwrap_or_default());
     let own_tokens = lookup.workload.name.split('-').filter(|token| !common.split('-').any(|part| part == *token));
     let (own_tokens, mut blocks) = (own_tokens.collect::<Vec<_>>(), Vec::new());
     json::walk(values, &mut Vec::new(), &mut |path, value| {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::generated::{Generators, has_generated_header};
+use super::generated::{ScriptOutputs, has_generated_header};
 use super::locations::{EditLocation, at_values_path, in_manifests, in_values, path_below_layer};
 use super::probe::{is_block, matching_block, probe};
 use super::templates::{in_templates, is_hard_coded};
@@ -43,9 +43,9 @@ pub struct Placement {
 
 struct Search<'a> {
     verifier: Verifier<'a>,
-    generators: &'a Generators,
+    script_outputs: &'a ScriptOutputs,
     desired: &'a ContainerResources,
-    /// The earlier edits of the repository, and those accepted so far.
+    /// The edits planned for earlier workloads, and those accepted so far for this one.
     edits: Edits,
     /// The resources with `edits` applied.
     current: ContainerResources,
@@ -56,7 +56,7 @@ struct Search<'a> {
 /// Finds the edit that gives a workload the `desired` resources. Writes nothing to the work tree.
 pub(crate) fn place(
     lookup: Lookup<'_>,
-    generators: &Generators,
+    script_outputs: &ScriptOutputs,
     desired: &ContainerResources,
 ) -> Result<Placement, PlacementError> {
     let selected = lookup.select()?;
@@ -64,30 +64,32 @@ pub(crate) fn place(
     let output = lookup.catalog.renderer.render(lookup.snapshot, &leaf, lookup.live.release.as_ref());
     let unverified = output.incomplete_reason.as_deref().or_else(|| selected.resolved.incomplete_reason());
     let unverified = unverified.or(selected.unverified_reason.as_deref()).map(str::to_owned);
+    // The rendered workload, or the values of a chart that cannot be rendered.
     let object = match (&selected.rendered, &leaf) {
         (None, Build::Helm(helm)) => effective_values(lookup.snapshot, helm, lookup.live.release.as_ref()),
         (rendered, _) => rendered.clone().unwrap_or_default(),
     };
-    let block = |name: &String| {
+    let path_of = |name: &String| {
         Ok((name.clone(), block_path(&lookup, &selected, &object, name, desired, output.incomplete_reason.as_deref())?))
     };
-    let blocks = desired.keys().map(block).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
-    let mut verifier = Verifier { lookup, selected: &selected, blocks, goal: ContainerResources::new() };
+    let block_paths = desired.keys().map(path_of).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
+    let mut verifier = Verifier { lookup, selected: &selected, block_paths, goal: ContainerResources::new() };
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
     reject_plugin_mismatch(&lookup, &leaf, &current, desired)?;
-    for ((name, desired), before) in desired.iter().zip(current.values()) {
-        if let Some(reason) = above_limit(name, before, desired) {
+    for ((name, target), original) in desired.iter().zip(current.values()) {
+        if let Some(reason) = above_limit(name, original, target) {
             return Err(PlacementError::AboveLimit { origin: selected.pipeline.label(), reason });
         }
-        verifier.goal.insert(name.clone(), before.overlaid(desired));
-        let changed = desired.changes_from(before);
+        verifier.goal.insert(name.clone(), original.overlaid(target));
+        let changed = target.changes_from(original);
         if !changed.is_empty() {
             let (workload, container) = (lookup.workload.to_string(), name.clone());
-            changes.push(InjectedChange { workload, container, before: *before, changed });
+            changes.push(InjectedChange { workload, container, before: *original, changed });
         }
     }
     let edits = lookup.snapshot.edits.clone();
-    let mut search = Search { verifier, generators, desired, edits, current, shared_with: BTreeSet::new(), unverified };
+    let mut search =
+        Search { verifier, script_outputs, desired, edits, current, shared_with: BTreeSet::new(), unverified };
     desired.keys().try_for_each(|container| search.place_container(container))?;
     let Search { edits: mut files, shared_with, unverified, .. } = search;
     files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
@@ -138,15 +140,15 @@ fn block_path(
             PlacementError::NoContainer { workload: lookup.workload.to_string(), container: name, origin, present }
         });
     }
-    if let Some(given) = lookup.options.values_paths.get(container) {
-        // The given path starts at the top of the file, which may be above the values.
+    if let Some(values_path) = lookup.options.values_paths.get(container) {
+        // A `--values-path` starts at the top of the file, which may be above the values.
         let layers = in_values(lookup, &selected.resolved, &[], Shape::Block);
         let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.options.path());
-        let path = layers.filter_map(|layer| path_below_layer(&layer.path, given)).min_by_key(Vec::len);
+        let path = layers.filter_map(|layer| path_below_layer(&layer.path, values_path)).min_by_key(Vec::len);
         let holds_block =
             |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
         let path = path.filter(|path| holds_block(json::get(object, path)));
-        let origin = format!("{given} of {origin}");
+        let origin = format!("{values_path} of {origin}");
         return path.ok_or(PlacementError::NoEffect { container: name, origin, is_hard_coded: false });
     }
     let conventional =
@@ -160,6 +162,7 @@ fn block_path(
 }
 
 impl Search<'_> {
+    /// The desired values that the container does not have yet.
     fn remaining(&self, container: &str) -> Resources {
         self.desired[container].changes_from(&self.current[container])
     }
@@ -175,14 +178,14 @@ impl Search<'_> {
             match self.attempt(&location, container) {
                 // A patch on top of generated output would hide later changes to its source.
                 Err(error @ PlacementError::Generated { generator: Some(_), .. }) => return Err(error),
-                // This literal block belongs to another container that has the same resources.
+                // A hard-coded block with a side effect belongs to another container that has the same resources.
                 Err(PlacementError::SideEffect { file, .. }) if self.is_chart_template(&file) => {}
                 Err(error) if error.rank() > refusal.rank() => refusal = error,
                 Ok(()) if self.remaining(container).is_empty() => return Ok(()),
                 _ => {}
             }
         }
-        // The render that failed may have been the one for the right location.
+        // After a transient failure, "no effect" is unproven: the failed render may have been for the right location.
         Err(match (refusal, renderer.take_transient_failure()) {
             (PlacementError::NoEffect { container, origin, .. }, Some(reason)) => {
                 PlacementError::IncompleteSearch { container, origin, reason }
@@ -214,9 +217,9 @@ impl Search<'_> {
         let (selected, options) = (self.verifier.selected, self.verifier.lookup.options);
         let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
-        let given = options.values_paths.get(container).zip(options.path());
-        let mut candidates = match (&resolved.leaf, &selected.rendered, given) {
-            (_, None, _) => in_values(lookup, resolved, &self.verifier.blocks[container], Shape::Block),
+        let path_and_file = options.values_paths.get(container).zip(options.path());
+        let mut candidates = match (&resolved.leaf, &selected.rendered, path_and_file) {
+            (_, None, _) => in_values(lookup, resolved, &self.verifier.block_paths[container], Shape::Block),
             (_, _, Some((path, file))) => at_values_path(lookup, resolved, file, path),
             (Build::Helm(helm), ..) => {
                 let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
@@ -235,7 +238,7 @@ impl Search<'_> {
             candidates.retain(|location| location.file == file);
         }
         candidates.sort_by_key(|location| location.preference);
-        // Drop duplicates. A location that needs setup is exempt from the limit.
+        // Drop duplicates. A new patch is exempt from `MAX_LOCATIONS`.
         let mut unique = Vec::<EditLocation>::new();
         for location in candidates {
             let is_same =
@@ -247,7 +250,7 @@ impl Search<'_> {
         unique
     }
 
-    /// Writes the remaining values at a location, and keeps those that take effect.
+    /// Sets the remaining values at a location, and keeps those that take effect. `Ok` even if none does.
     fn attempt(&mut self, location: &EditLocation, container: &str) -> Result<(), PlacementError> {
         let remaining = self.remaining(container);
         let mut values = remaining;
@@ -257,13 +260,13 @@ impl Search<'_> {
         }
         let mut can_write_whole_block = location.shape == Shape::Block;
         while !values.is_empty() {
-            let edits = self.write(location, &values)?;
+            let edits = self.edits_with(location, &values)?;
             let base = self.verifier.lookup.snapshot.edits;
             let edited = edits.keys().filter(|file| base.get(*file) != edits.get(*file)).map(String::as_str).collect();
-            let (current, shared) = match self.verifier.check(&edits, &edited) {
+            let (rendered, allowed_side_effect) = match self.verifier.check(&edits, &edited) {
                 Verdict::Clean { resources, allowed_side_effect } => (resources, allowed_side_effect),
                 Verdict::Broken => return Ok(()),
-                // Some charts replace their default block instead of merging with it.
+                // Some charts replace their default block instead of merging with it, so retry with the whole block.
                 Verdict::SideEffect(field) if can_write_whole_block && self.is_in_block(&field, container) => {
                     (values, can_write_whole_block) = (self.verifier.goal[container], false);
                     continue;
@@ -272,18 +275,19 @@ impl Search<'_> {
                     return Err(PlacementError::SideEffect { file: location.file.clone(), field });
                 }
             };
-            let overridden = values.changes_from(&current[container]);
+            // Retry without the values that had no effect here.
+            let overridden = values.changes_from(&rendered[container]);
             if !overridden.is_empty() {
                 overridden.present().for_each(|(key, _)| values.set(key, None));
                 continue;
             }
-            if current[container] != self.current[container] {
+            if rendered[container] != self.current[container] {
                 self.reject_generated(location)?;
-                let mismatch = self.reject_overridden(location, &values)?;
-                self.reject_shared(&edits, &edited)?;
-                self.unverified = self.unverified.take().or(mismatch);
-                self.shared_with.extend(shared);
-                (self.edits, self.current) = (edits, current);
+                let unverified = self.check_against_release(location, &values)?;
+                self.check_other_environments(&edits, &edited)?;
+                self.unverified = self.unverified.take().or(unverified);
+                self.shared_with.extend(allowed_side_effect);
+                (self.edits, self.current) = (edits, rendered);
             }
             break;
         }
@@ -293,7 +297,7 @@ impl Search<'_> {
     /// Whether the field of a `Verdict::SideEffect` is in the container's own resources.
     fn is_in_block(&self, field: &str, container: &str) -> bool {
         let workload = self.verifier.lookup.workload;
-        field.starts_with(&dotted(&self.verifier.blocks[container]))
+        field.starts_with(&dotted(&self.verifier.block_paths[container]))
             && field.ends_with(&format!("{} {}", workload.kind.name(), workload.name))
     }
 
@@ -302,7 +306,8 @@ impl Search<'_> {
         matches!(selected.resolved.leaf, Build::Helm(_)) && lookup.snapshot.files.is_chart_template(file)
     }
 
-    fn write(&self, location: &EditLocation, values: &Resources) -> Result<Edits, PlacementError> {
+    /// The edits so far, plus `values` at `location`.
+    fn edits_with(&self, location: &EditLocation, values: &Resources) -> Result<Edits, PlacementError> {
         let (mut edits, file) = (self.edits.clone(), &location.file);
         edits.extend(location.setup.clone());
         let text =
@@ -323,7 +328,7 @@ impl Search<'_> {
     fn reject_generated(&self, location: &EditLocation) -> Result<(), PlacementError> {
         let snapshot = self.verifier.lookup.snapshot;
         for file in location.setup.keys().chain([&location.file]) {
-            let generator = self.generators.of(snapshot, file);
+            let generator = self.script_outputs.generator_of(snapshot, file);
             if generator.is_some() || snapshot.text(file).is_some_and(|text| has_generated_header(&text)) {
                 return Err(PlacementError::Generated { file: file.clone(), generator });
             }
@@ -334,7 +339,11 @@ impl Search<'_> {
     /// Compares the values to be replaced with those of the installed release, whose other files and `--set` flags are
     /// unknown. If they differ, a later layer may override the edit. That is an error, unless the user named the file
     /// and no other file has the installed values. In that case, returns why the edit is unverified.
-    fn reject_overridden(&self, location: &EditLocation, values: &Resources) -> Result<Option<String>, PlacementError> {
+    fn check_against_release(
+        &self,
+        location: &EditLocation,
+        values: &Resources,
+    ) -> Result<Option<String>, PlacementError> {
         let Verifier { lookup, selected, .. } = &self.verifier;
         let (Some(installed), Build::Helm(helm)) = (lookup.installed_values(), &selected.resolved.leaf) else {
             return Ok(None);
@@ -342,14 +351,15 @@ impl Search<'_> {
         if !helm.uses_release_values || !selected.resolved.parents.is_empty() || helm.files.is_empty() {
             return Ok(None);
         }
-        let (own, file) = (user_values(lookup.snapshot, helm), &location.file);
+        let (in_git, file) = (user_values(lookup.snapshot, helm), &location.file);
         let differing = values.present().filter_map(|(key, _)| {
             let rest = if location.shape == Shape::Block { json::key_path(key) } else { Vec::new() };
             let path = [location.path.clone(), rest].concat();
-            let [own, installed] = [&own, installed.config].map(|values| json::quantity(key, json::get(values, &path)));
-            (own != installed).then_some(path)
+            let quantity_in = |helm_values: &Value| json::quantity(key, json::get(helm_values, &path));
+            let differs = quantity_in(&in_git) != quantity_in(installed.config);
+            differs.then_some(path)
         });
-        let (unset, replaced) = differing.partition::<Vec<_>, _>(|path| json::get(&own, path).is_null());
+        let (unset, replaced) = differing.partition::<Vec<_>, _>(|path| json::get(&in_git, path).is_null());
         let reason = match installed.suppliers(&replaced).first() {
             _ if unset.is_empty() && replaced.is_empty() => return Ok(None),
             Some(other) => format!("the installed release has the resources from {other}"),
@@ -361,8 +371,9 @@ impl Search<'_> {
         Err(PlacementError::Unconfirmed { workload: lookup.workload.clone(), origin: file.clone(), reason })
     }
 
-    fn reject_shared(&mut self, edits: &Edits, edited: &BTreeSet<&str>) -> Result<(), PlacementError> {
-        let Some((file, other)) = self.verifier.other_environment(edits, edited) else { return Ok(()) };
+    /// Refuses an edit that changes another environment or, with `--allow-shared`, records that environment.
+    fn check_other_environments(&mut self, edits: &Edits, edited: &BTreeSet<&str>) -> Result<(), PlacementError> {
+        let Some((file, other)) = self.verifier.affected_environment(edits, edited) else { return Ok(()) };
         if !self.verifier.lookup.options.allow_shared {
             return Err(PlacementError::Shared { file, other });
         }

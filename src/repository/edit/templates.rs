@@ -26,14 +26,16 @@ pub(crate) fn is_hard_coded(lookup: &Lookup<'_>, build: &Build, current: &Resour
     matches!(build, Build::Helm(_)) && texts.iter().any(|text| !matching_blocks(text, current).is_empty())
 }
 
-/// The literal blocks in a local chart that may be a container's. Like the chart's defaults, they are not candidates
-/// if the chart may have releases that the repository does not declare.
+/// Locations of the literal blocks in a local chart's templates that equal a container's `current` resources.
 pub(crate) fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, current: &Resources) -> Vec<EditLocation> {
     let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files: values_files, .. }) = &resolved.leaf else {
         return Vec::new();
     };
     let is_application = |owner| OwnerKind::of(owner) == Some(OwnerKind::Application);
-    if !resolved.parents.last().map_or(values_files.is_empty(), |parent| is_application(&parent.owner)) {
+    // An edit to a template changes every release of the chart, including those that the repository does not declare.
+    let may_have_undeclared_releases =
+        resolved.parents.last().map_or(!values_files.is_empty(), |parent| !is_application(&parent.owner));
+    if may_have_undeclared_releases {
         return Vec::new();
     }
     let (files, mut locations) = (lookup.snapshot.files, Vec::new());

@@ -20,7 +20,7 @@ pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
     pub selected: &'a SelectedSource,
     /// The path of each container's resources block in the rendered workload, or in an unrenderable chart's values.
-    pub blocks: BTreeMap<String, JsonPath>,
+    pub block_paths: BTreeMap<String, JsonPath>,
     /// The resources that each container must end up with.
     pub goal: ContainerResources,
 }
@@ -35,7 +35,8 @@ pub(crate) enum Verdict {
 }
 
 impl Verifier<'_> {
-    /// The output of the last build, and the index of the workload in it.
+    /// The output of the last build, and the index of the workload in it. If a chart cannot be rendered, its values
+    /// stand in for the workload.
     fn render_leaf(&self, snapshot: Snapshot<'_>, build: &Build) -> (Arc<Output>, Option<usize>) {
         let release = self.lookup.live.release.as_ref();
         if let (Build::Helm(helm), None) = (build, &self.selected.rendered) {
@@ -48,43 +49,45 @@ impl Verifier<'_> {
 
     /// Compares the pipeline before any edit with the pipeline after `edits`, which change the `edited` files.
     pub(crate) fn check(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Verdict {
-        let Lookup { catalog, snapshot: before, .. } = self.lookup;
-        let (after, old) = (Snapshot { edits, ..before }, &self.selected.resolved);
-        let Ok(new) = self.selected.pipeline.resolve(catalog, after) else { return Verdict::Broken };
-        for (old, new) in
-            old.parents.iter().zip(&new.parents).filter(|(old, new)| !Arc::ptr_eq(&old.output, &new.output))
-        {
+        let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
+        let (new_tree, old_pipeline) = (Snapshot { edits, ..old_tree }, &self.selected.resolved);
+        let Ok(new_pipeline) = self.selected.pipeline.resolve(catalog, new_tree) else { return Verdict::Broken };
+        let stages = old_pipeline.parents.iter().zip(&new_pipeline.parents);
+        // A stage whose inputs are unchanged gets the same cached output.
+        for (old, new) in stages.filter(|(old, new)| !Arc::ptr_eq(&old.output, &new.output)) {
             if old.output.incomplete_reason != new.output.incomplete_reason {
                 return Verdict::Broken;
             }
             let rerender = || {
-                let output = Arc::new(catalog.renderer.render_again(before, &old.build, None, &old.output));
-                ParentStage { output, ..old.clone() }.siblings(before.files)
+                let output = Arc::new(catalog.renderer.render_again(old_tree, &old.build, None, &old.output));
+                ParentStage { output, ..old.clone() }.siblings(old_tree.files)
             };
             if let Some(field) =
-                first_change(&old.siblings(before.files), &new.siblings(before.files), |_, _| false, rerender)
+                first_change(&old.siblings(old_tree.files), &new.siblings(old_tree.files), |_, _| false, rerender)
             {
                 return Verdict::SideEffect(field);
             }
         }
         let focus = self.lookup.definitions().union(edited).copied().collect();
-        let builds = [&old.leaf, &new.leaf].map(|build| narrow(catalog, build, &focus));
-        let ((old, _), (new, position)) = (self.render_leaf(before, &builds[0]), self.render_leaf(after, &builds[1]));
+        let [old_leaf, new_leaf] = [&old_pipeline.leaf, &new_pipeline.leaf].map(|build| narrow(catalog, build, &focus));
+        let (old, _) = self.render_leaf(old_tree, &old_leaf);
+        let (new, position) = self.render_leaf(new_tree, &new_leaf);
         let Some(position) = position.filter(|_| old.incomplete_reason == new.incomplete_reason) else {
             return Verdict::Broken;
         };
         let is_expected = |index, path: &[Segment]| index == position && self.is_at_goal(&new.objects[position], path);
         let rerender = || match self.selected.rendered {
             Some(_) => {
-                catalog.renderer.render_again(before, &builds[0], self.lookup.live.release.as_ref(), &old).objects
+                catalog.renderer.render_again(old_tree, &old_leaf, self.lookup.live.release.as_ref(), &old).objects
             }
             None => old.objects.clone(),
         };
-        let is_quantity =
+        let is_request_or_limit =
             |_, path: &[Segment]| ResourceKey::ALL.into_iter().any(|key| path.ends_with(&json::key_path(key)));
+        // `--allow-shared` permits changes to other requests and limits, but to no other field.
         let is_allowed = || {
             self.lookup.options.allow_shared
-                && first_change(&old.objects, &new.objects, is_quantity, rerender).is_none()
+                && first_change(&old.objects, &new.objects, is_request_or_limit, rerender).is_none()
         };
         match first_change(&old.objects, &new.objects, is_expected, rerender) {
             Some(field) if !is_allowed() => Verdict::SideEffect(field),
@@ -93,7 +96,7 @@ impl Verifier<'_> {
     }
 
     pub(crate) fn resources(&self, object: &Value) -> ContainerResources {
-        self.blocks.iter().map(|(name, path)| (name.clone(), json::resources(json::get(object, path)))).collect()
+        self.block_paths.iter().map(|(name, path)| (name.clone(), json::resources(json::get(object, path)))).collect()
     }
 
     /// Whether `path` is a request or limit that has its final value.
@@ -101,7 +104,7 @@ impl Verifier<'_> {
         let has_goal_value = |goal: &Resources, key: ResourceKey| {
             goal.get(key).is_some() && json::quantity(key, json::get(object, path)) == goal.get(key)
         };
-        self.blocks.iter().any(|(name, block)| {
+        self.block_paths.iter().any(|(name, block)| {
             let key = ResourceKey::ALL
                 .into_iter()
                 .find(|key| path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)));
@@ -109,17 +112,17 @@ impl Verifier<'_> {
         })
     }
 
-    /// The shared file and the label of another environment that `edits` would change.
-    pub(crate) fn other_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
-        let after = Snapshot { edits, ..self.lookup.snapshot };
+    /// The first other environment that `edits` would change: the edited file that it reads, and its label.
+    pub(crate) fn affected_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
+        let new_tree = Snapshot { edits, ..self.lookup.snapshot };
         // A build that cannot be rendered is assumed to change with its inputs.
         let describe = |label: String, comparison: Result<bool, String>| match comparison {
             Ok(is_changed) => is_changed.then_some(label),
             Err(reason) => Some(format!("an input of {label}, which cannot be rendered: {reason}")),
         };
         let declared =
-            |owner: &DeclaredOwner| describe(owner.pipeline.label(), self.owner_differs(owner, after, edited));
-        let undeclared = |build: Build| describe(build.label(), self.build_differs(&build, &build, after, edited));
+            |owner: &DeclaredOwner| describe(owner.pipeline.label(), self.owner_differs(owner, new_tree, edited));
+        let undeclared = |build: Build| describe(build.label(), self.build_differs(&build, &build, new_tree, edited));
         edited.iter().find_map(|file| {
             let other = self.declared_readers(file).into_iter().find_map(declared);
             let other = other.or_else(|| self.undeclared_readers(file).into_iter().find_map(undeclared))?;
@@ -142,21 +145,25 @@ impl Verifier<'_> {
         others
     }
 
+    /// Whether an owner's output changes. The error is why it cannot be rendered.
     fn owner_differs(
         &self,
         owner: &DeclaredOwner,
-        after: Snapshot<'_>,
+        new_tree: Snapshot<'_>,
         edited: &BTreeSet<&str>,
     ) -> Result<bool, String> {
         let resolve = |snapshot| owner.pipeline.resolve(self.lookup.catalog, snapshot).map(|resolved| resolved.leaf);
-        // A sibling from the same parent build has already been compared.
+        // `check` has already compared the owners that our own parent stages render.
         let (ours, theirs) = (&self.selected.pipeline, &owner.pipeline);
-        let is_sibling = ours.root == theirs.root && ours.hops.starts_with(&theirs.hops[..theirs.hops.len() - 1]);
-        if is_sibling && ours.hops.len() >= theirs.hops.len() && !edited.iter().any(|file| owner.deploys(file)) {
+        let is_sibling = ours.root == theirs.root
+            && ours.hops.starts_with(&theirs.hops[..theirs.hops.len() - 1])
+            && ours.hops.len() >= theirs.hops.len();
+        if is_sibling && !edited.iter().any(|file| owner.deploys(file)) {
             return Ok(false);
         }
-        match (resolve(self.lookup.snapshot), resolve(after)) {
-            (Ok(old), Ok(new)) => self.build_differs(&old, &new, after, edited),
+        match (resolve(self.lookup.snapshot), resolve(new_tree)) {
+            (Ok(old), Ok(new)) => self.build_differs(&old, &new, new_tree, edited),
+            // If a complete render has the owner on one side only, the edit adds or removes it.
             (Ok(_), Err(reason)) | (Err(reason), Ok(_)) => reason.map_or(Ok(true), Err),
             (Err(_), Err(_)) => Ok(false),
         }
@@ -165,29 +172,29 @@ impl Verifier<'_> {
     /// Whether the output of a build changes. The error is why it cannot be rendered, if it reads an edited file.
     fn build_differs(
         &self,
-        old: &Build,
-        new: &Build,
-        after: Snapshot<'_>,
+        old_build: &Build,
+        new_build: &Build,
+        new_tree: Snapshot<'_>,
         edited: &BTreeSet<&str>,
     ) -> Result<bool, String> {
-        let Lookup { catalog, snapshot: before, .. } = self.lookup;
-        if old != new {
+        let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
+        if old_build != new_build {
             return Ok(true);
         }
-        let inputs = catalog.inputs(old);
+        let inputs = catalog.inputs(old_build);
         if !edited.iter().any(|file| inputs.files.contains(*file)) {
             return Ok(false);
         }
-        let build = narrow(catalog, old, edited);
-        let [old, new] = [before, after].map(|snapshot| catalog.renderer.render(snapshot, &build, None));
-        let rerender = || catalog.renderer.render_again(before, &build, None, &old).objects;
+        let build = narrow(catalog, old_build, edited);
+        let [old, new] = [old_tree, new_tree].map(|snapshot| catalog.renderer.render(snapshot, &build, None));
+        let rerender = || catalog.renderer.render_again(old_tree, &build, None, &old).objects;
         match old.incomplete_reason.as_ref().or(new.incomplete_reason.as_ref()) {
             Some(reason) => Err(reason.clone()),
             None => Ok(first_change(&old.objects, &new.objects, |_, _| false, rerender).is_some()),
         }
     }
 
-    /// The overlays and values files that read `file` and that no declared owner deploys. Their owners may be elsewhere.
+    /// The overlays and Helm releases that read `file` and have no owner here. Another repository may deploy them.
     fn undeclared_readers(&self, file: &str) -> Vec<Build> {
         let (catalog, resolved) = (self.lookup.catalog, &self.selected.resolved);
         let builds_kustomization = |build: &Build, file: &str| catalog.inputs(build).kustomizations.contains(file);
@@ -217,23 +224,24 @@ impl Verifier<'_> {
     /// through a symbolic link.
     fn undeclared_releases(&self, helm: &HelmBuild, file: &str) -> Vec<Build> {
         let (catalog, files) = (self.lookup.catalog, &self.lookup.catalog.files);
-        let mut candidates = BTreeSet::new();
+        let has_owner = !self.selected.pipeline.hops.is_empty();
+        let mut other_values = BTreeSet::new();
         if helm.files.iter().any(|values| files.resolve(values) == file) {
-            candidates.extend(files.links_to(file).into_iter().filter(|link| !files.is_chart_testing_link(link)));
+            other_values.extend(files.links_to(file).into_iter().filter(|link| !files.is_chart_testing_link(link)));
         }
         if let ChartSource::Local(chart) = &helm.chart
             && (files.resolve(&default_values(chart)) == file || file.starts_with(&child(chart, "templates/")))
         {
-            candidates.extend(values_variants(files, chart));
-            candidates.extend(catalog.values_in_chart(chart));
-            if self.selected.pipeline.hops.is_empty() {
-                candidates.extend(catalog.values_outside_chart(chart));
+            other_values.extend(values_variants(files, chart));
+            other_values.extend(catalog.values_in_chart(chart));
+            if !has_owner {
+                other_values.extend(catalog.values_outside_chart(chart));
             }
         }
         let declared = catalog.owners.iter().flat_map(|owner| [&owner.pipeline.root, &owner.leaf]);
         for build in self.selected.resolved.builds().chain(declared) {
             if let Build::Helm(declared) = build {
-                candidates.retain(|values| !declared.files.iter().any(|file| file == values));
+                other_values.retain(|values| !declared.files.iter().any(|layer| layer == values));
             }
         }
         let build = |layers: &[&str]| {
@@ -241,8 +249,8 @@ impl Verifier<'_> {
             let files = layers.iter().map(|layer| (*layer).to_owned()).collect();
             Build::Helm(HelmBuild { chart, release, namespace, files, ..HelmBuild::default() })
         };
-        let mut builds = candidates.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
-        if self.selected.pipeline.hops.is_empty() && helm.uses_release_values && helm.files == [file] {
+        let mut builds = other_values.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
+        if !has_owner && helm.uses_release_values && helm.files == [file] {
             builds.extend(catalog.values_on_top_of(file).into_iter().map(|values| build(&[file, values])));
         }
         builds
@@ -271,8 +279,8 @@ fn first_change(
     if unexpected.is_empty() {
         return None;
     }
-    let rerender = rerender();
-    let random = if rerender.len() == old.len() { changes(&rerender) } else { BTreeSet::new() };
+    let old_again = rerender();
+    let random = if old_again.len() == old.len() { changes(&old_again) } else { BTreeSet::new() };
     let (index, path) = unexpected.difference(&random).next()?;
     Some(match string(&old[*index]["kind"]) {
         "" => format!("the value {}", dotted(path)),

@@ -20,7 +20,7 @@ struct Resource {
 pub(super) fn approximate(snapshot: Snapshot<'_>, manifests: &Manifests) -> Vec<Value> {
     let mut resources = manifests.entries.iter().flat_map(|file| load(snapshot, file, &mut Vec::new())).collect();
     for component in &manifests.components {
-        transform(snapshot, component, &mut resources, &mut Vec::new());
+        apply_kustomization(snapshot, component, &mut resources, &mut Vec::new());
     }
     let overlay = kustomization::read(&Value::Object(manifests.overlay.clone()).to_string()).unwrap_or_default();
     overlay.patches.iter().for_each(|patch| apply_patch(snapshot, "", patch, &mut resources));
@@ -31,24 +31,24 @@ pub(super) fn approximate(snapshot: Snapshot<'_>, manifests: &Manifests) -> Vec<
 fn load(snapshot: Snapshot<'_>, file: &str, stack: &mut Vec<String>) -> Vec<Resource> {
     let mut resources = Vec::new();
     if is_kustomization(file) {
-        transform(snapshot, file, &mut resources, stack);
+        apply_kustomization(snapshot, file, &mut resources, stack);
         return resources;
     }
     let resource = |object: Value| Resource { names: vec![json::name(&object).to_owned()], object };
     objects(snapshot.documents(file)).into_iter().map(resource).collect()
 }
 
-fn transform(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<Resource>, stack: &mut Vec<String>) {
+fn apply_kustomization(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<Resource>, stack: &mut Vec<String>) {
     let parsed = kustomization::read(&snapshot.yaml(file));
     let Some(parsed) = parsed.ok().filter(|_| !stack.iter().any(|open| open == file)) else { return };
     stack.push(file.to_owned());
-    let entry =
+    let resolve =
         |path: &String| join(folder(file), path).map(|path| snapshot.files.kustomization(&path).unwrap_or(path));
-    for entry in parsed.resources.iter().filter_map(entry) {
+    for entry in parsed.resources.iter().filter_map(resolve) {
         resources.extend(load(snapshot, &entry, stack));
     }
-    for component in parsed.components.iter().filter_map(entry) {
-        transform(snapshot, &component, resources, stack);
+    for component in parsed.components.iter().filter_map(resolve) {
+        apply_kustomization(snapshot, &component, resources, stack);
     }
     parsed.patches.iter().for_each(|patch| apply_patch(snapshot, folder(file), patch, resources));
     for Resource { object, names } in resources {
@@ -66,11 +66,13 @@ fn apply_patch(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, reso
         PatchSource::Inline(text) => json_documents(text),
         PatchSource::File(path) => join(directory, path).map(|file| snapshot.documents(&file)).unwrap_or_default(),
     };
+    // Label and annotation selectors are not evaluated, so a patch that has one is never merged.
     let has_selector = patch.target.as_ref().is_some_and(|target| target.has_selector);
     for mut document in documents.into_iter().filter(|document| !document.is_null()) {
         let metadata = document.as_object_mut().and_then(|fields| fields.remove("metadata")).unwrap_or_default();
         let is_deletion = document["$patch"] == "delete";
         let is_unpredictable = match &document {
+            // A JSON patch.
             Value::Array(operations) => {
                 operations.iter().any(|operation| can_change_resources(string(&operation["path"])))
             }
@@ -87,7 +89,8 @@ fn apply_patch(snapshot: Snapshot<'_>, directory: &str, patch: &PatchEntry, reso
             if is_target && document.is_object() && !has_selector {
                 merge(&mut resource.object["spec"], &document["spec"]);
             }
-            !(is_target && (is_deletion || is_unpredictable))
+            let is_omitted = is_target && (is_deletion || is_unpredictable);
+            !is_omitted
         });
     }
 }

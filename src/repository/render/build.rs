@@ -22,7 +22,7 @@ pub enum Build {
 pub struct Manifests {
     /// The file or directory that is deployed.
     pub path: String,
-    /// The manifest files and kustomization files that `path` stands for.
+    /// The manifest files and kustomization files that are deployed from `path`.
     pub entries: Vec<String>,
     /// Kustomization fields that the owner adds, such as `patches`.
     pub overlay: Map<String, Value>,
@@ -39,6 +39,7 @@ pub struct Manifests {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct HelmBuild {
     pub chart: ChartSource,
+    /// The release name.
     pub release: String,
     pub namespace: String,
     /// Some values come from outside the repository. The values of the installed release stand in for them.
@@ -105,6 +106,7 @@ impl Build {
 pub(crate) struct Inputs {
     /// Bases come before the kustomizations that include them.
     pub ordered: Vec<String>,
+    /// The same files, for lookups.
     pub files: BTreeSet<String>,
     /// The kustomization files that are built, as opposed to only being the target of a link.
     pub kustomizations: BTreeSet<String>,
@@ -144,6 +146,7 @@ impl Inputs {
         }
     }
 
+    /// Adds a manifest, or a kustomization with everything that it reads.
     fn add_entry(&mut self, files: &Files, file: &str) {
         if !is_kustomization(file) {
             return self.add(files, file);
@@ -160,18 +163,19 @@ impl Inputs {
         self.has_transformers |= ["patches", "replacements", "transformers", "namePrefix", "nameSuffix"]
             .iter()
             .any(|field| text.contains(field));
-        let included = parsed.resources.iter().chain(&parsed.components);
-        for (entry, is_included) in
-            included.map(|entry| (entry, true)).chain(parsed.strings.iter().map(|entry| (entry, false)))
-        {
+        let resources = parsed.resources.iter().chain(&parsed.components).map(|entry| (entry, true));
+        // Any other string may name a file too, such as a patch.
+        let other_strings = parsed.strings.iter().map(|entry| (entry, false));
+        for (entry, is_resource) in resources.chain(other_strings) {
             // A generator names its files as KEY=PATH.
             let reference = entry.split_once('=').map_or(entry.as_str(), |(_, path)| path);
             let path = join(folder(file), reference);
             match path.as_deref().map(|path| (path, files.kustomization(path))) {
-                Some((path, Some(base))) if is_included => {
+                Some((path, Some(base))) if is_resource => {
                     self.add_entry(files, &base);
                     self.add(files, path);
-                    if files.link(path).is_none() && files.canonical(path) != path {
+                    let is_below_link = files.link(path).is_none() && files.canonical(path) != path;
+                    if is_below_link {
                         files.under(path).for_each(|file| self.add(files, file));
                     }
                 }
@@ -179,7 +183,7 @@ impl Inputs {
                 // Kustomize also downloads patches and the files of generators.
                 _ => {
                     self.has_remote |=
-                        is_included && is_remote(entry) || reference.starts_with("http") && is_remote(reference);
+                        is_resource && is_remote(entry) || reference.starts_with("http") && is_remote(reference);
                 }
             }
         }
@@ -229,8 +233,8 @@ pub(crate) struct Dependency {
 }
 
 pub(crate) fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
-    let lists = ["Chart.yaml", "requirements.yaml"].into_iter().filter_map(|name| files.text(&child(chart, name)));
-    let lists = lists.flat_map(json_documents).collect::<Vec<_>>();
+    let texts = ["Chart.yaml", "requirements.yaml"].into_iter().filter_map(|name| files.text(&child(chart, name)));
+    let documents = texts.flat_map(json_documents).collect::<Vec<_>>();
     let dependency = |entry: &Value| {
         let (name, repository) = (string(&entry["name"]).to_owned(), string(&entry["repository"]));
         let local = match repository.strip_prefix("file://") {
@@ -242,5 +246,5 @@ pub(crate) fn dependencies(files: &Files, chart: &str) -> Vec<Dependency> {
         let source = local.filter(|path| files.is_chart(files.resolve(path))).map_or_else(remote, ChartSource::Local);
         Dependency { alias: entry["alias"].as_str().unwrap_or(&name).to_owned(), name, source }
     };
-    lists.iter().flat_map(|list| items(&list["dependencies"])).map(dependency).collect()
+    documents.iter().flat_map(|document| items(&document["dependencies"])).map(dependency).collect()
 }

@@ -1,4 +1,5 @@
-//! `helm template` for a chart from the work tree, a release Secret or a chart repository.
+//! The merged values of a Helm build, and `helm template` for a chart from the work tree, a release Secret or a chart
+//! repository.
 
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -45,10 +46,12 @@ pub(crate) fn effective_values(snapshot: Snapshot<'_>, helm: &HelmBuild, release
     values
 }
 
+/// The user-supplied values of the installed release, if the build uses them.
 fn release_values<'a>(helm: &HelmBuild, release: Option<&'a Value>) -> Option<&'a Value> {
     release.map(|release| &release["config"]).filter(|config| helm.uses_release_values && config.is_object())
 }
 
+/// The default values of a chart and its local dependencies.
 fn defaults(snapshot: Snapshot<'_>, chart: &str, depth: usize) -> Value {
     let (mut values, chart) = (json!({}), snapshot.files.resolve(chart));
     for dependency in dependencies(snapshot.files, chart) {
@@ -69,9 +72,10 @@ impl Renderer {
     ) -> Result<Output, ToolError> {
         let directory = self.prepare_scratch(snapshot, &[])?;
         let (mut chart, mut incomplete_reasons) = (directory.path().join("chart"), Vec::new());
-        // A release does not store subcharts, so its chart is usable only if it has no dependencies.
         let stored = release.map(|release| &release["chart"]).filter(|chart| chart["templates"].is_array());
-        match (&helm.chart, stored.filter(|chart| items(&chart["metadata"]["dependencies"]).is_empty())) {
+        // A release does not store subcharts, so its chart is usable only if it has no dependencies.
+        let stored = stored.filter(|chart| items(&chart["metadata"]["dependencies"]).is_empty());
+        match (&helm.chart, stored) {
             (ChartSource::Local(source), _) => self.copy_chart(snapshot, source, &chart, 0, &mut incomplete_reasons)?,
             (_, Some(stored)) => unpack(stored, &chart, !self.tools.is_offline)?,
             (source, None) => match self.download(source) {
@@ -85,16 +89,17 @@ impl Renderer {
         let templates = files.clone().filter(|file| is_template(file));
         incomplete_reasons.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
         let texts = files.map(|file| snapshot.yaml(file).into_owned()).chain([helm.inline_values().to_string()]);
-        for (index, text) in release_values(helm, release).map(Value::to_string).into_iter().chain(texts).enumerate() {
+        let layers = release_values(helm, release).map(Value::to_string).into_iter().chain(texts);
+        for (index, text) in layers.enumerate() {
             write(&directory.path().join(format!("values-{index}.yaml")), text.as_bytes())?;
             args.push(format!("--values=values-{index}.yaml"));
         }
         args.extend(["--".to_owned(), helm.release.clone(), chart.to_string_lossy().into_owned()]);
-        let text = self.tools.helm(directory.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
-        let transient_failure = text.as_ref().err().and_then(ToolError::transient_reason);
-        // A missing dependency explains a failure better than Helm's error does.
-        let text = if incomplete_reasons.is_empty() { text? } else { text.unwrap_or_default() };
-        // Templates that range over `keys` emit their objects in random order.
+        let result = self.tools.helm(directory.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
+        let transient_failure = result.as_ref().err().and_then(ToolError::transient_reason);
+        // A missing dependency or an unevaluated template explains a failure better than Helm's error does.
+        let text = if incomplete_reasons.is_empty() { result? } else { result.unwrap_or_default() };
+        // Sorted so that renders can be compared: a template that ranges over `keys` emits objects in random order.
         let mut objects = objects(json_documents(&text));
         objects.sort_by_cached_key(|object| (string(&object["kind"]).to_owned(), json::name(object).to_owned()));
         Ok(Output { objects, incomplete_reason: incomplete_reasons.into_iter().next(), transient_failure })
@@ -114,7 +119,7 @@ impl Renderer {
         let prefix = child(source, "");
         let build = Build::Helm(HelmBuild { chart: ChartSource::Local(source.to_owned()), ..HelmBuild::default() });
         for file in &self.inputs(files, &build).files {
-            // Helm downloads the remote references in a schema.
+            // Offline, schemas are omitted, because Helm would download their remote references.
             let is_skipped = |file: &&str| self.tools.is_offline && file.ends_with(SCHEMA);
             if let Some(relative) = file.strip_prefix(&prefix).filter(|file| !is_skipped(file)) {
                 copy(snapshot, file, &to.join(relative))?;
@@ -123,8 +128,8 @@ impl Renderer {
         for dependency in dependencies(files, source) {
             let name = &dependency.name;
             let target = to.join("charts").join(name);
-            let archive = format!("{prefix}charts/{name}");
-            let is_vendored = |file: &str| is_name_with_version(file, &archive);
+            let archive_prefix = format!("{prefix}charts/{name}");
+            let is_vendored = |file: &str| is_name_with_version(file, &archive_prefix);
             if depth >= MAX_DEPTH || !is_safe_path(name) || files.under(source).any(is_vendored) {
                 continue;
             }
@@ -174,7 +179,7 @@ pub(crate) fn is_name_with_version(text: &str, name: &str) -> bool {
     version.trim_start_matches('v').split(['.', '_', '+']).next().is_some_and(|major| major.parse::<u64>().is_ok())
 }
 
-/// The lowest version that a dependency allows. Helm drops an aliased dependency whose version does not match.
+/// The lowest version that a dependency allows, for its stub. Helm drops an aliased dependency outside its range.
 fn lowest_version(source: &ChartSource) -> String {
     let ChartSource::Remote { version, .. } = source else { return "0.0.0".to_owned() };
     let first = version.trim_start_matches(['^', '~', '>', '=', ' ']).split([' ', ',']).next().unwrap_or_default();

@@ -50,11 +50,14 @@ impl Output {
 pub struct Renderer {
     tools: Tools,
     scratch: TempDir,
+    /// The cached inputs of each build.
     inputs: RefCell<BTreeMap<String, Arc<Inputs>>>,
+    /// The cached outputs, by a hash of the build, the release and the edits to the inputs.
     outputs: RefCell<BTreeMap<u64, Arc<Output>>>,
     /// Downloaded chart archives, or why the download failed.
     downloads: RefCell<BTreeMap<ChartSource, Result<PathBuf, String>>>,
     runs: Cell<usize>,
+    /// See `take_transient_failure`.
     transient_failure: RefCell<Option<String>>,
 }
 
@@ -82,7 +85,7 @@ impl Renderer {
         self.inputs.borrow_mut().entry(key).or_insert_with(|| Arc::new(Inputs::of(files, build))).clone()
     }
 
-    /// The inputs in order, followed by new patch files beside them.
+    /// The inputs in order, followed by the patch files that the snapshot's edits create beside their kustomizations.
     pub(crate) fn input_files(&self, snapshot: Snapshot<'_>, build: &Build) -> Vec<String> {
         let inputs = self.inputs(snapshot.files, build);
         let is_new_patch = |file: &&String| {
@@ -152,8 +155,8 @@ impl Renderer {
     }
 
     fn render_manifests(&self, snapshot: Snapshot<'_>, build: &Build, manifests: &Manifests) -> Output {
-        let mut files = manifests.entries.iter().chain(&manifests.components);
-        if manifests.overlay.is_empty() && !files.any(|file| is_kustomization(file)) {
+        let mut entries = manifests.entries.iter().chain(&manifests.components);
+        if manifests.overlay.is_empty() && !entries.any(|file| is_kustomization(file)) {
             let documents = manifests.entries.iter().flat_map(|file| snapshot.documents(file));
             return Output::complete(objects(documents));
         }
@@ -172,11 +175,13 @@ impl Renderer {
     fn kustomize(&self, snapshot: Snapshot<'_>, manifests: &Manifests, files: &[String]) -> Result<String, ToolError> {
         let directory = self.prepare_scratch(snapshot, files)?;
         let path = |file: &String| format!("../repo/{}", if is_kustomization(file) { folder(file) } else { file });
+        // A kustomization on top of the entries applies what the Argo CD or Flux owner adds.
         let mut wrapper = Value::Object(manifests.overlay.clone());
         wrapper["resources"] = manifests.entries.iter().map(path).collect();
         wrapper["components"] = manifests.components.iter().map(path).collect();
         write(&directory.path().join("owner/kustomization.yaml"), wrapper.to_string().as_bytes())?;
-        // Flux lifts the load restrictions too. Plugins, exec functions and --enable-helm stay off.
+        // As in Flux, files outside a kustomization's directory may be loaded. Plugins, exec functions and
+        // --enable-helm stay off.
         self.tools.kubectl(directory.path(), &["kustomize", "owner", "--load-restrictor=LoadRestrictionsNone"])
     }
 
@@ -191,7 +196,7 @@ impl Renderer {
     }
 }
 
-/// Copies a file, replacing a symbolic link with the contents of its target.
+/// Copies a file or directory, replacing a symbolic link with the contents of its target.
 fn copy(snapshot: Snapshot<'_>, file: &str, to: &Path) -> io::Result<()> {
     let files = snapshot.files;
     let file = files.resolve(file);
@@ -199,6 +204,7 @@ fn copy(snapshot: Snapshot<'_>, file: &str, to: &Path) -> io::Result<()> {
         return write(to, text.as_bytes());
     }
     if files.has(file) {
+        // A resolved path that is still a link is part of a cycle.
         return if files.link(file).is_some() { Ok(()) } else { write(to, &files.contents(file)?) };
     }
     // Links in a linked directory are skipped: they could form a cycle.
@@ -226,6 +232,6 @@ fn post_build(object: &mut Value, manifests: &Manifests) {
     if let Some(namespace) = &manifests.namespace {
         object["metadata"]["namespace"] = json!(namespace);
     }
-    // `${NAME}` or `${NAME:=default}`. Unknown variables may come from the cluster.
+    // `${NAME}` or `${NAME:=default}`. An unknown variable is left as it is, because the cluster may define it.
     substitute(object, ["${", "}"], &|expression| manifests.variables.get(expression.split([':', '=']).next()?));
 }

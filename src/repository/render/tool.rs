@@ -42,12 +42,14 @@ impl Default for Tools {
     }
 }
 
+/// Each `String` is the program and its subcommand, such as `helm template`.
 #[derive(Debug, thiserror::Error)]
 pub enum ToolError {
     #[error("{0} is not installed")]
     Missing(&'static str),
     #[error("{0} timed out or was interrupted")]
     Stopped(String),
+    /// A failure with one of the known `CAUSES`.
     #[error("{0} failed: {1}; run it in the work tree to see the error")]
     InvalidInput(String, &'static str),
     #[error("{0} failed: {1}; run it in the work tree to see the error")]
@@ -102,6 +104,7 @@ impl Tools {
                 break status;
             }
             if started.elapsed() >= self.timeout || self.cancelled.load(Ordering::Relaxed) {
+                // The child may have exited in the meantime.
                 let _ = child.kill();
                 let _ = child.wait();
                 return Err(ToolError::Stopped(invocation));

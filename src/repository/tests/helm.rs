@@ -5,6 +5,7 @@ use rstest::rstest;
 
 use super::*;
 
+/// The usual template expression for a container's resources.
 const BLOCK: &str = "{{ toJson .Values.resources }}";
 const PROD: &str = "helm template web chart -f chart/values-prod.yaml";
 const TEST: &str = "helm template web chart -f chart/values-test.yaml";
@@ -16,6 +17,7 @@ fn template(resources: &str) -> String {
     )
 }
 
+/// A chart with `resources` as the template expression for the container's resources, and `defaults` as `values.yaml`.
 fn chart(resources: &str, defaults: &str) -> WorkTree {
     WorkTree::new(&[
         ("chart/Chart.yaml", "apiVersion: v2\nname: web\nversion: 1.0.0\n"),
@@ -24,7 +26,8 @@ fn chart(resources: &str, defaults: &str) -> WorkTree {
     ])
 }
 
-/// A chart with two Applications, of which `web-prod` owns the workload.
+/// A chart with the Applications `web-test` and `web-prod`, each with its own values file that contains `values`.
+/// `web-prod` owns the workload.
 fn environments(resources: &str, defaults: &str, values: &str) -> WorkTree {
     let mut tree = chart(resources, defaults).argo("web-prod");
     for name in ["test", "prod"] {
@@ -103,7 +106,7 @@ fn one_of_several_generated_workloads_is_edited_despite_a_missing_dependency() {
         ("chart/Chart.yaml", chart),
         ("chart/charts/db-admin/Chart.yaml", "apiVersion: v2\nname: db-admin\nversion: 1.0.0\n"),
     ]);
-    tree.name = "web-mail";
+    tree.workload_name = "web-mail";
     let placement = tree.edit(&["chart/values-prod.yaml"]);
     let want = json!({"queues": {"mail": {"size": 1, "resources": {"requests": {"cpu": "250m"}}}, "pdf": {"size": 1}}});
     assert_eq!(json_documents(&placement.files["chart/values-prod.yaml"]), [want]);
@@ -112,9 +115,9 @@ fn one_of_several_generated_workloads_is_edited_despite_a_missing_dependency() {
 
 #[test]
 #[ignore = "needs helm"]
-fn an_old_entry_for_another_environment_is_ignored() {
-    let old = "charts:\n- {namespace: shop, workload: deployment/web, valuesFile: chart/values-test.yaml}\n";
-    let mut tree = environments(BLOCK, "", RESOURCES).with(&[(FILE, old)]);
+fn a_saved_entry_without_a_cluster_is_ignored_if_the_owner_reads_another_file() {
+    let config = "charts:\n- {namespace: shop, workload: deployment/web, valuesFile: chart/values-test.yaml}\n";
+    let mut tree = environments(BLOCK, "", RESOURCES).with(&[(FILE, config)]);
     tree.assert_edit(&["chart/values-prod.yaml"], |tree| tree.render(PROD), &[TEST]);
 }
 
@@ -138,6 +141,7 @@ fn an_app_of_apps_entry_is_edited() {
     assert_eq!((placement.files["root/values.yaml"].clone(), placement.unverified), (values("250m"), None));
 }
 
+/// A decoded release Secret with the chart, and `config` as the user-supplied values.
 fn stored_release(config: &Value) -> Value {
     let data = base64::engine::general_purpose::STANDARD.encode(template(BLOCK));
     let metadata = json!({"apiVersion": "v2", "name": "web", "version": "1.0.0"});
@@ -214,7 +218,7 @@ async fn a_remote_chart_is_downloaded_unless_offline() {
 
 const LARGER_RESOURCES: &str = "resources: {requests: {cpu: 150m}}\n";
 
-/// A chart and values files, installed by `helm install` with these merged values.
+/// A chart and `files`, with a live release whose user-supplied values are `config`.
 fn installed(files: &[(&str, &str)], config: &str) -> WorkTree {
     let mut tree = chart(BLOCK, RESOURCES).with(files);
     tree.live.workload["metadata"]["annotations"]["meta.helm.sh/release-name"] = json!("web");
@@ -385,11 +389,12 @@ fn a_link_for_chart_testing_is_not_an_environment() {
     assert!(!tree.edit(&["chart/values-prod.yaml"]).inputs.contains("chart/values-test.yaml"));
 }
 
+/// Hard-coded resources, indented to follow `resources:` in `template`.
 const LITERAL: &str = "\n          requests:\n            cpu: 100m";
 
 #[test]
 #[ignore = "needs helm"]
-fn resources_in_the_template_of_one_release_are_edited() {
+fn hard_coded_resources_are_edited_if_the_chart_has_one_release() {
     let owner = application("web", "{path: chart}");
     let other = template(LITERAL).replace("{{ .Release.Name }}", "api");
     let mut tree = chart(LITERAL, "").with(&[("argo.yaml", &owner), ("chart/templates/api.yaml", &other)]).argo("web");
@@ -400,7 +405,7 @@ fn resources_in_the_template_of_one_release_are_edited() {
 #[case::declared(environments(LITERAL, "", ""), "Application web-test")]
 #[case::undeclared(environments(LITERAL, "", "").with(&[("argo/test.yaml", "")]), "chart/values-test.yaml")]
 #[ignore = "needs helm"]
-fn resources_in_a_shared_template_are_refused(#[case] tree: WorkTree, #[case] other: &str) {
+fn hard_coded_resources_are_refused_if_the_chart_has_other_releases(#[case] tree: WorkTree, #[case] other: &str) {
     let refusal = tree.refusal();
     assert!(refusal.starts_with(&format!("editing chart/templates/web.yaml would also change {other}")), "{refusal}");
 }

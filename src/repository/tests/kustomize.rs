@@ -5,47 +5,50 @@ use rstest::rstest;
 use super::*;
 
 const DEV: (&str, &str) = ("dev/kustomization.yaml", "resources: [../base]\nnamespace: dev\n");
-const NEW_PATCH: &[&str] = &["prod/kustomization.yaml", "prod/web-resources.yaml"];
+const NEW_PATCH_FILES: &[&str] = &["prod/kustomization.yaml", "prod/web-resources.yaml"];
 const PATCH: &str = "apiVersion: apps/v1\nkind: Deployment\nmetadata: {name: web}\n\
     spec: {template: {spec: {containers: [{name: app, resources: {requests: {cpu: 200m}}}]}}}\n";
 const JSON_PATCH: &str =
     "- {op: replace, path: /spec/template/spec/containers/1/resources/requests/cpu, value: 200m}\n";
 
-fn prod(tree: &WorkTree) -> Vec<Value> {
+fn render_prod(tree: &WorkTree) -> Vec<Value> {
     tree.render("kubectl kustomize prod")
 }
 
-fn overlay(rest: &str) -> WorkTree {
-    let kustomization = format!("resources: [../base]\nnamespace: shop\n{rest}");
+/// A base with the overlays `dev` and `prod`. `fields` is appended to the kustomization of `prod`.
+fn overlay(fields: &str) -> WorkTree {
+    let kustomization = format!("resources: [../base]\nnamespace: shop\n{fields}");
     WorkTree::new(&BASE).with(&[DEV, ("prod/kustomization.yaml", &kustomization)])
 }
 
+/// A `patches` field with this patch inline.
 fn inline(patch: &str) -> String {
     format!("patches:\n- target: {{kind: Deployment}}\n  patch: |-\n    {}\n", patch.trim_end().replace('\n', "\n    "))
 }
 
 #[rstest]
-#[case::shared_base(String::new(), NEW_PATCH)]
+#[case::shared_base(String::new(), NEW_PATCH_FILES)]
 #[case::patch_file("patches:\n- path: size.yaml\n".to_owned(), &["prod/size.yaml"])]
 #[case::legacy_field("patchesStrategicMerge:\n- size.yaml\n".to_owned(), &["prod/size.yaml"])]
 #[case::inline_patch(inline(PATCH), &["prod/kustomization.yaml"])]
-#[case::image_patch(inline(&PATCH.replace("resources: {requests: {cpu: 200m}}", "image: v2")), NEW_PATCH)]
+#[case::image_patch(inline(&PATCH.replace("resources: {requests: {cpu: 200m}}", "image: v2")), NEW_PATCH_FILES)]
 #[case::inline_json_patch(inline(JSON_PATCH), &["prod/kustomization.yaml"])]
 #[case::json_patch_file("patches:\n- {path: ops.yaml, target: {name: web}}\n".to_owned(), &["prod/ops.yaml"])]
 #[ignore = "needs kubectl"]
-fn the_winning_layer_of_this_overlay_is_edited(#[case] rest: String, #[case] files: &[&str]) {
-    let patches = [("size.yaml", PATCH), ("ops.yaml", JSON_PATCH)].into_iter().filter(|(file, _)| rest.contains(file));
-    let mut tree = overlay(&rest);
+fn the_winning_layer_of_this_overlay_is_edited(#[case] fields: String, #[case] files: &[&str]) {
+    let patches =
+        [("size.yaml", PATCH), ("ops.yaml", JSON_PATCH)].into_iter().filter(|(file, _)| fields.contains(file));
+    let mut tree = overlay(&fields);
     patches.for_each(|(file, text)| tree.put(&format!("prod/{file}"), text));
-    tree.assert_edit(files, prod, &["kubectl kustomize dev"]);
+    tree.assert_edit(files, render_prod, &["kubectl kustomize dev"]);
 }
 
 #[test]
 #[ignore = "needs kubectl"]
 fn a_base_with_one_overlay_is_edited_in_place() {
     let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", "resources: [../base]\nnamePrefix: eu-\n")]);
-    tree.name = "eu-web";
-    tree.assert_edit(&["base/web.yaml"], prod, &[]);
+    tree.workload_name = "eu-web";
+    tree.assert_edit(&["base/web.yaml"], render_prod, &[]);
 }
 
 #[test]
@@ -56,8 +59,8 @@ fn a_new_patch_targets_one_of_two_copies_of_a_base() {
         ("eu/kustomization.yaml", "resources: [../base]\nnamePrefix: eu-\n"),
         ("prod/kustomization.yaml", "resources: [../us, ../eu]\nnamePrefix: shop-\n"),
     ]);
-    tree.name = "shop-eu-web";
-    tree.assert_edit(&["prod/eu-web-resources.yaml", "prod/kustomization.yaml"], prod, &[]);
+    tree.workload_name = "shop-eu-web";
+    tree.assert_edit(&["prod/eu-web-resources.yaml", "prod/kustomization.yaml"], render_prod, &[]);
 }
 
 #[test]
@@ -68,7 +71,8 @@ fn the_owner_selects_an_overlay_that_another_includes() {
         ("clusters/prod.yaml", owner.as_str()),
         ("drill/kustomization.yaml", "resources: [../prod]\nnamePrefix: x-\n"),
     ];
-    overlay("").with(&files).flux("kustomize", "apps").assert_edit(NEW_PATCH, prod, &["kubectl kustomize dev"]);
+    let mut tree = overlay("").with(&files).flux("kustomize", "apps");
+    tree.assert_edit(NEW_PATCH_FILES, render_prod, &["kubectl kustomize dev"]);
 }
 
 #[test]
@@ -107,14 +111,15 @@ fn a_patch_in_the_flux_kustomization_wins() {
 #[case::labels("labels: [{pairs: {env: prod}, includeTemplates: true}]\n")]
 #[case::image("images: [{name: web, newTag: v2}]\n")]
 #[ignore = "needs kubectl"]
-fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] rest: &str) {
-    let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", &format!("resources: [../base]\n{rest}"))]);
+fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] fields: &str) {
+    let kustomization = format!("resources: [../base]\n{fields}");
+    let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", &kustomization)]);
     tree.live.workload = tree.render("kubectl kustomize base").remove(0);
     assert!(tree.refusal().ends_with("the live workload is closer to base/kustomization.yaml"));
     tree.options.file = Some("base".to_owned());
     assert!(tree.refusal().ends_with("would also change prod/kustomization.yaml"));
-    (tree.live.workload, tree.options.file) = (prod(&tree).remove(0), None);
-    tree.assert_edit(&["base/web.yaml"], prod, &[]);
+    (tree.live.workload, tree.options.file) = (render_prod(&tree).remove(0), None);
+    tree.assert_edit(&["base/web.yaml"], render_prod, &[]);
 }
 
 #[cfg(unix)]
@@ -161,15 +166,17 @@ fn a_workload_from_helm_charts_is_refused() {
 }
 
 #[rstest]
-#[case::omitted(inline(JSON_PATCH))]
+#[case::omitted_from_the_approximation(inline(JSON_PATCH))]
 #[case::approximated("labels: [{pairs: {env: prod, tier: web}, includeTemplates: true}]\n".to_owned())]
 #[ignore = "needs kubectl"]
-fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] rest: String) {
-    let labels = "resources: [../base]\nnamespace: shop\nlabels: [{pairs: {tier: web}, includeTemplates: true}]\n";
-    let mut tree = WorkTree::new(&BASE).with(&[("test/kustomization.yaml", labels)]);
-    let kustomization = format!("resources: [../base]\n{rest}");
+fn an_overlay_that_fails_to_render_is_not_ruled_out(#[case] fields: String) {
+    let test_overlay =
+        "resources: [../base]\nnamespace: shop\nlabels: [{pairs: {tier: web}, includeTemplates: true}]\n";
+    let mut tree = WorkTree::new(&BASE).with(&[("test/kustomization.yaml", test_overlay)]);
+    let kustomization = format!("resources: [../base]\n{fields}");
     tree.put("prod/kustomization.yaml", &kustomization);
-    tree.live.workload = prod(&tree).remove(0);
+    tree.live.workload = render_prod(&tree).remove(0);
+    // The generator's file is missing, so the render fails.
     tree.put("prod/kustomization.yaml", &format!("{kustomization}secretGenerator: [{{name: db, envs: [.env]}}]\n"));
     let refusal = tree.refusal();
     assert!(refusal.contains("prod/kustomization.yaml may be its source too, but cannot be rendered"), "{refusal}");
@@ -183,6 +190,7 @@ fn an_overlay_behind_a_plugin_gets_its_own_patch() {
     let owner = application("web", "{path: prod, plugin: {name: secrets}}");
     let mut tree = overlay("").with(&[("argo.yaml", &owner)]).argo("web");
     tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
-    assert_eq!(tree.edit(NEW_PATCH).unverified.as_deref(), Some("prod is rendered by an Argo CD plugin"));
-    assert_eq!(prod(&tree)[0]["spec"]["template"]["spec"]["containers"][1]["resources"]["requests"]["cpu"], "250m");
+    assert_eq!(tree.edit(NEW_PATCH_FILES).unverified.as_deref(), Some("prod is rendered by an Argo CD plugin"));
+    let rendered = render_prod(&tree);
+    assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][1]["resources"]["requests"]["cpu"], "250m");
 }

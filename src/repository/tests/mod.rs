@@ -40,21 +40,24 @@ const BASE: [(&str, &str); 2] = [("base/kustomization.yaml", "resources: [web.ya
 
 const RESOURCES: &str = "resources:\n  requests:\n    cpu: 100m\n";
 
+/// A repository on disk, and the request to set `requests.cpu=250m` for container `app` of a Deployment in `shop`.
 struct WorkTree {
     directory: TempDir,
+    /// The tracked files.
     names: std::collections::BTreeSet<String>,
     tools: Tools,
     live: LiveSource,
     remotes: Vec<String>,
     options: PlacementOptions,
-    name: &'static str,
+    workload_name: &'static str,
 }
 
 impl WorkTree {
     fn new(files: &[(&str, &str)]) -> Self {
         let (names, live, remotes, options) = Default::default();
         let tools = Tools { is_offline: true, ..Tools::default() };
-        Self { directory: tempfile::tempdir().unwrap(), names, tools, live, remotes, options, name: "web" }.with(files)
+        let directory = tempfile::tempdir().unwrap();
+        Self { directory, names, tools, live, remotes, options, workload_name: "web" }.with(files)
     }
 
     fn with(mut self, files: &[(&str, &str)]) -> Self {
@@ -95,19 +98,21 @@ impl WorkTree {
         self
     }
 
+    /// Marks the live workload as deployed by this Argo CD Application.
     fn argo(mut self, application: &str) -> Self {
         let id = format!("{application}:apps/Deployment:shop/web");
         self.live.workload["metadata"] = json!({"annotations": {"argocd.argoproj.io/tracking-id": id}});
         self
     }
 
-    /// `controller`: `kustomize` or `helm`.
+    /// Makes `WEB` the live workload, deployed by the Flux object `name`. `controller`: `kustomize` or `helm`.
     fn flux(mut self, controller: &str, name: &str) -> Self {
         self.live.workload = json_documents(WEB).remove(0);
         self.live.workload["metadata"]["labels"][format!("{controller}.toolkit.fluxcd.io/name")] = json!(name);
         self
     }
 
+    /// Passes `--values-file FILE --values-path app=PATH`.
     fn values(mut self, file: &str, path: &str) -> Self {
         self.options.values_file = Some(file.to_owned());
         self.options.values_paths.insert("app".to_owned(), path.to_owned());
@@ -117,7 +122,8 @@ impl WorkTree {
     fn place(&self) -> Result<Placement, PlacementError> {
         let files = Files::read(self.directory.path(), self.names.clone());
         let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
-        let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.name.into() };
+        let workload =
+            WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.workload_name.into() };
         repository.place(&workload, &self.live, &containers(&[("app", "requests.cpu=250m")]), &self.options)
     }
 
@@ -137,19 +143,20 @@ impl WorkTree {
     }
 
     /// Runs kubectl or helm in the work tree.
-    fn render(&self, line: &str) -> Vec<Value> {
-        let args = line.split(' ').collect::<Vec<_>>();
+    fn render(&self, command: &str) -> Vec<Value> {
+        let args = command.split(' ').collect::<Vec<_>>();
         let output = Command::new(args[0]).args(&args[1..]).current_dir(self.directory.path()).output().unwrap();
-        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
         json_documents(&String::from_utf8(output.stdout).unwrap())
     }
 
-    /// Edits `files`. `ours` must then render the new CPU request and nothing else new; `others` must not change.
+    /// Checks that exactly `files` are edited, that only the CPU request changes in the objects that `ours` renders,
+    /// and that the output of the commands in `others` does not change.
     #[track_caller]
     fn assert_edit(&mut self, files: &[&str], ours: impl Fn(&Self) -> Vec<Value>, others: &[&str]) {
-        let render_others = |tree: &Self| others.iter().map(|line| tree.render(line)).collect::<Vec<_>>();
+        let render_others = |tree: &Self| others.iter().map(|command| tree.render(command)).collect::<Vec<_>>();
         let (mut want, unchanged) = (ours(self), render_others(self));
-        let workload = want.iter_mut().find(|object| object["metadata"]["name"] == self.name).unwrap();
+        let workload = want.iter_mut().find(|object| object["metadata"]["name"] == self.workload_name).unwrap();
         let list = workload["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
         list.iter_mut().find(|container| container["name"] == "app").unwrap()["resources"]["requests"]["cpu"] =
             json!("250m");
@@ -172,9 +179,9 @@ fn flux_kustomization(name: &str, path: &str) -> String {
     )
 }
 
-fn helm_release(rest: &str) -> String {
+fn helm_release(spec_fields: &str) -> String {
     format!(
         "apiVersion: helm.toolkit.fluxcd.io/v2\nkind: HelmRelease\nmetadata:\n  name: web\n  namespace: shop\nspec:\n  \
-         interval: 1h\n{rest}"
+         interval: 1h\n{spec_fields}"
     )
 }

@@ -1,4 +1,4 @@
-//! What the live owner and labels of a workload say about its source.
+//! Finding a workload's source and deploy method from its live owner, labels and annotations.
 
 use rstest::rstest;
 

@@ -1,4 +1,5 @@
-//! Admission plugins: `LimitRange`, `ResourceQuota`, priority and node capacity, with the real plugins' 403 messages.
+//! Pod admission: `LimitRange`, `ResourceQuota`, priority and node capacity, with the real plugins' 403 messages, and
+//! a simulated mutating webhook.
 
 pub(crate) mod policies;
 
@@ -15,11 +16,11 @@ use super::{quantity, resources};
 /// Mutating admission for a new pod: `LimitRange` defaults, canonical quantities, priority, then policies.
 pub(super) fn mutate_pod(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
     let namespace = namespace_of(pod).to_owned();
-    for limit in container_limits(state, &namespace) {
+    for rule in container_rules(state, &namespace) {
         for field in ["containers", "initContainers"] {
             for container in pod["spec"][field].as_array_mut().into_iter().flatten() {
-                fill_defaults(container, "limits", &limit["default"]);
-                fill_defaults(container, "requests", &limit["defaultRequest"]);
+                fill_defaults(container, "limits", &rule["default"]);
+                fill_defaults(container, "requests", &rule["defaultRequest"]);
             }
         }
     }
@@ -49,10 +50,10 @@ fn set_priority(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError
     Ok(())
 }
 
-/// The limits of type `Container` in a namespace's `LimitRange`s.
-fn container_limits<'a>(state: &'a SandboxState, namespace: &str) -> impl Iterator<Item = &'a Value> {
-    let limits = state.list(&LIMIT_RANGES, namespace).flat_map(|range| items_of(&range["spec"]["limits"]));
-    limits.filter(|limit| limit["type"] == "Container")
+/// The entries of type `Container` in a namespace's `LimitRange`s.
+fn container_rules<'a>(state: &'a SandboxState, namespace: &str) -> impl Iterator<Item = &'a Value> {
+    let rules = state.list(&LIMIT_RANGES, namespace).flat_map(|range| items_of(&range["spec"]["limits"]));
+    rules.filter(|rule| rule["type"] == "Container")
 }
 
 fn fill_defaults(container: &mut Value, section: &str, defaults: &Value) {
@@ -63,7 +64,7 @@ fn fill_defaults(container: &mut Value, section: &str, defaults: &Value) {
     }
 }
 
-/// Simulates a mutating webhook that raises a resize's CPU requests to `floor`.
+/// Simulates a mutating webhook that raises a resize's CPU requests to `floor` millicores.
 pub(super) fn raise_cpu(pod: &mut Value, floor: i64) {
     for container in pod["spec"]["containers"].as_array_mut().into_iter().flatten() {
         if resources::amount(&container["resources"], "requests", "cpu").is_some_and(|cpu| cpu < floor) {
@@ -122,10 +123,11 @@ fn check_node_capacity(state: &SandboxState, pod: &Value) -> Result<(), StatusEr
 /// Checks a pod against its namespace's `LimitRange`s, except for values that are unchanged from `old`.
 fn check_limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) -> Result<(), StatusError> {
     let mut violations = Vec::new();
-    for limit in container_limits(state, namespace_of(pod)) {
+    for rule in container_rules(state, namespace_of(pod)) {
         for (container, _) in resources::long_running(&pod["spec"]) {
-            let before = old.map(|old| &resources::container(&old["spec"], str_of(&container["name"]))["resources"]);
-            check_container_limits(before, &container["resources"], limit, &mut violations);
+            let name = str_of(&container["name"]);
+            let old_resources = old.map(|old| &resources::container(&old["spec"], name)["resources"]);
+            check_container_rule(old_resources, &container["resources"], rule, &mut violations);
         }
     }
     match violations.as_slice() {
@@ -135,10 +137,10 @@ fn check_limit_ranges(state: &SandboxState, old: Option<&Value>, pod: &Value) ->
     }
 }
 
-fn check_container_limits(before: Option<&Value>, resources: &Value, rule: &Value, violations: &mut Vec<String>) {
-    let text = |section: &str, key: &str| resources[section].get(key).and_then(quantity::text_of);
+fn check_container_rule(old: Option<&Value>, new: &Value, rule: &Value, violations: &mut Vec<String>) {
+    let text = |section: &str, key: &str| new[section].get(key).and_then(quantity::text_of);
     let is_changed = |section: &str, key: &str| {
-        before.is_none_or(|old| resources::amount(old, section, key) != resources::amount(resources, section, key))
+        old.is_none_or(|old| resources::amount(old, section, key) != resources::amount(new, section, key))
     };
     for (key, min) in entries_of(&rule["min"]).filter(|(key, _)| is_changed("requests", key)) {
         let Some(min) = quantity::text_of(min) else { continue };
@@ -154,15 +156,15 @@ fn check_container_limits(before: Option<&Value>, resources: &Value, rule: &Valu
         let Some(max) = quantity::text_of(max) else { continue };
         match text("limits", key) {
             None => violations.push(format!("maximum {key} usage per Container is {max}.  No limit is specified")),
-            Some(requested) if quantity::nanos(&requested) > quantity::nanos(&max) => {
-                violations.push(format!("maximum {key} usage per Container is {max}, but limit is {requested}"));
+            Some(limit) if quantity::nanos(&limit) > quantity::nanos(&max) => {
+                violations.push(format!("maximum {key} usage per Container is {max}, but limit is {limit}"));
             }
             Some(_) => {}
         }
     }
 }
 
-/// A pod's usage of one quota resource.
+/// A pod's usage of one quota resource, such as `limits.cpu`; `None` if the sandbox does not track it.
 fn quota_usage(name: &str, pod: &Value) -> Option<i64> {
     if name == "pods" || name == "count/pods" {
         return Some(1);
@@ -186,6 +188,7 @@ fn check_quotas(state: &SandboxState, old: Option<&Value>, new: &Value) -> Resul
         for (name, hard) in entries_of(&quota["spec"]["hard"]) {
             let Some(pod_usage) = quota_usage(name, new) else { continue };
             let delta = pod_usage - old.and_then(|pod| quota_usage(name, pod)).unwrap_or(0);
+            // Pod counts are parsed and formatted like memory.
             let resource = if name.ends_with("cpu") { "cpu" } else { "memory" };
             let text = quantity::text_of(hard).unwrap_or_default();
             let Some(hard) = quantity::amount(resource, &text) else { continue };

@@ -16,12 +16,12 @@ use crate::sandbox::object::{controller_of, items_of, name_of, namespace_of, rem
 /// Delay until a policy or binding change takes effect: the median on a real server.
 const PROPAGATION_DELAY: Duration = Duration::from_millis(700);
 
-const POLICY: &str = "MutatingAdmissionPolicy";
-const REVISION: &str = "kapr.dev/revision";
-const PERSISTED: &str = "kapr.dev/persisted-revision";
+const POLICY_KIND: &str = "MutatingAdmissionPolicy";
+const REVISION_ANNOTATION: &str = "kapr.dev/revision";
+const PERSISTED_ANNOTATION: &str = "kapr.dev/persisted-revision";
 const CONTAINER_FIELDS: [&str; 2] = ["containers", "initContainers"];
 
-/// The admission plugin's view of policies and bindings.
+/// The history of policies and bindings. Admission sees each change only after `PROPAGATION_DELAY`.
 #[derive(Debug, Default)]
 pub(crate) struct Policies {
     changes: Vec<PolicyChange>,
@@ -32,6 +32,7 @@ struct PolicyChange {
     at: Instant,
     kind: &'static str,
     name: String,
+    /// `None` for a deletion.
     object: Option<Arc<Value>>,
 }
 
@@ -49,14 +50,14 @@ impl Policies {
             propagated.rfind(|change| change.kind == kind && change.name == name)?.object.clone()
         };
         let binding_names: BTreeSet<&String> =
-            self.changes.iter().filter(|change| change.kind != POLICY).map(|change| &change.name).collect();
+            self.changes.iter().filter(|change| change.kind != POLICY_KIND).map(|change| &change.name).collect();
         let bindings =
             binding_names.into_iter().filter_map(|name| current_object("MutatingAdmissionPolicyBinding", name));
         let bound = bindings.filter(|binding| {
             let labels = &binding["spec"]["matchResources"]["namespaceSelector"]["matchLabels"];
             labels["kubernetes.io/metadata.name"].as_str().is_none_or(|name| name == request.namespace)
         });
-        let policies = bound.filter_map(|binding| current_object(POLICY, binding["spec"]["policyName"].as_str()?));
+        let policies = bound.filter_map(|binding| current_object(POLICY_KIND, binding["spec"]["policyName"].as_str()?));
         policies.filter(|policy| request.matches(policy)).collect()
     }
 }
@@ -88,7 +89,7 @@ struct Variables {
     want: Map<String, Value>,
     /// The `resources` values that the policy may replace, by container name.
     from: Map<String, Value>,
-    /// The `resources` values that count as already persisted, by container name.
+    /// The `resources` values that a resync leaves in the template, by container name: `want` and earlier targets.
     kept: Map<String, Value>,
     revision: String,
 }
@@ -105,23 +106,29 @@ impl Variables {
         Some(Self { want: map("want")?, from: map("from")?, kept: map("kept").unwrap_or_default(), revision })
     }
 
+    /// Whether the policy may replace the container's `resources`.
+    fn may_replace(&self, container: &Value) -> bool {
+        self.want.contains_key(container_name(container)) && lists_resources_of(&self.from, container)
+    }
+
     /// Indexes of the containers whose `resources` the policy may replace.
     fn replaceable(&self, containers: &[Value]) -> Vec<usize> {
-        let is_replaceable = |container: &Value| {
-            let name = name(container);
-            self.want.contains_key(name) && has_block(&self.from, name, container)
-        };
-        containers.iter().enumerate().filter(|(_, container)| is_replaceable(container)).map(|(at, _)| at).collect()
+        (0..containers.len()).filter(|index| self.may_replace(&containers[*index])).collect()
+    }
+
+    /// The target `resources` of a container that `want` lists.
+    fn target(&self, container: &Value) -> Value {
+        self.want[container_name(container)].clone()
     }
 }
 
-fn name(container: &Value) -> &str {
+fn container_name(container: &Value) -> &str {
     str_of(&container["name"])
 }
 
-/// Whether `blocks` lists the container's resources under `name`.
-fn has_block(blocks: &Map<String, Value>, name: &str, container: &Value) -> bool {
-    blocks.get(name).is_some_and(|listed| items_of(listed).contains(&resources_of(container)))
+/// Whether the container's `resources` are among those listed under its name.
+fn lists_resources_of(by_name: &Map<String, Value>, container: &Value) -> bool {
+    by_name.get(container_name(container)).is_some_and(|listed| items_of(listed).contains(&resources_of(container)))
 }
 
 /// A container's `resources`, or an empty object.
@@ -141,7 +148,7 @@ pub(crate) fn on_update(policies: &Policies, kind: &'static Kind, old: &Value, n
             _ => false,
         });
         if let Some(variables) = Variables::of(&policy).filter(|_| is_match) {
-            change_template(&variables, old, new);
+            mutate_template(&variables, old, new);
         }
     }
 }
@@ -161,13 +168,13 @@ pub(crate) fn on_new_pod(policies: &Policies, pod: &mut Value) {
         let mut changed = false;
         for list in CONTAINER_FIELDS {
             let containers = pod["spec"][list].as_array_mut().map(Vec::as_mut_slice).unwrap_or_default();
-            for at in variables.replaceable(containers) {
-                containers[at]["resources"] = variables.want[name(&containers[at])].clone();
+            for index in variables.replaceable(containers) {
+                containers[index]["resources"] = variables.target(&containers[index]);
                 changed = true;
             }
         }
         if changed {
-            pod["metadata"]["annotations"][REVISION] = variables.revision.clone().into();
+            pod["metadata"]["annotations"][REVISION_ANNOTATION] = variables.revision.clone().into();
         }
     }
 }
@@ -187,68 +194,64 @@ fn quoted_strings(expression: &str) -> impl Iterator<Item = &str> {
     expression.split('\'').skip(1).step_by(2)
 }
 
-/// Replaces the template's replaceable `resources` with the target values. An update that only re-applies stale
-/// `resources` keeps the live ones instead, so that no pod is replaced.
-fn change_template(variables: &Variables, old: &Value, new: &mut Value) {
-    let template = |object: &Value| object["spec"]["template"].clone();
-    let (before, mut after) = (template(old), template(new));
-    let lists = CONTAINER_FIELDS.map(|list| (list, items_of(&after["spec"][list]).to_vec()));
-    let stale = lists.iter().all(|(list, containers)| {
-        let live = items_of(&before["spec"][*list]);
-        is_stale(variables, live, containers)
-    });
-    let is_stale_resync = stale && without_containers(&before) == without_containers(&after);
-    let has_container = |expected: &str| {
-        lists.iter().any(|(_, containers)| {
-            let replaceable = variables.replaceable(containers);
-            let is_match = |(at, container): (usize, &Value)| {
-                name(container) == expected
-                    && (replaceable.contains(&at) || resources_of(container) == variables.want[expected])
-            };
-            containers.iter().enumerate().any(is_match)
-        })
-    };
-    let revision_annotation = if is_stale_resync {
-        before["metadata"]["annotations"][REVISION].as_str().map(str::to_owned)
+/// Replaces the new template's replaceable `resources` with the target values. A resync, which is an update that only
+/// reapplies a stale manifest's `resources`, keeps the old ones instead, so that no pod is replaced.
+fn mutate_template(variables: &Variables, old: &Value, new: &mut Value) {
+    let (old_template, mut new_template) = (&old["spec"]["template"], new["spec"]["template"].clone());
+    let is_resync = without_containers(old_template) == without_containers(&new_template)
+        && CONTAINER_FIELDS.into_iter().all(|list| {
+            only_reverts_kept(variables, items_of(&old_template["spec"][list]), items_of(&new_template["spec"][list]))
+        });
+    let revision = if is_resync {
+        old_template["metadata"]["annotations"][REVISION_ANNOTATION].as_str()
     } else {
-        variables.want.keys().all(|name| has_container(name)).then(|| variables.revision.clone())
+        reaches_all_targets(variables, &new_template).then_some(variables.revision.as_str())
     };
-    for (list, containers) in &lists {
-        for at in variables.replaceable(containers) {
-            let live = || resources_of(&before["spec"][*list][at]);
-            let resources = if is_stale_resync { live() } else { variables.want[name(&containers[at])].clone() };
-            after["spec"][*list][at]["resources"] = resources;
+    for list in CONTAINER_FIELDS {
+        for index in variables.replaceable(items_of(&new_template["spec"][list])) {
+            let container = &mut new_template["spec"][list][index];
+            let resources =
+                if is_resync { resources_of(&old_template["spec"][list][index]) } else { variables.target(container) };
+            container["resources"] = resources;
         }
     }
-    annotate(&mut after["metadata"], REVISION, revision_annotation.as_deref());
-    new["spec"]["template"] = after;
-    annotate(&mut new["metadata"], PERSISTED, revision_annotation.as_deref());
+    annotate(&mut new_template["metadata"], REVISION_ANNOTATION, revision);
+    new["spec"]["template"] = new_template;
+    annotate(&mut new["metadata"], PERSISTED_ANNOTATION, revision);
 }
 
-/// Whether the only differences are stale `resources` that would overwrite persisted ones.
-fn is_stale(variables: &Variables, live: &[Value], containers: &[Value]) -> bool {
-    let replaceable = variables.replaceable(containers);
+/// Whether every container in `want` is in the template, and either has its target `resources` or will be given them.
+fn reaches_all_targets(variables: &Variables, template: &Value) -> bool {
+    variables.want.iter().all(|(name, target)| {
+        CONTAINER_FIELDS
+            .into_iter()
+            .flat_map(|list| items_of(&template["spec"][list]))
+            .filter(|container| container_name(container) == name.as_str())
+            .any(|container| variables.may_replace(container) || resources_of(container) == *target)
+    })
+}
+
+/// Whether the containers are unchanged, except where `resources` go from a `kept` value to a replaceable one.
+fn only_reverts_kept(variables: &Variables, old_containers: &[Value], new_containers: &[Value]) -> bool {
     let without_resources = |container: &Value| {
         let mut container = container.clone();
         remove_field(&mut container, "resources");
         container
     };
-    live.len() == containers.len()
-        && containers.iter().zip(live).enumerate().all(|(at, (container, live))| {
-            let is_kept = || has_block(&variables.kept, name(container), live);
-            let persisted = || replaceable.contains(&at) && is_kept();
-            without_resources(container) == without_resources(live)
-                && (resources_of(container) == resources_of(live) || persisted())
+    old_containers.len() == new_containers.len()
+        && old_containers.iter().zip(new_containers).all(|(old, new)| {
+            let reverts_kept = lists_resources_of(&variables.kept, old) && variables.may_replace(new);
+            without_resources(old) == without_resources(new) && (resources_of(old) == resources_of(new) || reverts_kept)
         })
 }
 
-/// A template without its containers and kapr's annotation.
+/// A template with its containers and the revision annotation removed.
 fn without_containers(template: &Value) -> Value {
     let mut template = template.clone();
     for list in CONTAINER_FIELDS {
         remove_field(&mut template["spec"], list);
     }
-    annotate(&mut template["metadata"], REVISION, None);
+    annotate(&mut template["metadata"], REVISION_ANNOTATION, None);
     template
 }
 
@@ -305,6 +308,7 @@ fn parse_value(rest: &mut &str) -> Option<Value> {
     Some(map.into())
 }
 
+/// Advances `rest` past `token` if that comes next, and returns whether it did.
 fn consume(rest: &mut &str, token: &str) -> bool {
     let remainder = rest.trim_start().strip_prefix(token);
     if let Some(after) = remainder {
@@ -318,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn literals() {
+    fn parses_valid_literals_and_rejects_others() {
         let parse = |text| parse_literal(text).map(|value| value.to_string());
         assert_eq!(
             parse("{'app': [dyn({'requests': {'cpu': '50m'}}), dyn({})], 'b': []}").unwrap(),
