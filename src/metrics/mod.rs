@@ -41,7 +41,7 @@ pub trait Metrics: Send + Sync {
     fn time(&self) -> BoxFuture<'_, Result<Timestamp, MetricsError>>;
 }
 
-/// Rejects an address that no machine could query. Reads no files and sends no request, so a dry run can use it.
+/// Rejects an invalid or unsupported address. Reads no files and sends no request, so a dry run can use it.
 pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsError> {
     let result = match (&source.url, &source.service) {
         (Some(url), _) => http::parse_url(url).map(drop),

@@ -13,17 +13,17 @@ use serde::de::{DeserializeSeed, Deserializer, Error as _, IgnoredAny, MapAccess
 use crate::core::analysis::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use crate::core::analysis::source::LabelNames;
 
-/// For scale: 5,000 pods with two containers and three metrics have 30,000 series.
+/// Limit on the series in one response. 5,000 pods with two containers and three metrics have 30,000.
 pub(super) const MAX_SERIES: usize = 400_000;
 
-/// The error text for too many series, which the caller matches on.
-pub(super) const TOO_LARGE: &str = "too many series";
+/// The error text for exceeding `MAX_SERIES`, which the caller matches on.
+pub(super) const TOO_MANY_SERIES: &str = "too many series";
 
 /// A parsed success or error response.
 #[derive(Debug, Default)]
 pub(super) struct Body {
     pub result: QueryResult,
-    /// `success` or `error`; empty if this is not a Prometheus response.
+    /// `success` or `error` from Prometheus. Other JSON, such as a Kubernetes `Status`, has another value or none.
     pub status: String,
     pub error_type: String,
     pub error: String,
@@ -62,7 +62,6 @@ impl<'de> Visitor<'de> for BodyVisitor<'_> {
         let mut body = Body::default();
         while let Some(key) = map.next_key::<String>()? {
             match key.as_str() {
-                // A Kubernetes `Status` has a `status` too.
                 "status" => body.status = into_text(map.next_value()?),
                 "errorType" => body.error_type = into_text(map.next_value()?),
                 "error" => body.error = into_text(map.next_value()?),
@@ -152,14 +151,14 @@ impl<'de> Visitor<'de> for ResultVisitor<'_> {
                 ResultItem::ScalarTime(at) => scalar_at = Some(at),
                 ResultItem::ScalarValue(value) => {
                     let at = scalar_at.ok_or_else(|| A::Error::custom("a scalar without a time"))?;
-                    // A string result is treated as NaN.
+                    // A string result has the shape of a scalar. As NaN, it yields no series.
                     let value = value.parse().unwrap_or(f64::NAN);
                     let summary = SeriesSummary::of([point(at, value).map_err(A::Error::custom)?]);
                     result.series.extend(summary.map(|summary| Series { labels: Labels::default(), summary }));
                 }
             }
             if result.series.len() > MAX_SERIES {
-                return Err(A::Error::custom(TOO_LARGE));
+                return Err(A::Error::custom(TOO_MANY_SERIES));
             }
         }
         Ok(())
@@ -265,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_matrix_is_folded() {
+    fn a_matrix_is_summarized_without_infinite_points_or_empty_series() {
         let body = parsed(
             r#"{"status":"success","data":{"resultType":"matrix","result":[
             {"metric":{"__name__":"x_total","pod":"web-0","container":"app","id":"/a","job":"kubelet"},
@@ -306,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renamed_pod_label_is_used() {
+    fn a_renamed_pod_label_and_the_partial_flag_are_parsed() {
         let text = r#"{"status":"success","isPartial":true,"data":{"result":[
             {"metric":{"pod":"agent","exported_pod":"web-0"},"value":[1.5,"1"]}]}}"#;
         let options = ParseOptions { label_names: "pod=exported_pod".parse().unwrap(), keeps_points: false };

@@ -51,10 +51,10 @@ pub struct QueryRequest {
 }
 
 impl QueryRequest {
-    /// The URL query string: the `given` one, plus the form for a GET.
-    pub(super) fn url_query(&self, given: Option<&str>) -> Option<String> {
+    /// The URL query string: that of the configured URL, plus the form for a GET.
+    pub(super) fn url_query(&self, configured: Option<&str>) -> Option<String> {
         let form = (self.method == Method::Get).then_some(self.form.as_str());
-        let parts = given.into_iter().chain(form).filter(|part| !part.is_empty()).collect::<Vec<_>>();
+        let parts = configured.into_iter().chain(form).filter(|part| !part.is_empty()).collect::<Vec<_>>();
         (!parts.is_empty()).then(|| parts.join("&"))
     }
 }
@@ -108,14 +108,14 @@ impl Prometheus {
     async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<QueryResult, MetricsError> {
         let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form(query, at)));
         let response = request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
-        let mut response = response
+        let mut result = response
             .map_err(|error_kind| MetricsError::new(&self.name, error_kind.redacted(&self.transport.secrets())))?;
         // Read the secret files only if there are warnings to redact.
-        if !response.warnings.is_empty() {
+        if !result.warnings.is_empty() {
             let secrets = self.transport.secrets();
-            response.warnings.iter_mut().for_each(|text| redact(text, &secrets));
+            result.warnings.iter_mut().for_each(|text| redact(text, &secrets));
         }
-        Ok(response)
+        Ok(result)
     }
 
     async fn exchange(&self, mut form: String) -> Result<QueryResult, MetricsErrorKind> {
@@ -128,7 +128,8 @@ impl Prometheus {
         // Retry as GET with the namespace. OpenShift's tenancy port rejects POST (403) and requires the namespace in
         // the URL (400), and other proxies reject POST with 405 or 501. The first request omits the namespace, because
         // Google rejects unknown parameters.
-        if !matches!(first_status, 400 | 403 | 405 | 501) || matches!(error_kind, MetricsErrorKind::BadQuery(_)) {
+        let may_need_get = matches!(first_status, 400 | 403 | 405 | 501);
+        if !may_need_get || matches!(error_kind, MetricsErrorKind::BadQuery(_)) {
             return Err(error_kind);
         }
         if !self.namespace.is_empty() {
@@ -138,7 +139,7 @@ impl Prometheus {
         let retry = self.transport.send(QueryRequest { method: Method::Get, form }).await?;
         match retry.status {
             200 => read_success(retry, &self.parse_options).await,
-            // GET is not supported either, so report the original error.
+            // GET is not supported either, so report the first error, except a 403, which may only reject POST.
             400 | 404 | 405 | 501 if first_status != 403 => Err(error_kind),
             _ => Err(read_error(retry).await),
         }
@@ -192,16 +193,16 @@ async fn read_success(response: QueryResponse, options: &ParseOptions) -> Result
     let mut body = response.body;
     // Returning early closes the channel, which stops the parser.
     while let Some(chunk) = body.next().await {
-        // The parser has exited and will report its error.
+        // Sending fails if the parser has exited. Its error is reported below.
         if sender.send(chunk?).await.is_err() {
             break;
         }
     }
     drop(sender);
     match parsing.await.map_err(|error| MetricsErrorKind::Malformed(error.to_string()))? {
-        Ok(body) => query_result(body),
+        Ok(parsed) => query_result(parsed),
         Err(error) if error.is_eof() => Err(MetricsErrorKind::Truncated("unexpected end of input".to_owned())),
-        Err(error) if error.to_string().starts_with(parse::TOO_LARGE) => {
+        Err(error) if error.to_string().starts_with(parse::TOO_MANY_SERIES) => {
             Err(MetricsErrorKind::TooLarge(parse::MAX_SERIES))
         }
         // Parsing failed at the first character.

@@ -1,4 +1,4 @@
-//! Which local credentials this user has approved for sending to which Prometheus.
+//! The user's approvals for sending local credentials to a Prometheus server, and the flags that grant them.
 //!
 //! A record or a downloaded recommendation can name any file and any server, so a file is sent only if the user has
 //! approved that pair. Each approval is stored as an empty file named after the pair's digest, which needs no locking
@@ -23,15 +23,15 @@ pub(crate) struct CredentialUse {
     digest: String,
 }
 
-/// The uses of local credentials that `source` implies. `cluster` is the API server, which Service names are relative
-/// to. `inline` has the secret headers that this user passed as flag values. Other secret headers in `source` did not
-/// come from this machine, so they need no approval.
+/// The local credentials that a query to `source` would send: its files, and the secret headers in `from_flags`, the
+/// settings on this command line. Other secret headers did not come from this machine, so they need no approval.
+/// `api_server` identifies the cluster that a Service name refers to.
 pub(crate) fn credential_uses(
     source: &PrometheusSource,
-    inline: Option<&PrometheusSource>,
-    cluster: &str,
+    from_flags: Option<&PrometheusSource>,
+    api_server: &str,
 ) -> Vec<CredentialUse> {
-    let Some(destination) = destination(source, cluster) else { return Vec::new() };
+    let Some(destination) = destination(source, api_server) else { return Vec::new() };
     // The TLS settings and the `Host` header also determine who receives the request, so they are part of the digest.
     let host = source.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("host")).collect::<Vec<_>>();
     let route = format!("{destination:?} {} {:?} {host:?}", source.insecure_skip_tls_verify, source.ca_file);
@@ -40,9 +40,9 @@ pub(crate) fn credential_uses(
         let key = format!("{} {path}", flag.to_lowercase());
         (path, key)
     });
-    let headers = inline.into_iter().flat_map(|inline| {
-        let redacted = inline.redacted().headers;
-        let secrets = inline.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
+    let headers = from_flags.into_iter().flat_map(|settings| {
+        let redacted = settings.redacted().headers;
+        let secrets = settings.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
         secrets.map(|(name, _)| (format!("the header {name}"), name.to_lowercase()))
     });
     let uses = files.chain(headers).map(|(credential, key)| {
@@ -53,13 +53,13 @@ pub(crate) fn credential_uses(
 }
 
 /// The server as the transport resolves it. The display form is not enough: it reads `https://a/@b` as host `b`.
-fn destination(source: &PrometheusSource, cluster: &str) -> Option<String> {
+fn destination(source: &PrometheusSource, api_server: &str) -> Option<String> {
     match (&source.url, &source.service) {
         (Some(url), _) => {
             let url = Url::parse(url).ok()?;
             Some(format!("{}{}", url.origin().ascii_serialization(), url.path().trim_end_matches('/')))
         }
-        (None, Some(service)) => Some(format!("service {service}{} of {cluster}", source.path_prefix)),
+        (None, Some(service)) => Some(format!("service {service}{} of {api_server}", source.path_prefix)),
         (None, None) => None,
     }
 }
@@ -76,10 +76,10 @@ fn credential_files(source: &PrometheusSource) -> impl Iterator<Item = (String, 
     fixed.chain(source.header_files.iter().map(|(name, file)| (format!("--prometheus-header-file={name}="), file)))
 }
 
-/// The flags that name the same server and files, without secrets.
+/// The `--prometheus-*` flags that reproduce `source`, with secrets redacted.
 pub(crate) fn flags(source: &PrometheusSource) -> Vec<String> {
     let url = source.url.as_deref().and_then(|url| Url::parse(url).ok()).map(|mut url| {
-        // Otherwise redaction takes the real host for a user name.
+        // With an `@` in the path, redaction would mistake the real host for a user name.
         url.set_path(&url.path().replace('@', "%40"));
         String::from(url)
     });
@@ -165,9 +165,9 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let open = || TrustStore::new(Some(home.path().to_owned()));
         let named = source("{url: 'https://good.example/p', bearerTokenFile: /t}");
-        open().insert(&credential_uses(&named, None, "c")[0]).unwrap();
+        open().insert(&credential_uses(&named, None, "cluster")[0]).unwrap();
 
-        assert_eq!(open().contains(&credential_uses(&source(recorded), None, "c")[0]), is_trusted);
+        assert_eq!(open().contains(&credential_uses(&source(recorded), None, "cluster")[0]), is_trusted);
     }
 
     #[test]
@@ -177,10 +177,10 @@ mod tests {
     }
 
     #[test]
-    fn only_inline_secret_headers_are_credentials() {
+    fn only_secret_headers_from_flags_are_credentials() {
         let used = source("{url: 'https://good.example', headers: {X-Api-Key: secret, X-Scope-OrgID: a}}");
-        assert_eq!(credential_uses(&used, None, "c"), []);
-        let uses = credential_uses(&used, Some(&used), "c");
+        assert_eq!(credential_uses(&used, None, "cluster"), []);
+        let uses = credential_uses(&used, Some(&used), "cluster");
         assert_eq!(uses.iter().map(|entry| &*entry.credential).collect::<Vec<_>>(), ["the header X-Api-Key"]);
     }
 

@@ -1,5 +1,6 @@
-//! Storage of the record in a ConfigMap. Like the Lease, it lives in the workload's namespace and is garbage-collected
-//! with the workload, which owns it. Writes are compare-and-swap on the resourceVersion.
+//! `KubeStore`, which keeps the record in a ConfigMap, and the metadata and error classification shared with the Lease.
+//! Both objects live in the workload's namespace and are garbage-collected with the workload, which owns them. Writes
+//! are compare-and-swap on the resourceVersion.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,7 +22,7 @@ use crate::cluster::cache::ttl_cache::TtlCache;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::errors;
-use crate::core::digest::fit_object_name;
+use crate::core::digest::{MAX_NAME_LEN, fit_object_name};
 use crate::core::journal::{Append, CompactedHistory, Record};
 use crate::core::lease::LeaseView;
 use crate::core::model::recommendation::is_valid_name;
@@ -44,6 +45,7 @@ pub struct KubeStore {
     pub(super) field_manager: String,
     /// Record caches by namespace, for fleets.
     caches: Arc<Mutex<BTreeMap<String, Arc<Reflector<ConfigMap>>>>>,
+    /// The last successful probe. It has no key, because a probe for any workload counts for all.
     probe_cache: Arc<TtlCache<(), ()>>,
 }
 
@@ -239,7 +241,8 @@ impl KubeStore {
     }
 }
 
-/// Builds a JSON merge patch. The resourceVersion makes it a compare-and-swap, and `null` deletes compacted entries.
+/// Builds a JSON merge patch. The resourceVersion makes it a compare-and-swap. `compacted` is a history and the keys
+/// of the entries that it replaces, which `null` deletes.
 fn patch(resource_version: &str, key: &str, packed: &[u8], compacted: Option<(&CompactedHistory, &[String])>) -> Value {
     let mut data = serde_json::Map::new();
     if let Some((history, keys)) = compacted {
@@ -259,7 +262,7 @@ fn record_owner_of(map: &ConfigMap) -> Option<RecordOwner> {
         name: annotations.get(NAME_ANNOTATION)?.clone(),
     };
     // Annotations can be forged, so the ConfigMap's name must match the workload that they name.
-    let is_genuine = is_valid_name(&workload.name, 253) && map.metadata.name == Some(object_name(&workload));
+    let is_genuine = is_valid_name(&workload.name, MAX_NAME_LEN) && map.metadata.name == Some(object_name(&workload));
     let uid = annotations.get(UID_ANNOTATION)?.clone();
     is_genuine.then_some(RecordOwner { workload, uid })
 }

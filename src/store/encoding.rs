@@ -33,11 +33,11 @@ pub(crate) fn pack<T: Serialize>(value: &T) -> Vec<u8> {
     encoder.write_all(&json).and_then(|()| encoder.finish()).expect("writing to memory does not fail")
 }
 
-/// Decompresses and parses a value, deducting its size from `budget`, the record's remaining budget.
+/// Decompresses and parses a value, deducting its size from `budget`, the bytes left of `MAX_DECOMPRESSED`.
 fn unpack<T: DeserializeOwned>(bytes: &[u8], budget: &mut u64) -> Result<T, String> {
     let mut json = Vec::new();
-    let read = GzDecoder::new(bytes).take(*budget + 1).read_to_end(&mut json).map_err(|e| format!("not gzip: {e}"))?;
-    let remaining = budget.checked_sub(u64::try_from(read).unwrap_or(u64::MAX));
+    let size = GzDecoder::new(bytes).take(*budget + 1).read_to_end(&mut json).map_err(|e| format!("not gzip: {e}"))?;
+    let remaining = budget.checked_sub(u64::try_from(size).unwrap_or(u64::MAX));
     *budget = remaining.ok_or_else(|| format!("the record unpacks to more than {} MiB", MAX_DECOMPRESSED >> 20))?;
     serde_json::from_slice(&json).map_err(|e| e.to_string())
 }
@@ -58,7 +58,7 @@ pub(crate) fn decode(data: &BTreeMap<String, Vec<u8>>) -> Result<(Record, Vec<St
     let mut budget = MAX_DECOMPRESSED;
     let compacted = match data.get(COMPACTED_KEY) {
         Some(bytes) => unpack::<CompactedHistory>(bytes, &mut budget).map_err(|error| {
-            // Entries carry the record format, and their keys sort before `COMPACTED_KEY`.
+            // The cause may be a newer record format. Only entries state the format, and their keys sort first.
             let newer_format = data.values().next().and_then(|first_entry| newer_format_error(first_entry));
             newer_format.unwrap_or_else(|| format!("key {COMPACTED_KEY}: {error}"))
         })?,

@@ -101,7 +101,7 @@ pub(super) async fn release(store: &KubeStore, owner: &RecordOwner, resource_ver
 
 async fn merge_patch(store: &KubeStore, owner: &RecordOwner, version: &str, mut body: Value) -> kube::Result<Lease> {
     let meta = metadata(owner);
-    // Takes over a lease left by a deleted workload of the same name.
+    // Rewriting the owner takes over a lease left by a deleted workload of the same name.
     body["metadata"] =
         json!({"resourceVersion": version, "annotations": meta.annotations, "ownerReferences": meta.owner_references});
     patch(store, owner, Patch::Merge(body)).await

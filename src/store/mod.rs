@@ -39,11 +39,11 @@ pub enum Version {
 pub enum LeaseClaim<'a> {
     /// The lease does not exist.
     New,
-    /// The lease has no holder.
+    /// The lease has no holder and belongs to this workload.
     Free,
-    /// Acquires the lease at this version, whether or not it has a holder.
+    /// Acquires the lease at this resourceVersion, whether or not it has a holder.
     Acquire(&'a str),
-    /// Renews this process's lease at this version.
+    /// Renews this process's lease at this resourceVersion.
     Renew(&'a str),
 }
 
@@ -127,7 +127,7 @@ pub trait Store {
         async { lease.await.map(drop) }
     }
 
-    /// Acquires or renews the lease. Returns the new version.
+    /// Acquires or renews the lease. Returns its new resourceVersion.
     fn acquire_lease(
         &self,
         owner: &RecordOwner,

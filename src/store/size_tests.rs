@@ -29,9 +29,9 @@ fn pod(n: usize) -> (PodUid, Box<str>) {
     let hash = Sha256::digest(n.to_le_bytes());
     let hex = hex_digest(n.to_le_bytes(), 32);
     let uid = [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-");
-    let tail = hash[16..21].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()]));
-    let set = ["5d9c7b6f4", "7f8b6c5d9b", "66f4d8c7bd"][n % 3];
-    (PodUid::new(&uid), format!("payments-api-{set}-{}", tail.collect::<String>()).into())
+    let suffix = hash[16..21].iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()]));
+    let template_hash = ["5d9c7b6f4", "7f8b6c5d9b", "66f4d8c7bd"][n % 3];
+    (PodUid::new(&uid), format!("payments-api-{template_hash}-{}", suffix.collect::<String>()).into())
 }
 
 fn distinct_baselines() -> Vec<ContainerResources> {
@@ -66,6 +66,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
 
 struct SizedRecord {
     record: Record,
+    /// The compressed bytes in the ConfigMap, by a label for the failure message.
     sizes: BTreeMap<&'static str, usize>,
 }
 
@@ -77,7 +78,7 @@ impl SizedRecord {
     }
 
     /// Selects every pod in four steps. One pod in ten has a restart count.
-    fn steps(&mut self) {
+    fn append_steps(&mut self) {
         let mut selected = 0;
         for (step, desired) in [PODS / 10, PODS / 4, PODS / 2, PODS].into_iter().enumerate() {
             let build_pod = |n: usize| {
@@ -109,9 +110,10 @@ fn the_largest_supported_record_fits_in_a_config_map() {
     let mut written = SizedRecord { record: Record::default(), sizes: BTreeMap::new() };
     let mut compacted = CompactedHistory::default();
     let cause = Cause::Infeasible { pod: pod(1).1, message: "Node didn't have enough capacity: cpu".into() };
+    // Ten denied runs fill the compacted history.
     for run in 1..=10 {
         written.append("earlier", vec![started(run, None)]);
-        written.steps();
+        written.append_steps();
         let denial_cause = Cause::Infeasible { pod: pod(2).1, message: format!("no capacity in run {run}") };
         written.append("earlier", vec![Entry::Denied { revision: revision(run), cause: denial_cause }]);
         let outcome = RunOutcome::RolledBack { cause: cause.clone() };
@@ -123,17 +125,18 @@ fn the_largest_supported_record_fits_in_a_config_map() {
     assert_eq!((compacted.runs.len(), compacted.denied.len()), (10, 10));
     assert_eq!(compacted.runs[0].baselines.len(), DISTINCT_BASELINES);
 
+    // A new run replaces all earlier entries with the compacted history, so the sizes start again.
     written.sizes = BTreeMap::from([("folded", pack(&compacted).len())]);
     written.append("started", vec![started(11, None)]);
-    written.steps();
+    written.append_steps();
     let baselines = written.record.active().unwrap().baselines();
-    // Three consecutive supersessions must store the earlier run's baseline only once.
+    // Three runs supersede each other in turn. Each keeps the baselines of run 11, without adding a copy.
     for run in 12..=14 {
         let snapshot = written.record.snapshot();
         assert_eq!(Record::replay(snapshot.clone(), []).unwrap(), written.record);
         written.sizes = BTreeMap::from([("folded", pack(&snapshot).len())]);
         written.append("started", vec![started(run, Some(run - 1))]);
-        written.steps();
+        written.append_steps();
         assert_eq!(written.record.active().unwrap().superseded_targets.len(), run as usize - 11);
         assert_eq!(written.record.active().unwrap().baselines(), baselines);
     }
