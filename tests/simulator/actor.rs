@@ -32,6 +32,9 @@ use crate::environment::{NAMESPACE, START, recommendation, reference};
 use crate::persistence::HOLD_TIMEOUT;
 use crate::scenario::{AdoptFlags, Scenario};
 
+/// The fleet size that a process with shared watches assumes.
+const FLEET_SIZE: usize = 20;
+
 /// A wall clock that can jump.
 #[derive(Clone, Debug)]
 pub struct WallClock {
@@ -58,6 +61,7 @@ impl Clock for WallClock {
 /// The command that a process runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Invocation {
+    /// With this argument of `--set`.
     Rollout(&'static str),
     Adopt(AdoptFlags),
     Control(ControlAction),
@@ -78,12 +82,13 @@ pub struct Actor {
     store: KubeStore,
     holder: ProcessIdentity,
     pub clock: WallClock,
+    /// Delivers signals to the running process.
     pub commands: mpsc::UnboundedSender<Command>,
     receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
     evictions: EvictionTasks<KubeLifecycle>,
     deploy_gate: DeployGate,
     in_flight: InFlightByNode,
-    pub waits: CurrentWait,
+    pub current_wait: CurrentWait,
 }
 
 impl Actor {
@@ -94,7 +99,7 @@ impl Actor {
         let operator = format!("{name}@test");
         let (cluster, store) = (KubeCluster::new(&connection, &name), KubeStore::new(&connection, &name));
         if scenario.in_fleet {
-            cluster.enable_node_informer(20);
+            cluster.enable_node_informer(FLEET_SIZE);
             cluster.start_informers(NAMESPACE);
             store.start_informer(NAMESPACE);
         }
@@ -116,7 +121,7 @@ impl Actor {
                 on_event: Arc::new(|_, _| {}),
                 tasks: Mutex::default(),
             },
-            waits: CurrentWait::default(),
+            current_wait: CurrentWait::default(),
             scenario: scenario.clone(),
             version: ServerVersion { major: 1, minor: scenario.minor, git: format!("v1.{}.0", scenario.minor) },
             name,
@@ -141,7 +146,7 @@ impl Actor {
         self.act_on(&reference(&self.scenario), invocation, commands, report).await
     }
 
-    /// The exit code for a fleet workload that is refused or already has the values. `None` if it needs a run.
+    /// Runs preflight for one workload of a fleet. Returns its exit code, or `None` if it needs a run.
     pub async fn survey(&self, reference: &WorkloadRef, change: &str) -> Option<Exit> {
         let spec = self.run_spec(reference, change);
         let facts = self.preflight().check(&spec, PreflightDepth::Run).await.map_err(preflight_failure).unwrap();
@@ -160,24 +165,25 @@ impl Actor {
         commands: mpsc::UnboundedReceiver<Command>,
         report: Reporter,
     ) -> Result<RunResult, RunError<String>> {
-        let engine = |error: ClusterError| RunError::Engine(error.into());
-        let workload = self.cluster.workload(reference).await.map_err(engine)?;
+        let engine_error = |error: ClusterError| RunError::Engine(error.into());
+        let workload = self.cluster.workload(reference).await.map_err(engine_error)?;
         let Some(workload) = workload else { return Err(RunError::Declined("there is no workload".to_owned())) };
         let stored =
             self.store.read(&RecordOwner::of(&workload)).await.map_err(|error| RunError::Engine(error.into()))?;
         let mut supersede = stored.record.active().map(|run| run.started.revision.clone());
         let (mut initial_command, mut cached_record) = (None, None);
         let decide: FirstEntriesFn<'_, String> = match invocation {
-            Invocation::Rollout(text) => {
+            Invocation::Rollout(change) => {
                 cached_record = Some(stored);
-                self.preflight_rollout(reference, text).await?
+                self.preflight_rollout(reference, change).await?
             }
             Invocation::Adopt(flags) => {
                 supersede = None;
                 self.preflight_adopt(flags).await?
             }
             Invocation::Control(action) => {
-                let selected = action.select(&stored.record, false);
+                let skip_analysis = false;
+                let selected = action.select(&stored.record, skip_analysis);
                 let (_, intent) = selected.map_err(|error| RunError::Declined(format!("{error:?}")))?;
                 let by = &self.holder.operator;
                 initial_command = action.command(by);
@@ -247,15 +253,16 @@ impl Actor {
         if self.scenario.has_persistence() && !facts.has_work(&spec) {
             return Err(RunError::Declined("nothing to do".to_owned()));
         }
-        let (start, reference) = (facts.start(&spec, None, "test"), reference.clone());
+        let (reason, kapr_version) = (None, "test");
+        let (start, reference) = (facts.start(&spec, reason, kapr_version), reference.clone());
         Ok(Box::new(move |record, _| first_entries(record, &reference, &start).map_err(|error| error.to_string())))
     }
 
     async fn preflight_adopt(&self, flags: AdoptFlags) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {
         let until = flags.hold.then(|| self.clock.now() + HOLD_TIMEOUT);
-        let request = AdoptOptions { until, verify_startup: flags.verify_startup, allow_unhealthy: false };
+        let options = AdoptOptions { until, verify_startup: flags.verify_startup, allow_unhealthy: false };
         let reference = reference(&self.scenario);
-        let adoptable = self.preflight().check_adoption(&reference, request).await.map_err(preflight_failure)?;
+        let adoptable = self.preflight().check_adoption(&reference, options).await.map_err(preflight_failure)?;
         let validated = adoptable.validated;
         let is_in_template = adoptable.workload.new_pods_have(&validated.target);
         if is_in_template && flags.verify_startup.is_none() {
@@ -266,14 +273,15 @@ impl Actor {
             if current != validated {
                 return Err("the record has changed".to_owned());
             }
-            Ok(request.entries(record, current, is_in_template))
+            Ok(options.entries(record, current, is_in_template))
         }))
     }
 
     fn note_wait(&self, at: Timestamp, event: &Event) {
         let Event::Waiting { on } = event else { return };
-        let ends = |until: Timestamp| Instant::now() + until.duration_since(at).try_into().unwrap_or(Duration::ZERO);
-        *self.waits.lock().unwrap() = on.as_ref().map(|on| (on.reason.to_string(), on.until.map(ends)));
+        let to_instant =
+            |until: Timestamp| Instant::now() + until.duration_since(at).try_into().unwrap_or(Duration::ZERO);
+        *self.current_wait.lock().unwrap() = on.as_ref().map(|on| (on.reason.to_string(), on.until.map(to_instant)));
     }
 }
 

@@ -14,6 +14,7 @@ use kapr::cluster::{Cluster as _, KubeCluster};
 use kapr::core::analysis::policy::{Aggregation, AnalysisPolicy};
 use kapr::core::analysis::source::PrometheusSource;
 use kapr::core::control::ControlAction;
+use kapr::core::exit::Exit;
 use kapr::core::journal::Record;
 use kapr::core::model::policy::Policy;
 use kapr::core::model::workload::WorkloadKind;
@@ -24,7 +25,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::actor::{Actor, Invocation, WallClock};
 use crate::environment::{NAMESPACE, reference, start_cluster};
-use crate::scenario::Scenario;
+use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 
 const DEFAULT_SEEDS: u64 = 60;
 const LOOKBACK: Duration = Duration::from_mins(1);
@@ -50,7 +51,7 @@ spec:
         resources: {requests: {cpu: 100m, memory: 64Mi}, limits: {cpu: 400m, memory: 128Mi}}
 ";
 
-/// A change, whether it is harmful, and the evaluators that can tell.
+/// A change, whether it is harmful, and the evaluators that detect harm from such a change.
 const CHANGES: [(&str, bool, [&str; 2]); 4] = [
     ("app=limits.cpu=300m", false, ["cpu-throttling", "latency"]),
     ("app=limits.cpu=110m", true, ["cpu-throttling", "latency"]),
@@ -106,7 +107,7 @@ impl AnalysisScenario {
             kind: WorkloadKind::Deployment,
             // With at most four pods, one pod without data is more than any aggregation tolerates.
             replicas: rng.pick(&[2, 3, 4]),
-            node_cpu: 16_000,
+            node_cpu: AMPLE_NODE_CPU,
             template_has_values: false,
             change,
             policy: Policy { steps, pause: Duration::from_secs(5).into(), analysis, ..Policy::default() },
@@ -126,7 +127,7 @@ fn fault_for(rng: &mut SeededRng, evaluator: &str, is_auto: bool) -> MetricsFaul
         "cpu-throttling" => &["container_cpu_cfs_periods_total", "container_cpu_cfs_throttled_periods_total"],
         "latency" => &["http_server_request_duration_seconds_bucket", "http_server_request_duration_seconds_sum"],
         "errors" => &["http_server_request_duration_seconds_count"],
-        // Dropping a metric also drops its history. If the OOM counter never existed, `auto` warns and checks usage.
+        // `auto` does not require the OOM counter: a dropped metric has no history, so it warns and checks usage.
         _ if is_auto => &["container_memory_working_set_bytes"],
         _ => &["container_memory_working_set_bytes", "container_oom_events_total"],
     };
@@ -173,13 +174,13 @@ async fn record(sandbox: &Sandbox, scenario: &Scenario) -> Record {
 }
 
 /// A step that added pods must not pass if the fault covered at least half of its window.
-fn check_no_blind_pass(record: &Record, scenario: &AnalysisScenario, fault: MetricsFault, since: Timestamp) {
+fn check_no_pass_without_data(record: &Record, scenario: &AnalysisScenario, fault: MetricsFault, since: Timestamp) {
     let mut previous_pods = 0;
     for step in &record.run.as_ref().unwrap().steps {
         let adds_pods = std::mem::replace(&mut previous_pods, step.pods) < step.pods;
         let is_affected = fault != MetricsFault::PodUnscraped || step.pods == scenario.base.replicas;
-        let is_blind = adds_pods && is_affected && step.at_target.is_some_and(|at| since <= at + LOOKBACK / 2);
-        assert!(!is_blind || step.passed.is_none(), "passed without data: {step:#?}\n{scenario:?}");
+        let lacks_data = adds_pods && is_affected && step.at_target.is_some_and(|at| since <= at + LOOKBACK / 2);
+        assert!(!lacks_data || step.passed.is_none(), "passed without data: {step:#?}\n{scenario:?}");
     }
 }
 
@@ -193,8 +194,8 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
         .await
         .unwrap();
     sleep(LOOKBACK * 2).await;
-    let run = async |number, invocation| {
-        let actor = Actor::new(&sandbox, base, &clock, number);
+    let run = async |process_number, invocation| {
+        let actor = Actor::new(&sandbox, base, &clock, process_number);
         let result = Box::pin(actor.act(invocation, Arc::new(|_| {}))).await;
         result.unwrap_or_else(|error| panic!("{error:?}\n{scenario:?}")).exit_code
     };
@@ -216,9 +217,9 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
     let (exit_code, injected) = tokio::join!(first_attempt, injection);
     let mut situations = Vec::new();
     if let Some((fault, since)) = injected {
-        check_no_blind_pass(&record(&sandbox, base).await, scenario, fault, since);
-        if exit_code == Some(11) {
-            situations.push(format!("held: {}", format!("{fault:?}").split('(').next().unwrap()));
+        check_no_pass_without_data(&record(&sandbox, base).await, scenario, fault, since);
+        if exit_code == Some(Exit::Inconclusive.code()) {
+            situations.push(format!("inconclusive: {}", format!("{fault:?}").split('(').next().unwrap()));
             make_healthy(&sandbox);
             sleep(LOOKBACK * 2).await;
             run(3, resume).await;
@@ -245,7 +246,7 @@ fn missing_or_partial_data_never_passes() {
     }
     let faults = ["ScrapingStops", "PodUnscraped", "MetricDropped", "PartialResponses", "ServerFails", "TrafficStops"];
     let required =
-        faults.map(|fault| format!("held: {fault}")).into_iter().chain(["denied".into(), "validated".into()]);
+        faults.map(|fault| format!("inconclusive: {fault}")).into_iter().chain(["denied".into(), "validated".into()]);
     let missing = required.filter(|situation| !situations.contains(situation)).collect::<Vec<_>>();
     assert!(!is_default || missing.is_empty(), "no scenario reached {missing:?}");
 }

@@ -1,11 +1,12 @@
-//! Checks the invariants on every object change. It reads only stored objects, their field managers and the record,
-//! never kapr's memory.
+//! Checks the invariants on every object change. It reads only stored objects, their field managers, the record and
+//! kapr's write requests, never kapr's memory.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use kapr::core::model::policy::OnDeferred;
 use kapr::core::model::steps::Share;
+use kapr::sandbox::{LoggedRequest, Phase};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -28,15 +29,16 @@ const DETECTION_TIME: Duration = Duration::from_secs(15);
 pub struct Checker {
     pub scenario: Scenario,
     started: Instant,
+    /// Every pod so far except trial pods, by UID.
     pub pods: BTreeMap<String, Pod>,
     pub run: Option<Run>,
     /// Keys of the record that have been processed.
-    pub read: BTreeSet<String>,
+    pub processed_keys: BTreeSet<String>,
     /// The operator that last advanced the record.
     pub last_writer: String,
     /// When each process first sent its pending record write.
     pub pending_writes: BTreeMap<String, Instant>,
-    /// When the write that last advanced the record was first sent.
+    /// When kapr made its last recorded decision, which is when it first sent that write.
     pub last_decision: Instant,
     /// How many writes kapr has made.
     pub writes: usize,
@@ -46,13 +48,14 @@ pub struct Checker {
     pub startup: StartupState,
     /// The situations and outcomes that this scenario reached.
     pub coverage: BTreeSet<String>,
-    pub desired: usize,
+    pub desired_replicas: usize,
     /// Recent history of the number of eligible pods.
     eligible_history: VecDeque<(Instant, usize)>,
     /// Recent history of the disruptions that the PDB allows, not counting kapr's own.
     allowed_history: VecDeque<(Instant, i64)>,
     /// The PDB's status has `disruptionsAllowed: 0`. A change of the replica count alone does not update that status.
     pdb_allows_none: bool,
+    /// UIDs of the pods that kapr has evicted and that have not begun to terminate.
     evicted: BTreeSet<String>,
     /// Pods evicted by kapr that have no ready replacement yet.
     pub unreplaced: usize,
@@ -73,7 +76,7 @@ impl Checker {
             started: Instant::now(),
             pods: BTreeMap::new(),
             run: None,
-            read: BTreeSet::new(),
+            processed_keys: BTreeSet::new(),
             last_writer: String::new(),
             pending_writes: BTreeMap::new(),
             last_decision: Instant::now(),
@@ -82,7 +85,7 @@ impl Checker {
             workload: Workload::new(),
             startup: StartupState::default(),
             coverage: BTreeSet::new(),
-            desired: scenario.replicas,
+            desired_replicas: scenario.replicas,
             eligible_history: VecDeque::new(),
             allowed_history: VecDeque::new(),
             pdb_allows_none: false,
@@ -110,7 +113,7 @@ impl Checker {
         self.coverage.insert(situation.into());
     }
 
-    /// Counts an ending for each feature that the run used.
+    /// Adds the run's ending to the coverage, once for each feature that the run used.
     pub fn cover_ending(&mut self, ending: &str) {
         let Some(run) = &self.run else { return };
         let reached = |entry| self.first_entries.contains_key(entry);
@@ -126,7 +129,7 @@ impl Checker {
         self.coverage.extend(features.into_iter().flatten().map(|feature| format!("{feature}: {ending}")));
     }
 
-    /// Counts an event that hits an adoption or a startup check.
+    /// Adds the event to the coverage if it happens during an adoption or a startup check.
     pub fn cover_phase(&mut self, event: &str) {
         if self.workload.held_since.is_some() {
             self.cover(format!("{event} while the workload is held"));
@@ -158,6 +161,24 @@ impl Checker {
         owned
     }
 
+    /// Called before and after the API server handles a write request of kapr.
+    pub fn on_write_request(&mut self, phase: Phase, request: &LoggedRequest) {
+        if request.path.ends_with("/eviction") {
+            let pod = request.path.rsplit('/').nth(1).unwrap_or_default();
+            match phase {
+                Phase::Before => self.check_eviction(pod),
+                Phase::After(200..300) => self.on_eviction(pod),
+                Phase::After(_) => {}
+            }
+        }
+        if phase == Phase::Before && request.path.contains("/configmaps") {
+            self.pending_writes.entry(request.user_agent.clone()).or_insert_with(Instant::now);
+        }
+        if phase != Phase::Before {
+            self.writes += 1;
+        }
+    }
+
     pub fn on_change(&mut self, plural: &str, before: Option<&Value>, after: Option<&Value>) {
         match plural {
             "pods" if after.or(before).is_some_and(is_trial_pod) => self.on_trial_pod_change(before, after),
@@ -178,7 +199,7 @@ impl Checker {
                 let Some(workload) = after.filter(|object| object["metadata"]["name"] == "web") else { return };
                 self.on_workload_change(before, workload);
                 let replicas = workload["spec"]["replicas"].as_u64();
-                self.desired = replicas.and_then(|n| usize::try_from(n).ok()).unwrap_or(self.desired);
+                self.desired_replicas = replicas.and_then(|n| usize::try_from(n).ok()).unwrap_or(self.desired_replicas);
                 self.record_history();
             }
             _ => {}
@@ -189,21 +210,20 @@ impl Checker {
         let object = after.or(before).expect("a change has an object");
         let uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
         let now = Instant::now();
-        let seen = after.map(|object| parse_pod(object, self.pods.get(&uid), now));
-        if self.pods.get(&uid).is_some_and(|known| known.owned && known.live)
-            && seen.as_ref().is_none_or(|pod| !pod.live)
-        {
+        let current = after.map(|object| parse_pod(object, self.pods.get(&uid), now));
+        let was_owned_and_live = self.pods.get(&uid).is_some_and(|previous| previous.owned && previous.live);
+        if was_owned_and_live && current.as_ref().is_none_or(|pod| !pod.live) {
             self.on_termination(&uid, is_preempted(object));
         }
-        let Some(mut pod) = seen else {
+        let Some(mut pod) = current else {
             if let Some(pod) = self.pods.get_mut(&uid) {
-                (pod.live, pod.ready, pod.changed) = (false, false, now);
+                (pod.live, pod.ready, pod.changed_at) = (false, false, now);
             }
             self.record_history();
             return;
         };
-        let known = self.pods.get(&uid).cloned();
-        if known.is_none() && pod.owned {
+        let previous = self.pods.get(&uid).cloned();
+        if previous.is_none() && pod.owned {
             self.on_creation(&uid, &pod);
         }
         if is_preempted(object) && !before.is_some_and(is_preempted) {
@@ -220,13 +240,13 @@ impl Checker {
                 }
             }
         }
-        if let Some(known) = known.filter(|known| known.spec != pod.spec) {
+        if let Some(previous) = previous.filter(|previous| previous.spec != pod.spec) {
             let writer = object["metadata"]["managedFields"].as_array().and_then(|entries| entries.last());
             let writer = writer.and_then(|last| last["manager"].as_str()).unwrap_or_default().to_owned();
             pod.resized_by_kapr = writer.starts_with(ACTOR_PREFIX);
-            self.log(format!("{writer}: {} {}", pod.name, difference(&known.spec, &pod.spec)));
+            self.log(format!("{writer}: {} {}", pod.name, difference(&previous.spec, &pod.spec)));
             if pod.resized_by_kapr && pod.owned {
-                self.on_resize(&uid, &known, &mut pod);
+                self.on_resize(&uid, &previous, &mut pod);
             } else {
                 // Another client resized the pod, so its state can no longer be attributed to kapr alone.
                 (pod.resized_externally, pod.restarting, pod.unavailable) = (Some(now), false, false);
@@ -239,80 +259,85 @@ impl Checker {
     }
 
     /// kapr changed the resources in a pod's spec.
-    fn on_resize(&mut self, uid: &str, known: &Pod, pod: &mut Pod) {
+    fn on_resize(&mut self, uid: &str, previous: &Pod, pod: &mut Pod) {
         self.record_history();
         let Some(run) = self.run.clone() else {
             self.violate(Invariant::IntentRecorded, format!("{} was patched without a run", pod.name));
             return;
         };
-        if !run.intents.contains(uid) {
+        if !run.selected.contains(uid) {
             self.violate(Invariant::IntentRecorded, format!("{} was patched before the record listed it", pod.name));
         }
-        if !run.before.contains_key(uid) {
+        if !run.baselines.contains_key(uid) {
             self.check_trial_comes_first(&pod.name);
         }
         // Restarting an unready pod costs no availability, even if its kubelet applies the patch only once it is ready.
-        let was_patched_while_unready = known.resized_by_kapr && !known.restarting && self.restarts(known, known);
-        if known.ready && self.restarts(known, pod) && !was_patched_while_unready {
+        let was_patched_while_unready =
+            previous.resized_by_kapr && !previous.restarting && self.needs_restart(&previous.status, &previous.spec);
+        if previous.ready && self.needs_restart(&previous.status, &pod.spec) && !was_patched_while_unready {
             pod.restarting = true;
-            self.check_pdb(uid, &pod.name, known.resize_pending);
+            self.check_pdb(uid, &pod.name, previous.resize_pending);
         }
         let run = self.run.as_mut().expect("checked above");
-        if !run.before.contains_key(uid) && known.resized_externally.is_some() {
-            run.other_baselines.insert(uid.to_owned(), known.spec.clone());
+        if !run.baselines.contains_key(uid) && previous.resized_externally.is_some() {
+            run.other_baselines.insert(uid.to_owned(), previous.spec.clone());
         }
+        // kapr has restored an alternative baseline, which becomes the pod's baseline.
         if run.other_baselines.get(uid) == Some(&pod.spec) {
-            run.before.insert(uid.to_owned(), pod.spec.clone());
+            run.baselines.insert(uid.to_owned(), pod.spec.clone());
         }
-        let is_restored = run.before.get(uid).is_some_and(|before| *before == pod.spec);
-        run.before.entry(uid.to_owned()).or_insert_with(|| known.effective());
+        let is_restored = run.baselines.get(uid) == Some(&pod.spec);
+        run.baselines.entry(uid.to_owned()).or_insert_with(|| previous.effective());
         // Withdrawing a pending resize leaves the pod as it is.
-        let is_withdrawn = known.resize_pending && pod.spec == known.status;
+        let is_withdrawn = previous.resize_pending && pod.spec == previous.status;
         if is_restored || is_withdrawn || !run.resized.insert(uid.to_owned()) {
             return;
         }
-        self.check_share(uid, &pod.name);
+        self.check_first_resize(uid, &pod.name);
     }
 
-    /// Checks the step's share when a pod is resized for the first time.
-    fn check_share(&mut self, uid: &str, name: &str) {
+    /// The first resize of a pod must not follow a detectable preemption, or exceed the step's share.
+    fn check_first_resize(&mut self, uid: &str, name: &str) {
         if let Some(since) = self.preempted_at.filter(|at| at.elapsed() > DETECTION_TIME + self.scenario.blackout()) {
             let since = since.elapsed().as_secs();
             self.violate(Invariant::NoPreemption, format!("{name} is resized {since} s after a preemption"));
             return;
         }
         let run = self.run.as_ref().expect("checked above");
-        let is_skipped = |uid: &String, pod: &Pod| run.before.get(uid).is_some_and(|before| *before == pod.spec);
-        let live =
+        let is_skipped = |uid: &String, pod: &Pod| run.baselines.get(uid) == Some(&pod.spec);
+        let counts_as_resized =
             |(other, pod): &(&String, &Pod)| run.resized.contains(*other) && (*other == uid || !is_skipped(other, pod));
-        let resized = self.owned().into_iter().filter(live).count();
-        let base = self.eligible_history.iter().map(|(_, base)| *base).max().unwrap_or(0);
+        let resized = self.owned().into_iter().filter(counts_as_resized).count();
+        let eligible = self.eligible_history.iter().map(|(_, eligible)| *eligible).max().unwrap_or(0);
         let share = run.steps.get(run.step).copied().unwrap_or(Share::Percent(100));
-        let (allowed, step) = (share.of(base), run.step + 1);
+        let (allowed, step) = (share.of(eligible), run.step + 1);
         if resized > allowed {
             let message =
-                format!("{name} makes {resized} resized pods, but step {step} ({share}) allows {allowed} of {base}");
+                format!("{name} makes {resized} resized pods; step {step} ({share}) allows {allowed} of {eligible}");
             self.violate(Invariant::Share, message);
         }
     }
 
-    /// Whether the resize restarts the container.
-    fn restarts(&self, before: &Pod, after: &Pod) -> bool {
+    /// Whether changing the resources from `status` to `spec` restarts the container.
+    fn needs_restart(&self, status: &Value, spec: &Value) -> bool {
         ["cpu", "memory"].into_iter().any(|resource| {
-            let of = |block: &Value| ["requests", "limits"].map(|section| block[section][resource].clone());
-            of(&before.status) != of(&after.spec)
+            let values = |block: &Value| ["requests", "limits"].map(|section| block[section][resource].clone());
+            values(status) != values(spec)
                 && self.scenario.has(|action| matches!(action, Action::RestartOnResize(name) if *name == resource))
         })
     }
 
+    /// Tracks the pods that are unavailable because kapr restarted or evicted them.
     fn note_readiness(&mut self, uid: &str, pod: &mut Pod) {
-        let was_ready = self.pods.get(uid).is_some_and(|known| known.ready);
-        if !pod.ready && pod.down && pod.restarting {
+        let was_ready = self.pods.get(uid).is_some_and(|previous| previous.ready);
+        if !pod.ready && pod.container_unready && pod.restarting {
             pod.unavailable = true;
         }
+        // The restart is over, but another follows if the spec has not been applied yet.
         if pod.ready && (pod.unavailable || pod.spec == pod.status) {
             (pod.unavailable, pod.restarting) = (false, pod.restarting && pod.spec != pod.status);
         }
+        // Any pod of the workload that becomes ready counts as the replacement of an evicted one.
         if pod.ready && !was_ready && pod.owned && self.pods.contains_key(uid) {
             self.unreplaced = self.unreplaced.saturating_sub(1);
         }
@@ -349,7 +374,7 @@ impl Checker {
         let names = self.owned().into_iter().filter(|(_, pod)| pod.unavailable).map(|(_, pod)| pod.name.clone());
         let names = names.collect::<Vec<_>>();
         let unavailable = names.len() + self.unreplaced;
-        // A rollback proceeds one pod at a time to free the capacity that replacements need.
+        // A rollback may restart one pod beyond the evicted ones, to free the capacity that their replacements need.
         let rolls_back = self.run.as_ref().is_some_and(|run| run.rolls_back);
         let limit = self.scenario.policy.max_unavailable.max(if rolls_back { self.unreplaced + 1 } else { 0 });
         if unavailable > limit && !self.is_violated(Invariant::Unavailable) {
@@ -361,7 +386,7 @@ impl Checker {
 
     /// Checks the PDB when a resize is about to restart a pod.
     fn check_pdb(&mut self, uid: &str, name: &str, was_pending: bool) {
-        if self.scenario.budget().is_none() {
+        if self.scenario.pdb_max_unavailable().is_none() {
             return;
         }
         // Replacing one pending resize with another adds no restart to those that are already pending.
@@ -378,29 +403,29 @@ impl Checker {
     fn record_history(&mut self) {
         let now = Instant::now();
         // A selected pod stays in the step if it becomes unready before its patch.
-        let selected = |uid: &String| self.run.as_ref().is_some_and(|run| run.intents.contains(uid));
+        let selected = |uid: &String| self.run.as_ref().is_some_and(|run| run.selected.contains(uid));
         let owned = self.owned();
         let raises_limit =
             |pod: &Pod| self.run.as_ref().is_some_and(|run| memory_limit(&run.target) > memory_limit(&pod.spec));
-        let base = owned
+        let eligible = owned
             .iter()
             .filter(|(uid, pod)| pod.ready || selected(uid) || pod.was_oom_killed && raises_limit(pod))
             .count();
         let healthy = owned.iter().filter(|(_, pod)| pod.ready || pod.unavailable).count() + self.unreplaced;
         let healthy = i64::try_from(healthy).unwrap_or(0);
-        let budget = self.scenario.budget().unwrap_or(0);
-        let needed = i64::try_from(self.desired.saturating_sub(budget)).unwrap_or(0);
-        self.eligible_history.push_back((now, base));
-        self.allowed_history.push_back((now, healthy - needed));
-        let keep = OBSERVATION_LAG + self.scenario.blackout();
-        trim_history(&mut self.eligible_history, now, keep);
-        trim_history(&mut self.allowed_history, now, keep);
+        let max_unavailable = self.scenario.pdb_max_unavailable().unwrap_or(0);
+        let desired_healthy = i64::try_from(self.desired_replicas.saturating_sub(max_unavailable)).unwrap_or(0);
+        self.eligible_history.push_back((now, eligible));
+        self.allowed_history.push_back((now, healthy - desired_healthy));
+        let window = OBSERVATION_LAG + self.scenario.blackout();
+        trim_history(&mut self.eligible_history, now, window);
+        trim_history(&mut self.allowed_history, now, window);
     }
 }
 
-fn trim_history<T>(history: &mut VecDeque<(Instant, T)>, now: Instant, keep: Duration) {
+fn trim_history<T>(history: &mut VecDeque<(Instant, T)>, now: Instant, window: Duration) {
     // Keeps the last value before the window, which was current when the window began.
-    while history.len() > 1 && history[1].0 + keep < now {
+    while history.len() > 1 && history[1].0 + window < now {
         history.pop_front();
     }
 }

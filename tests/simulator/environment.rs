@@ -1,4 +1,4 @@
-//! The sandbox cluster of a scenario.
+//! The sandbox cluster of a scenario, and its manifests and initial conditions.
 
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use crate::scenario::{Action, INITIAL_RESOURCES, PodFault, Scenario};
 
 pub const NAMESPACE: &str = "shop";
 pub const STRATEGIC_MERGE: &str = "application/strategic-merge-patch+json";
+/// The wall-clock time at which every scenario starts.
 pub const START: &str = "2026-12-01T08:00:00Z";
 
 pub fn reference(scenario: &Scenario) -> WorkloadRef {
@@ -37,16 +38,16 @@ pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
         version,
         lifecycle,
         nodes: nodes.collect(),
-        behavior: behavior(scenario),
+        behavior: default_behavior(scenario),
         seed: scenario.seed,
         start_time: Some(START.parse().unwrap()),
     };
     Sandbox::start(config).await
 }
 
-/// Creates the workload and waits for its pods.
+/// Creates the objects, waits for the workload's pods, and then applies the pod faults.
 pub async fn deploy(sandbox: &Sandbox, scenario: &Scenario) {
-    sandbox.apply_yaml(&objects(scenario)).await.unwrap();
+    sandbox.apply_yaml(&manifests(scenario)).await.unwrap();
     let all_ready = |view: &kapr::sandbox::ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == scenario.replicas;
     // Pods that do not fit stay Pending.
     let _ = sandbox.wait_until(Duration::from_mins(3), all_ready).await;
@@ -61,14 +62,14 @@ pub async fn deploy(sandbox: &Sandbox, scenario: &Scenario) {
             Action::ImagePullFails => sandbox.behave(NAMESPACE, "web-", |pod| pod.image_pull_fails = true),
             _ => {}
         }
-        let Action::PodBehavior(behavior) = timed.action else { continue };
+        let Action::PodBehavior(fault) = timed.action else { continue };
         let view = sandbox.view();
         let pods = view.list("pods", NAMESPACE).into_iter().filter_map(|pod| pod["metadata"]["name"].as_str());
         let pods = pods.filter(|name| name.starts_with("web-")).collect::<Vec<_>>();
         // Even seeds affect all pods, odd seeds one.
-        let one = usize::try_from(scenario.seed / 2).unwrap() % pods.len().max(1);
-        let chosen = if scenario.seed.is_multiple_of(2) { "web-" } else { pods.get(one).copied().unwrap_or("web-") };
-        set_behavior(sandbox, behavior, chosen);
+        let index = usize::try_from(scenario.seed / 2).unwrap() % pods.len().max(1);
+        let prefix = if scenario.seed.is_multiple_of(2) { "web-" } else { pods.get(index).copied().unwrap_or("web-") };
+        set_pod_fault(sandbox, fault, prefix);
     }
 }
 
@@ -99,7 +100,8 @@ pub fn initial_resources() -> Value {
     block
 }
 
-fn behavior(scenario: &Scenario) -> Behavior {
+/// The behavior of all pods, from their creation.
+fn default_behavior(scenario: &Scenario) -> Behavior {
     let mut config = Behavior::default();
     for timed in &scenario.actions {
         match timed.action {
@@ -113,15 +115,16 @@ fn behavior(scenario: &Scenario) -> Behavior {
     config
 }
 
-/// Applies a behavior to the pods with this name prefix.
-fn set_behavior(sandbox: &Sandbox, behavior: PodFault, prefix: &str) {
-    sandbox.behave(NAMESPACE, prefix, move |config| match behavior {
+/// Applies a fault to the pods with this name prefix.
+fn set_pod_fault(sandbox: &Sandbox, fault: PodFault, prefix: &str) {
+    sandbox.behave(NAMESPACE, prefix, move |config| match fault {
         PodFault::SlowKubelet(seconds) => config.resize_delay = Duration::from_secs(seconds),
         PodFault::IgnoresResize => config.ignores_updates = true,
         PodFault::NeverActuates => config.never_actuates = true,
         PodFault::CrashesAfterResize => config.crash_after_resize = Some(Duration::from_secs(1)),
         PodFault::UnreadyAfterResize => config.unready_after_resize = true,
         PodFault::Diverges => config.diverges = true,
+        // `default_behavior` applies these to all pods.
         PodFault::SlowToBeReady(_) | PodFault::SlowRestart(_) => {}
     });
 }
@@ -169,7 +172,7 @@ pub fn workload_manifest(scenario: &Scenario) -> Value {
     json!({"apiVersion": "apps/v1", "kind": scenario.kind.name(), "metadata": metadata, "spec": spec})
 }
 
-fn objects(scenario: &Scenario) -> String {
+fn manifests(scenario: &Scenario) -> String {
     let text = format!(
         "{{apiVersion: v1, kind: Namespace, metadata: {{name: {NAMESPACE}}}}}
 ---

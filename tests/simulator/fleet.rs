@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::actor::{Actor, Invocation, WallClock};
 use crate::environment::{NAMESPACE, initial_resources, start_cluster};
 use crate::record::unread_appends;
-use crate::scenario::Scenario;
+use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 
 const DEFAULT_SEEDS: u64 = 40;
 const CHANGE: &str = "app=requests.cpu=250m";
@@ -48,7 +48,8 @@ impl FleetScenario {
     fn of(seed: u64) -> Self {
         let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x000f_1ee7);
         let size = rng.pick(&[2, 3, 5, 8]);
-        let waves = rng.pick(&["100%", "1,100%", "25%,50%,100%"]).parse::<Waves>().unwrap().of(&vec![None; size]);
+        let contexts = vec![None; size];
+        let waves = rng.pick(&["100%", "1,100%", "25%,50%,100%"]).parse::<Waves>().unwrap().of(&contexts);
         let harmed_percent = rng.pick(&[0, 20, 50]);
         let member = |(index, wave)| Member {
             name: format!("app{index}"),
@@ -65,7 +66,7 @@ impl FleetScenario {
         };
         Self {
             base: Scenario {
-                node_cpu: 16_000,
+                node_cpu: AMPLE_NODE_CPU,
                 policy,
                 enforces_preflight: true,
                 actions: Vec::new(),
@@ -141,8 +142,8 @@ impl RecordedRuns {
         }
     }
 
-    /// Checks that `member` may start now. `returned` are the workloads whose runs this command has finished.
-    fn check_start(&self, member: &Member, returned: &[&Member], scenario: &FleetScenario) {
+    /// Checks that `member` may start now. `finished` are the workloads whose runs this command has finished.
+    fn check_start(&self, member: &Member, finished: &[&Member], scenario: &FleetScenario) {
         let state = |member: &Member| self.by_workload.get(&member.name).copied();
         let mut earlier_waves = scenario.members.iter().filter(|other| other.wave < member.wave);
         let has_ended = |other: &Member| state(other).is_some_and(|state| state != RunState::Active);
@@ -150,14 +151,14 @@ impl RecordedRuns {
         let others = scenario.members.iter().filter(|other| other.name != member.name).filter_map(state);
         let active = others.filter(|state| *state == RunState::Active).count();
         assert!(active < scenario.parallel, "{} exceeds --parallel\n{self:?}\n{scenario:?}", member.name);
-        let failed = returned.iter().filter(|other| state(other) == Some(RunState::Failed));
+        let failed = finished.iter().filter(|other| state(other) == Some(RunState::Failed));
         assert!(failed.count() <= scenario.max_failed, "{} exceeds --max-failed\n{self:?}\n{scenario:?}", member.name);
     }
 }
 
 /// One `rollout` command for the whole fleet.
 async fn roll_out(actor: Actor, scenario: &FleetScenario, runs: &Mutex<RecordedRuns>) -> Exit {
-    let (actor, mut returned) = (&actor, Vec::new());
+    let (actor, mut finished) = (&actor, Vec::new());
     let slots = scenario.members.iter().map(|member| ScheduleSlot { wave: member.wave, cluster: 0 });
     let mut scheduler = FleetScheduler::new(slots, scenario.parallel, scenario.max_failed);
     for (index, member) in scenario.members.iter().enumerate() {
@@ -169,7 +170,7 @@ async fn roll_out(actor: Actor, scenario: &FleetScenario, runs: &Mutex<RecordedR
     loop {
         while let Some(index) = scheduler.start_next() {
             let member = &scenario.members[index];
-            runs.lock().unwrap().check_start(member, &returned, scenario);
+            runs.lock().unwrap().check_start(member, &finished, scenario);
             running.push(Box::pin(async move {
                 let (_signals, commands) = mpsc::unbounded_channel();
                 let result =
@@ -178,7 +179,7 @@ async fn roll_out(actor: Actor, scenario: &FleetScenario, runs: &Mutex<RecordedR
             }));
         }
         let Some((index, exit_code)) = running.next().await else { return scheduler.exit() };
-        returned.push(&scenario.members[index]);
+        finished.push(&scenario.members[index]);
         scheduler.ended(index, Exit::from_code(exit_code));
     }
 }
@@ -214,6 +215,7 @@ async fn simulate(scenario: &FleetScenario) -> String {
         let crash_delay = member.is_harmed.then_some(Duration::from_secs(1));
         sandbox.behave(NAMESPACE, &format!("{}-", member.name), move |pod| pod.crash_after_resize = crash_delay);
     }
+    // Every pod name starts with "app".
     let pods = scenario.members.iter().map(|member| member.replicas).sum::<usize>();
     sandbox.wait_until(Duration::from_mins(1), |cluster| cluster.ready_pods(NAMESPACE, "app") == pods).await.unwrap();
     let runs = Arc::new(Mutex::new(RecordedRuns::default()));

@@ -9,7 +9,7 @@ use kapr::core::startup::StartupMode;
 use kapr::sandbox::SeededRng;
 
 use crate::scenario::{
-    Action, AdoptFlags, ApiFault, PodFault, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
+    AMPLE_NODE_CPU, Action, AdoptFlags, ApiFault, PodFault, PodSelector, Scenario, TimedAction, Trigger, UserCommand,
 };
 
 /// `--set` values: increases, decreases, and changes that can fail.
@@ -23,7 +23,8 @@ const CHANGES: [&str; 7] = [
     "app=limits.memory=96Mi",
 ];
 
-fn number(rng: &mut SeededRng, from: usize, to: usize) -> usize {
+/// A number in `from..=to`.
+fn between(rng: &mut SeededRng, from: usize, to: usize) -> usize {
     from + usize::try_from(rng.below((to - from + 1) as u64)).unwrap()
 }
 
@@ -34,6 +35,7 @@ const fn seconds(number: u64) -> Duration {
 impl Scenario {
     pub fn of(seed: u64) -> Self {
         let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x5eed);
+        // A discarded draw mixes the seed. Removing it would change the scenario of every seed.
         rng.below(2);
         let kinds = [
             WorkloadKind::Deployment,
@@ -43,11 +45,12 @@ impl Scenario {
             WorkloadKind::DaemonSet,
         ];
         let kind = rng.pick(&kinds);
-        let nodes = number(rng, 1, 4);
-        let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { number(rng, 1, 12) };
+        let nodes = between(rng, 1, 4);
+        let replicas = if kind == WorkloadKind::DaemonSet { nodes } else { between(rng, 1, 12) };
         let has_spare_capacity = rng.below(2) == 0;
+        // Each pod requests 100m.
         let needed = 100 * replicas.div_ceil(nodes);
-        let node_cpu = if has_spare_capacity { 16_000 } else { needed + number(rng, 0, 6) * 50 };
+        let node_cpu = if has_spare_capacity { AMPLE_NODE_CPU } else { needed + between(rng, 0, 6) * 50 };
         let change = rng.pick(&CHANGES);
         let evicts = kind != WorkloadKind::DaemonSet && rng.below(6) == 0;
         let mut scenario = Self {
@@ -66,12 +69,12 @@ impl Scenario {
             actions: Vec::new(),
         };
         scenario.add_initial_conditions(rng);
-        // Only preflight can prevent the first preemption.
+        // On 1.38 a resize can preempt pods, and only preflight can prevent the first preemption.
         scenario.enforces_preflight = scenario.minor == 38 || seed.is_multiple_of(2);
         // One scenario in four has only interruptions, for comparison with an uninterrupted run.
         let only_interrupted = rng.below(4) == 0;
-        for _ in 0..number(rng, 0, 5) {
-            let action = if only_interrupted || rng.below(3) == 0 { interruption(rng) } else { cluster_event(rng) };
+        for _ in 0..between(rng, 0, 5) {
+            let action = if only_interrupted || rng.below(3) == 0 { process_event(rng) } else { cluster_event(rng) };
             if only_interrupted && !action.is_interruption() {
                 continue;
             }
@@ -89,10 +92,10 @@ impl Scenario {
         let evicts = self.template_has_values;
         let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
         if rng.below(3) == 0 {
-            add(Action::Budget { max_unavailable: number(rng, 1, 2) });
+            add(Action::Budget { max_unavailable: between(rng, 1, 2) });
         }
         if rng.below(3) == 0 {
-            add(Action::OtherWorkload { replicas: number(rng, 1, 4), cpu: number(rng, 1, 4) * 50 });
+            add(Action::OtherWorkload { replicas: between(rng, 1, 4), cpu: between(rng, 1, 4) * 50 });
         }
         if rng.below(10) == 0 && !evicts {
             add(Action::CpuFloor);
@@ -120,7 +123,7 @@ impl Scenario {
                 PodFault::Diverges,
             ];
             let behavior = rng.pick(&behaviors);
-            // With diverging values, such a container would restart forever.
+            // A container that restarts on a resize would restart forever if its status diverged.
             if !(restarts && behavior == PodFault::Diverges) {
                 add(Action::PodBehavior(behavior));
             }
@@ -134,6 +137,7 @@ impl Scenario {
             rng.pick(&[Adopt, Adopt, Adopt, Adopt, Persist::None, Persist::None, Persist::None, OnNextChange, Pods]);
         let adopts_later = if persist == Persist::None { rng.below(6) > 0 } else { rng.below(5) == 0 };
         let mode = rng.pick(&[None, Some(StartupMode::Pod), Some(StartupMode::Replace)]);
+        // `replace` requires an adoption.
         let mode = mode.filter(|mode| *mode == StartupMode::Pod || persist == Adopt || adopts_later);
         if mode == Some(StartupMode::Pod) || self.kind == WorkloadKind::ReplicaSet {
             self.kind = WorkloadKind::Deployment;
@@ -147,12 +151,12 @@ impl Scenario {
         self.policy.steps = rng.pick(&["100%", "1,100%"]).parse().unwrap();
         self.policy.pause = self.policy.pause.duration().min(seconds(5)).into();
         if rng.below(4) > 0 {
-            self.node_cpu = 16_000;
+            self.node_cpu = AMPLE_NODE_CPU;
             self.actions.retain(|timed| {
                 !matches!(timed.action, Action::PodBehavior(_) | Action::CpuFloor | Action::MemoryUsage(_))
             });
         }
-        // Two thirds of the events move into the phases after the steps.
+        // Drop two thirds of the timed events, in favor of triggered ones in the phases after the steps.
         self.actions.retain(|timed| timed.at.is_none() || rng.below(3) == 0);
         let mut add = |action| self.actions.push(TimedAction { at: None, after: None, action });
         if rng.below(5) == 0 {
@@ -173,6 +177,7 @@ impl Scenario {
                 action: Action::DeliverManifest,
             });
         }
+        // Repeating an entry three times makes it three times as likely to be the trigger.
         let mut entries = vec!["ended", "rollbackStarted"];
         entries.extend([if persist == Adopt || adopts_later { "adopting" } else { "persisting" }; 3]);
         entries.extend(
@@ -182,6 +187,7 @@ impl Scenario {
     }
 
     fn add_startup_conditions(&mut self, rng: &mut SeededRng) {
+        // The initial memory limit is 128Mi: enough to start with 110Mi, but not with 200Mi.
         let action = match rng.below(8) {
             0..=2 => {
                 self.change = "app=limits.memory=96Mi";
@@ -196,12 +202,12 @@ impl Scenario {
     }
 
     fn add_triggered_events(&mut self, rng: &mut SeededRng, entries: &[&'static str]) {
-        for _ in 0..number(rng, 0, 3) {
+        for _ in 0..between(rng, 0, 3) {
             let entry = rng.pick(entries);
             let action = match rng.below(6) {
                 0 if entry == "ended" => Action::RunCommand(rng.pick(&[UserCommand::RollBack, UserCommand::Supersede])),
-                0 => Action::KillAtWrite { write: number(rng, 1, 3), after: rng.below(2) == 0 },
-                1..=3 => interruption(rng),
+                0 => Action::KillAtWrite { write: between(rng, 1, 3), after: rng.below(2) == 0 },
+                1..=3 => process_event(rng),
                 _ => cluster_event(rng),
             };
             let after = Some(Trigger { entry, writes: rng.pick(&[0, 0, 1, 2]) });
@@ -233,7 +239,7 @@ fn policy(rng: &mut SeededRng, evicts: bool) -> Policy {
 }
 
 fn selector(rng: &mut SeededRng) -> PodSelector {
-    PodSelector { resized: rng.below(2) == 0, index: number(rng, 0, 11) }
+    PodSelector { resized: rng.below(2) == 0, index: between(rng, 0, 11) }
 }
 
 fn cluster_event(rng: &mut SeededRng) -> Action {
@@ -243,9 +249,9 @@ fn cluster_event(rng: &mut SeededRng) -> Action {
         3 => Action::OomKill(selector(rng)),
         4 => Action::ResizePod(selector(rng), rng.pick(&["77m", "100m", "200m"])),
         5 => Action::DebugPod(selector(rng)),
-        6 | 7 => Action::Scale(number(rng, 0, 14)),
+        6 | 7 => Action::Scale(between(rng, 0, 14)),
         8 => Action::ChangeTemplate,
-        9 => Action::StopKubelet { node: number(rng, 1, 4), seconds: rng.pick(&[10, 30, 90]) },
+        9 => Action::StopKubelet { node: between(rng, 1, 4), seconds: rng.pick(&[10, 30, 90]) },
         _ => {
             let api_faults = [ApiFault::Latency, ApiFault::Errors, ApiFault::DroppedResponses, ApiFault::Hang];
             Action::ApiFault(rng.pick(&api_faults), rng.pick(&[5, 30]))
@@ -253,10 +259,10 @@ fn cluster_event(rng: &mut SeededRng) -> Action {
     }
 }
 
-fn interruption(rng: &mut SeededRng) -> Action {
+fn process_event(rng: &mut SeededRng) -> Action {
     match rng.below(9) {
         0 => Action::ClockJump(rng.pick(&[-300, -20, 20, 300, 3600])),
-        1 | 2 => Action::KillAtWrite { write: number(rng, 1, 5), after: rng.below(2) == 0 },
+        1 | 2 => Action::KillAtWrite { write: between(rng, 1, 5), after: rng.below(2) == 0 },
         3 => Action::Suspend(rng.pick(&[3, 10, 50, 120])),
         4 => Action::Signal,
         5 => Action::RunCommand(UserCommand::Resume),

@@ -82,13 +82,13 @@ impl Invariant {
 pub fn can_cause(checker: &Checker, cause: &str) -> bool {
     let (scenario, oom_killed_at_target) = (&checker.scenario, checker.oom_killed_at_target);
     let old_values_start = checker.run.as_ref().is_some_and(|run| can_start(scenario, &run.template_before));
-    // On 1.34 a resize cannot end an OOM crash loop, so only a new pod can show whether the old values start.
-    let has_no_control = scenario.minor == 34 && scenario.change.ends_with("memory=96Mi");
+    // On 1.34 a resize cannot end an OOM crash loop, so kapr cannot test in place whether the old values start.
+    let cannot_test_old_values = scenario.minor == 34 && scenario.change.ends_with("memory=96Mi");
     // A container that restarts at a limit below its startup memory crash-loops.
     let crash_loops =
         checker.owned().iter().any(|(_, pod)| pod.resized_by_kapr && !pod.ready && !can_start(scenario, &pod.spec));
-    let behavior = |is: fn(&PodFault) -> bool| {
-        scenario.has(|action| matches!(action, Action::PodBehavior(behavior) if is(behavior)))
+    let has_fault = |predicate: fn(&PodFault) -> bool| {
+        scenario.has(|action| matches!(action, Action::PodBehavior(fault) if predicate(fault)))
     };
     let kubelet_stops = scenario.has(|action| matches!(action, Action::StopKubelet { .. }));
     let restarts = scenario.has(|action| matches!(action, Action::RestartOnResize(_)));
@@ -99,9 +99,9 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
         "ResizeFailed" => scenario.has(|action| matches!(action, Action::MemoryUsage(_))),
         "ResizeTimeout" => {
             kubelet_stops
-                || behavior(|n| {
+                || has_fault(|fault| {
                     matches!(
-                        n,
+                        fault,
                         PodFault::SlowKubelet(_)
                             | PodFault::IgnoresResize
                             | PodFault::NeverActuates
@@ -110,16 +110,19 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
                 })
                 || scenario.has(|action| matches!(action, Action::MemoryUsage(_)))
         }
-        "Diverged" => behavior(|n| matches!(n, PodFault::Diverges)),
+        "Diverged" => has_fault(|fault| matches!(fault, PodFault::Diverges)),
         "NotReady" => {
             kubelet_stops
                 || restarts
-                || behavior(|n| matches!(n, PodFault::UnreadyAfterResize | PodFault::CrashesAfterResize))
+                || has_fault(|fault| matches!(fault, PodFault::UnreadyAfterResize | PodFault::CrashesAfterResize))
         }
         // An OOM kill before the resize reached the pod is unrelated.
-        "Unhealthy" => oom_killed_at_target || crash_loops || behavior(|n| matches!(n, PodFault::CrashesAfterResize)),
+        "Unhealthy" => {
+            oom_killed_at_target || crash_loops || has_fault(|fault| matches!(fault, PodFault::CrashesAfterResize))
+        }
         "StartupFailed" => {
-            oom_killed_at_target || checker.startup.created_unstartable_pod && (old_values_start || has_no_control)
+            let may_blame_new_values = old_values_start || cannot_test_old_values;
+            oom_killed_at_target || checker.startup.created_unstartable_pod && may_blame_new_values
         }
         _ => false,
     }
@@ -129,11 +132,11 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
 pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult) {
     let Conclusion::Ended(ending) = &result.conclusion else { return };
     let Some(run) = checker.run.clone() else { return };
-    let undisturbed =
+    let is_undisturbed =
         |pod: &Pod| pod.resized_externally.is_none_or(|at| at.elapsed() > OBSERVATION_LAG + scenario.blackout());
     let pods = checker.owned().into_iter().map(|(uid, pod)| (uid.clone(), pod.clone())).collect::<Vec<_>>();
-    let named = |uid: &str| result.pods.iter().find(|pod| &*pod.uid == uid).filter(|pod| reports_problem(pod));
-    let undisturbed = pods.iter().filter(|(_, pod)| undisturbed(pod)).collect::<Vec<_>>();
+    let is_reported = |uid: &str| result.pods.iter().find(|pod| &*pod.uid == uid).is_some_and(reports_problem);
+    let undisturbed = pods.iter().filter(|(_, pod)| is_undisturbed(pod)).collect::<Vec<_>>();
     let pending = undisturbed.iter().filter(|(uid, pod)| has_pending_resize(&run, uid, pod, scenario));
     let describe = |pod: &Pod| format!("{}: status and spec differ: {}", pod.name, difference(&pod.status, &pod.spec));
     let mut violations = pending.map(|(_, pod)| (Invariant::NoPendingResize, describe(pod))).collect::<Vec<_>>();
@@ -141,19 +144,19 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
         RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } => {
             for (uid, pod) in &undisturbed {
                 // An unrestored template keeps creating pods with the new values. That is reported separately.
-                let is_from_template = !run.intents.contains(uid) && checker.workload.template != run.template_before;
+                let is_from_template = !run.selected.contains(uid) && checker.workload.template != run.template_before;
                 // Another client has replaced the values of a pod that the run never selected.
-                let is_external =
-                    !run.intents.contains(uid) && pod.resized_externally.is_some() && !contains(&pod.spec, &run.target);
-                let Some(before) = run.before.get(uid).filter(|_| !is_from_template && !is_external) else { continue };
+                let is_overwritten = pod.resized_externally.is_some() && !contains(&pod.spec, &run.target);
+                let is_exempt = is_from_template || is_overwritten && !run.selected.contains(uid);
+                let Some(baseline) = run.baselines.get(uid).filter(|_| !is_exempt) else { continue };
                 // A rollback keeps another client's CPU request if the run never changed that value.
-                let before = &mut before.clone();
+                let mut expected = baseline.clone();
                 if pod.resized_externally.is_some() && run.target["requests"]["cpu"].is_null() {
-                    before["requests"]["cpu"] = pod.spec["requests"]["cpu"].clone();
+                    expected["requests"]["cpu"] = pod.spec["requests"]["cpu"].clone();
                 }
-                if (*before != pod.spec || *before != pod.status) && named(uid).is_none() {
-                    let other = if *before == pod.spec { &pod.status } else { &pod.spec };
-                    let message = format!("{} differs from its baseline: {}", pod.name, difference(before, other));
+                if (expected != pod.spec || expected != pod.status) && !is_reported(uid) {
+                    let actual = if expected == pod.spec { &pod.status } else { &pod.spec };
+                    let message = format!("{} differs from its baseline: {}", pod.name, difference(&expected, actual));
                     violations.push((Invariant::Restored, message));
                 }
             }
@@ -164,11 +167,12 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
                 && checker.workload.is_rolling
                 && result.exit_code != 0 => {}
         RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence | RunOutcome::Persisted => {
-            let gone =
-                |pod: &&Pod| pod.owned && !pod.live && pod.changed.elapsed() <= OBSERVATION_LAG + scenario.blackout();
-            let gone = checker.pods.values().filter(gone).count();
-            let unrequired = outside_last_step(&run, &pods, checker.last_decision, scenario) + gone;
-            let message = check_validated(&run, &undisturbed, unrequired, checker.last_decision, result);
+            // kapr may still have counted a pod that has just terminated.
+            let lag = OBSERVATION_LAG + scenario.blackout();
+            let just_terminated = |pod: &&Pod| pod.owned && !pod.live && pod.changed_at.elapsed() <= lag;
+            let terminated = checker.pods.values().filter(just_terminated).count();
+            let tolerated = outside_last_step(&run, &pods, checker.last_decision, scenario) + terminated;
+            let message = check_validated(&run, &undisturbed, tolerated, checker.last_decision, result);
             violations.extend(message.map(|message| (Invariant::Validated, message)));
         }
         RunOutcome::Aborted { .. } | RunOutcome::Superseded { .. } => {}
@@ -180,10 +184,10 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
 
 /// Whether the run left a resize that the kubelet may apply later.
 fn has_pending_resize(run: &Run, uid: &str, pod: &Pod, scenario: &Scenario) -> bool {
-    let Some(before) = run.before.get(uid) else { return false };
+    let Some(baseline) = run.baselines.get(uid) else { return false };
     // If status never converges, only a value that is neither the baseline nor a target is an error.
     let is_divergence = scenario.has(|action| matches!(action, Action::PodBehavior(PodFault::Diverges)))
-        && is_mix_of(&pod.spec, [before, &run.target, &run.superseded_target]);
+        && is_mix_of(&pod.spec, [baseline, &run.target, &run.superseded_target]);
     let is_external = run.other_baselines.get(uid) == Some(&pod.spec) && pod.resized_externally.is_some();
     pod.resized_by_kapr && pod.resize_pending && pod.spec != pod.effective() && !is_divergence && !is_external
 }
@@ -191,11 +195,11 @@ fn has_pending_resize(run: &Run, uid: &str, pod: &Pod, scenario: &Scenario) -> b
 /// How many ready pods the last step does not cover. A partial step is a share of the eligible pods, and a new pod is
 /// eligible only after `--min-ready`. A step of 100% waits for new pods. A pod that another client resized keeps its
 /// place in the step.
-fn outside_last_step(run: &Run, pods: &[(String, Pod)], decided: Instant, scenario: &Scenario) -> usize {
+fn outside_last_step(run: &Run, pods: &[(String, Pod)], decided_at: Instant, scenario: &Scenario) -> usize {
     let share = run.steps.last().copied().unwrap_or(Share::Percent(100));
     let ready = pods.iter().filter_map(|(uid, pod)| Some((uid, pod.ready_since?))).collect::<Vec<_>>();
     let is_eligible = |(uid, since): &&(&String, Instant)| {
-        share == Share::Percent(100) || run.resized.contains(*uid) || *since + scenario.policy.min_ready <= decided
+        share == Share::Percent(100) || run.resized.contains(*uid) || *since + scenario.policy.min_ready <= decided_at
     };
     let is_unready_foreign =
         |(uid, pod): &&(String, Pod)| !pod.ready && pod.resized_externally.is_some() && run.resized.contains(uid);
@@ -203,24 +207,25 @@ fn outside_last_step(run: &Run, pods: &[(String, Pod)], decided: Instant, scenar
     ready.len() + foreign - share.of(ready.iter().filter(is_eligible).count() + foreign)
 }
 
-/// At most `unrequired` ready pods lack the values without being reported. The result describes the time at which kapr
-/// `decided` it; an outage can delay the write of that decision.
+/// At most `tolerated` ready pods lack the values without being reported. Only pods that were ready well before
+/// `decided_at` count: kapr decided the result then, but an outage can delay its write.
 fn check_validated(
     run: &Run,
     pods: &[&(String, Pod)],
-    unrequired: usize,
-    decided: Instant,
+    tolerated: usize,
+    decided_at: Instant,
     result: &RunResult,
 ) -> Option<String> {
-    let known = pods
+    let observed = pods
         .iter()
-        .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since + 2 * OBSERVATION_LAG < decided));
-    let lacks = known.filter(|(_, pod)| !contains(&pod.status, &run.target)).collect::<Vec<_>>();
+        .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since + 2 * OBSERVATION_LAG < decided_at));
+    let lacking = observed.filter(|(_, pod)| !contains(&pod.status, &run.target)).collect::<Vec<_>>();
 
-    let named =
+    let is_reported =
         |uid: &str| result.exit_code != 0 && result.pods.iter().any(|pod| &*pod.uid == uid && reports_problem(pod));
-    let unreported = lacks.iter().filter(|(uid, _)| !named(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
-    (unreported.len() > unrequired).then(|| {
+    let unreported =
+        lacking.iter().filter(|(uid, _)| !is_reported(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
+    (unreported.len() > tolerated).then(|| {
         let exit = result.exit_code;
         format!("exit {exit}; ready pods lack the values but are not reported: {}", unreported.join(", "))
     })

@@ -1,6 +1,7 @@
 //! A deterministic simulator: runs kapr against the sandbox in random scenarios and checks the invariants of
 //! `invariants.rs`. See "Simulator" in CONTRIBUTING.md.
 
+// With `cfg(test)`, clippy allows `unwrap` and printing in these modules.
 #[cfg(test)]
 mod actor;
 #[cfg(test)]
@@ -41,7 +42,8 @@ fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
 }
 
-/// The seeds to run: `SEED` alone, or else as many as `count_variable` says, from `FIRST_SEED`.
+/// The seeds to run: only `SEED` if it is set, otherwise a range from `FIRST_SEED`. The environment variable named
+/// `count_variable` sets its length.
 #[cfg(test)]
 fn seeds(count_variable: &str, default_count: u64) -> std::ops::Range<u64> {
     let (first, count) = match env_number("SEED") {
@@ -129,8 +131,8 @@ mod tests {
 
     #[test]
     fn invariants_hold_in_random_scenarios() {
-        let file = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));
-        if let Some(scenario) = file.or_else(|| env_number("SEED").map(Scenario::of)) {
+        let saved = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));
+        if let Some(scenario) = saved.or_else(|| env_number("SEED").map(Scenario::of)) {
             let verdict = evaluate(&scenario);
             println!("{scenario}");
             for (at, line) in &verdict.trace {
@@ -141,26 +143,26 @@ mod tests {
         }
         let (first, count) = (env_number("FIRST_SEED").unwrap_or(1), env_number("SEEDS").unwrap_or(DEFAULT_SEEDS));
         let started = std::time::Instant::now();
-        let Summary { failing_seeds: found, coverage } = evaluate_all(first, count);
+        let Summary { failing_seeds, coverage } = evaluate_all(first, count);
         let elapsed = started.elapsed();
         for (situation, scenarios) in &coverage {
             println!("{scenarios:6}  {situation}");
         }
-        let violations = found.values().flatten().collect::<BTreeSet<_>>().len();
-        for (invariant, seeds) in &found {
+        let failed = failing_seeds.values().flatten().collect::<BTreeSet<_>>().len();
+        for (invariant, seeds) in &failing_seeds {
             println!("{} scenarios: {}: {seeds:?}", seeds.len(), invariant.description());
         }
         let traces = env_number("TRACES").and_then(|n| usize::try_from(n).ok()).unwrap_or(1);
-        for (invariant, seed) in
-            found.iter().flat_map(|(invariant, seeds)| seeds.iter().take(traces).map(move |seed| (invariant, seed)))
-        {
-            let minimal = shrink(&Scenario::of(*seed), *invariant);
-            println!("\n{}", format_trace(&minimal, &evaluate(&minimal), *invariant));
-            println!("to keep it as a test, write this to tests/simulator/regressions/NAME.json:");
-            println!("{}", serde_json::to_string(&minimal).unwrap());
+        for (invariant, seeds) in &failing_seeds {
+            for seed in seeds.iter().take(traces) {
+                let minimal = shrink(&Scenario::of(*seed), *invariant);
+                println!("\n{}", format_trace(&minimal, &evaluate(&minimal), *invariant));
+                println!("to keep it as a test, write this to tests/simulator/regressions/NAME.json:");
+                println!("{}", serde_json::to_string(&minimal).unwrap());
+            }
         }
-        println!("{count} scenarios from seed {first} in {elapsed:.1?}, {violations} with violations");
-        assert_eq!(violations, 0, "invariants were violated");
+        println!("{count} scenarios from seed {first} in {elapsed:.1?}, {failed} with violations");
+        assert_eq!(failed, 0, "invariants were violated");
         if first == 1 && count >= DEFAULT_SEEDS {
             let missing =
                 REQUIRED_COVERAGE.iter().filter(|situation| !coverage.contains_key(**situation)).collect::<Vec<_>>();

@@ -7,7 +7,7 @@ use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, Sto
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::checker::Checker;
+use crate::checker::{Checker, OBSERVATION_LAG};
 use crate::invariants::{Invariant, contains};
 use crate::pod::{Pod, difference};
 use crate::scenario::Action;
@@ -16,9 +16,14 @@ use crate::startup::can_start;
 /// `--hold-timeout` of `adopt --hold`.
 pub const HOLD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One minute for the controller to accept the new template, and one for the old template after giving up.
+/// kapr waits a minute for the controller to accept the new template, and another for the old one if it gives up. The
+/// rest is a margin.
 const MAX_HOLD: Duration = Duration::from_secs(130);
 
+/// Time to acquire an abandoned lease: its duration of one minute, and a margin.
+const LEASE_TAKEOVER_TIME: Duration = Duration::from_secs(65);
+
+/// The checker's view of the workload under test.
 pub struct Workload {
     /// The resources in the pod template.
     pub template: Value,
@@ -26,13 +31,13 @@ pub struct Workload {
     initial_strategy: Option<Value>,
     /// Since when `paused` or `updateStrategy` has differed from its initial value.
     pub held_since: Option<Instant>,
-    /// When the current process took over the run.
-    pub attended_since: Instant,
+    /// When the current process started or resumed the run.
+    pub taken_over_at: Instant,
     /// An external change of the template has started a rolling update.
     pub is_rolling: bool,
-    /// A manifest delivered for `adopt --hold` brought the values.
+    /// The manifest that `adopt --hold` waits for has been applied.
     pub is_delivered: bool,
-    /// Pods that were deleted or evicted by name.
+    /// Names of the pods that a client has asked to delete or evict.
     pub expected_terminations: BTreeSet<String>,
     /// How many pods the controller may still terminate because of a scale-down.
     surplus: u64,
@@ -44,7 +49,7 @@ impl Workload {
             template: Value::Null,
             initial_strategy: None,
             held_since: None,
-            attended_since: Instant::now(),
+            taken_over_at: Instant::now(),
             is_rolling: false,
             is_delivered: false,
             expected_terminations: BTreeSet::new(),
@@ -81,6 +86,7 @@ impl Checker {
         let Some(before) = before else { return };
         let replicas = |workload: &Value| workload["spec"]["replicas"].as_u64().unwrap_or(0);
         self.workload.surplus += replicas(before).saturating_sub(replicas(after));
+        // `Action::ChangeTemplate` sets this annotation.
         let stamp = |workload: &Value| workload["spec"]["template"]["metadata"]["annotations"]["at"].clone();
         let is_external = stamp(before) != stamp(after);
         self.workload.is_rolling |= is_external;
@@ -97,7 +103,8 @@ impl Checker {
         }
     }
 
-    /// A rollback also has to restore the pods that were created from the adopted template or by a policy.
+    /// Records the baseline of a pod that gets the new values from an adopted template or an admission policy, because
+    /// a rollback has to restore that pod too.
     pub fn on_creation(&mut self, uid: &str, pod: &Pod) {
         self.startup.created_unstartable_pod |= !can_start(&self.scenario, &pod.spec);
         let Some(run) = &mut self.run else { return };
@@ -111,7 +118,7 @@ impl Checker {
                 json_patch::merge(&mut from_policy, earlier);
                 run.other_baselines.insert(uid.to_owned(), from_policy);
             }
-            run.before.insert(uid.to_owned(), old);
+            run.baselines.insert(uid.to_owned(), old);
         }
         self.log(format!("{} is created with {}", pod.name, pod.spec));
     }
@@ -132,13 +139,10 @@ impl Checker {
     pub fn on_deletion(&mut self, name: &str) {
         let Some((uid, pod)) = self.pods.iter().find(|(_, pod)| pod.live && pod.name == name) else { return };
         let is_replacement = self.first_entries.contains_key("replacing")
-            && self.run.as_ref().is_some_and(|run| run.rolls_back && run.before.contains_key(uid));
-        if !is_replacement
-            || pod.ready
-                && pod
-                    .ready_since
-                    .is_some_and(|since| since.elapsed() > self.scenario.blackout() + crate::checker::OBSERVATION_LAG)
-        {
+            && self.run.as_ref().is_some_and(|run| run.rolls_back && run.baselines.contains_key(uid));
+        let lag = self.scenario.blackout() + OBSERVATION_LAG;
+        let is_known_to_be_ready = pod.ready && pod.ready_since.is_some_and(|since| since.elapsed() > lag);
+        if !is_replacement || is_known_to_be_ready {
             self.violate(Invariant::NoPodReplaced, format!("kapr deleted {name}"));
         }
         self.workload.expected_terminations.insert(name.to_owned());
@@ -148,13 +152,14 @@ impl Checker {
     /// Called periodically while a process is running.
     pub fn check_hold_duration(&mut self) {
         let Some(since) = self.workload.held_since else { return };
-        let jumps =
+        let backward_jumps =
             self.scenario.actions.iter().map(|timed| {
                 if let Action::ClockJump(seconds @ ..0) = timed.action { seconds.unsigned_abs() } else { 0 }
             });
-        // The hold timeout is a wall-clock deadline, and taking over an abandoned lease takes a minute.
-        let limit = MAX_HOLD + HOLD_TIMEOUT + Duration::from_secs(jumps.sum::<u64>() + 65) + self.scenario.blackout();
-        let held = since.max(self.workload.attended_since).elapsed();
+        // The hold timeout is a wall-clock deadline, so setting the clock back extends it.
+        let hold_timeout = HOLD_TIMEOUT + Duration::from_secs(backward_jumps.sum::<u64>());
+        let limit = MAX_HOLD + hold_timeout + LEASE_TAKEOVER_TIME + self.scenario.blackout();
+        let held = since.max(self.workload.taken_over_at).elapsed();
         if held > limit && !self.is_violated(Invariant::HoldBounded) {
             self.violate(Invariant::HoldBounded, format!("held for {} s", held.as_secs()));
         }

@@ -12,8 +12,8 @@ pub struct Pod {
     /// Neither terminated nor terminating.
     pub live: bool,
     pub ready: bool,
-    /// Its container is not ready. An unreachable node alone does not cause this.
-    pub down: bool,
+    /// Unlike the pod's `Ready` condition, this is not affected by an unreachable node.
+    pub container_unready: bool,
     /// Its container was last OOM-killed, so a higher memory limit makes it eligible even while it is unready.
     pub was_oom_killed: bool,
     /// The container's resources in the pod's spec and status.
@@ -22,7 +22,7 @@ pub struct Pod {
     /// The kubelet has not admitted the spec.
     pub resize_pending: bool,
     pub ready_since: Option<Instant>,
-    /// The last external resize.
+    /// When another client last resized it.
     pub resized_externally: Option<Instant>,
     /// The last resize was kapr's.
     pub resized_by_kapr: bool,
@@ -30,7 +30,7 @@ pub struct Pod {
     pub restarting: bool,
     /// It is unready because of that restart.
     pub unavailable: bool,
-    pub changed: Instant,
+    pub changed_at: Instant,
 }
 
 impl Pod {
@@ -45,7 +45,8 @@ pub fn is_preempted(pod: &Value) -> bool {
     conditions.into_iter().any(|condition| condition["reason"] == "PreemptionByScheduler")
 }
 
-pub fn parse_pod(object: &Value, known: Option<&Pod>, now: Instant) -> Pod {
+/// Fields that the object does not show are carried over from `previous`.
+pub fn parse_pod(object: &Value, previous: Option<&Pod>, now: Instant) -> Pod {
     let (meta, status) = (&object["metadata"], &object["status"]);
     let ended = matches!(status["phase"].as_str(), Some("Failed" | "Succeeded"));
     let live = !ended && meta["deletionTimestamp"].is_null();
@@ -60,7 +61,7 @@ pub fn parse_pod(object: &Value, known: Option<&Pod>, now: Instant) -> Pod {
         owned: meta["labels"]["app"] == "web",
         live,
         ready: ready && live,
-        down: status["containerStatuses"][0]["ready"] == false,
+        container_unready: status["containerStatuses"][0]["ready"] == false,
         was_oom_killed: status["containerStatuses"][0]["lastState"]["terminated"]["reason"] == "OOMKilled",
         spec: object["spec"]["containers"][0]["resources"].clone(),
         status: status["containerStatuses"][0]["resources"].clone(),
@@ -70,15 +71,15 @@ pub fn parse_pod(object: &Value, known: Option<&Pod>, now: Instant) -> Pod {
         resized_by_kapr: false,
         restarting: false,
         unavailable: false,
-        changed: now,
+        changed_at: now,
     };
-    let Some(known) = known else { return parsed };
+    let Some(previous) = previous else { return parsed };
     Pod {
-        ready_since: parsed.ready_since.map(|now| known.ready_since.unwrap_or(now)),
-        resized_externally: known.resized_externally,
-        resized_by_kapr: known.resized_by_kapr,
-        restarting: known.restarting,
-        unavailable: known.unavailable && live,
+        ready_since: parsed.ready_since.map(|now| previous.ready_since.unwrap_or(now)),
+        resized_externally: previous.resized_externally,
+        resized_by_kapr: previous.resized_by_kapr,
+        restarting: previous.restarting,
+        unavailable: previous.unavailable && live,
         ..parsed
     }
 }

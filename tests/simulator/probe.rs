@@ -1,5 +1,5 @@
-//! Checks the final state from a user's side: what a new pod gets, what the next deploy brings, and what the old
-//! manifest restores.
+//! Checks the final state from a user's side: the resources of a new pod, and those of the template after the next
+//! deploy and after reapplying the old manifest.
 
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
@@ -40,6 +40,7 @@ impl Probe<'_> {
 
     pub async fn run(&self) {
         self.checker().log("probing the final state");
+        // The condition never holds, so this waits for the whole time.
         let _ = self.sandbox.wait_until(SETTLE_TIME, |_| false).await;
         let is_held = self.checker().workload.held_since.is_some();
         self.expect(!is_held, Invariant::NotLeftHeld, || "still held at the end".to_owned());
@@ -66,7 +67,8 @@ impl Probe<'_> {
         template_resources(&workload).clone()
     }
 
-    /// Deletes a pod and returns the resources of its replacement. During a rolling update, either template may create it.
+    /// Deletes a pod and returns the resources of its replacement. `None` during a rolling update, when either template
+    /// may create it.
     async fn new_pod(&self) -> Option<Value> {
         let name = {
             let mut checker = self.checker();
@@ -74,14 +76,14 @@ impl Probe<'_> {
             checker.workload.expected_terminations.insert(name.clone());
             name
         };
-        let known = self.checker().pods.keys().cloned().collect::<Vec<_>>();
+        let existing_uids = self.checker().pods.keys().cloned().collect::<Vec<_>>();
         let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}");
         self.sandbox.request("DELETE", &path, "application/json", "".into()).await.unwrap();
         let find = |view: &ClusterSnapshot| {
             let is_new = |pod: &&Value| {
                 pod["metadata"]["labels"]["app"] == "web"
                     && !is_trial_pod(pod)
-                    && !known.iter().any(|uid| pod["metadata"]["uid"] == **uid)
+                    && !existing_uids.iter().any(|uid| pod["metadata"]["uid"] == **uid)
             };
             view.list("pods", NAMESPACE)
                 .into_iter()
@@ -91,10 +93,10 @@ impl Probe<'_> {
         find(&self.sandbox.wait_until(SETTLE_TIME, |view| find(view).is_some()).await.ok()?)
     }
 
-    /// The resources that all pods have, if only kapr has resized them.
+    /// The resources that all pods share. `None` if they differ, or if another client has resized a pod.
     fn common_pod_resources(&self) -> Option<Value> {
         let checker = self.checker();
-        // A scale-down may have removed the pods that differ.
+        // Resized pods count even if they have terminated: a scale-down may have removed the pods that differ.
         let was_resized = |uid| checker.run.as_ref().is_some_and(|run| run.resized.contains(uid));
         let pods = checker.pods.iter().filter(|(uid, pod)| pod.owned && (pod.live || was_resized(*uid)));
         let pods = pods.collect::<Vec<_>>();
@@ -142,8 +144,8 @@ impl Probe<'_> {
             let workload = &self.checker().workload;
             (workload.is_rolling, workload.is_delivered)
         };
-        // kapr does not revert another client's change of the template.
         let is_success = run.startup_passed || run.is_validated() && self.exit_code == Some(0);
+        // kapr does not revert another client's change of the template.
         let is_external = (is_rolling || is_delivered) && !is_success;
         let could_start = can_start(self.scenario, &run.template_before)
             && run.policy_before.as_ref().is_none_or(|values| can_start(self.scenario, values));
@@ -153,7 +155,8 @@ impl Probe<'_> {
         });
     }
 
-    /// The sandbox does not track the field managers of workloads, so conflicts are left to the end-to-end tests.
+    /// Applying the original manifest must restore the old values. The sandbox does not track the field managers of
+    /// workloads, so conflicts are left to the end-to-end tests.
     async fn check_old_manifest(&self) {
         let manifest = workload_manifest(self.scenario);
         let path = format!("{}?fieldManager=sandbox&dryRun=All&force=true", workload_path(self.scenario));

@@ -1,4 +1,7 @@
-//! Reconstructs a run from the stored record, independently of kapr's own reader.
+//! Reconstructs a run from the stored record, independently of kapr's own reader, and checks its denials.
+//!
+//! Entries are matched by their stored names: `taken` is `Entry::PodsSelected`, `leftAlone` is `Entry::PodsExcluded`,
+//! and `wish` is `Entry::SupersedeRequested`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
@@ -14,6 +17,7 @@ use crate::checker::Checker;
 use crate::invariants::{Invariant, can_cause};
 use crate::startup::can_start;
 
+/// The checker's view of a run. Pods are identified by UID.
 #[derive(Clone, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct Run {
@@ -22,9 +26,10 @@ pub struct Run {
     /// The target of the run that this one superseded.
     pub superseded_target: Value,
     pub step: usize,
-    pub intents: BTreeSet<String>,
+    /// Pods that the record lists for a step, in this run or in one that it superseded.
+    pub selected: BTreeSet<String>,
     /// Each pod's resources before this run and the runs that it superseded.
-    pub before: BTreeMap<String, Value>,
+    pub baselines: BTreeMap<String, Value>,
     /// Resources that a pod may be restored to instead: the template's before a superseded adoption, an earlier
     /// policy's, or those of another client's pending resize.
     pub other_baselines: BTreeMap<String, Value>,
@@ -34,8 +39,10 @@ pub struct Run {
     pub template_before: Value,
     /// The values that an admission policy was waiting to persist before this run.
     pub policy_before: Option<Value>,
+    /// Pods that kapr has resized in this run.
     pub resized: BTreeSet<String>,
     pub ended: bool,
+    /// The name of the outcome. Empty until the run has ended.
     pub ending: String,
     pub rolls_back: bool,
     /// The resources that the current adoption is bringing into the template.
@@ -54,8 +61,8 @@ impl Run {
     }
 
     fn start(entry: &Value, mut previous: Self, checker: &Checker) -> Self {
-        let is_waiting = previous.ending == "ValidatedAwaitingPersistence";
-        let policy_before = if is_waiting {
+        let awaits_persistence = previous.ending == "ValidatedAwaitingPersistence";
+        let policy_before = if awaits_persistence {
             Some(previous.target.clone())
         } else {
             previous.policy_before.filter(|_| previous.rolls_back || !previous.ended)
@@ -71,20 +78,20 @@ impl Run {
         if entry["supersedes"].is_null() {
             return run;
         }
-        // Pods created from an adopted template keep its values, unless they cannot start with them.
-        let is_down = |uid: &String| checker.pods.get(uid).is_some_and(|pod| !can_start(&checker.scenario, &pod.spec));
+        let cannot_start =
+            |uid: &String| checker.pods.get(uid).is_some_and(|pod| !can_start(&checker.scenario, &pod.spec));
         // Another client's resize becomes the pod's baseline.
         let is_foreign =
             |uid: &String| previous.foreign.contains(uid) && checker.pods[uid].resized_externally.is_some();
-        previous.before.retain(|uid, _| !is_foreign(uid));
-        let (before, other_baselines) = previous
-            .before
-            .into_iter()
-            .partition(|(uid, _)| previous.intents.contains(uid) || is_down(uid) && !checker.workload.is_delivered);
+        previous.baselines.retain(|uid, _| !is_foreign(uid));
+        // Unselected pods that were created from an adopted template may keep its values, unless they cannot start.
+        let must_be_restored =
+            |uid: &String| previous.selected.contains(uid) || cannot_start(uid) && !checker.workload.is_delivered;
+        let (baselines, other_baselines) = previous.baselines.into_iter().partition(|(uid, _)| must_be_restored(uid));
         Self {
             superseded_target: previous.target,
-            intents: previous.intents,
-            before,
+            selected: previous.selected,
+            baselines,
             other_baselines,
             template_before: previous.template_before,
             ..run
@@ -97,7 +104,7 @@ impl Run {
             "taken" => {
                 self.step = step;
                 let pods = entry["pods"].as_array().into_iter().flatten();
-                self.intents.extend(pods.filter_map(|pod| pod["uid"].as_str()).map(str::to_owned));
+                self.selected.extend(pods.filter_map(|pod| pod["uid"].as_str()).map(str::to_owned));
             }
             "leftAlone" if entry["why"] == "foreign" => {
                 let pods = entry["pods"].as_array().into_iter().flatten();
@@ -106,6 +113,7 @@ impl Run {
             "passed" => self.step = step + 1,
             "rollbackStarted" => (self.rolls_back, self.ended, self.ending) = (true, false, String::new()),
             "adopt" | "startupPending" => {
+                // Only the `adopt` command writes these entries to a run that has ended.
                 if std::mem::take(&mut self.ended) {
                     (self.has_adopt_command, self.evictions) = (true, 0);
                 }
@@ -132,11 +140,11 @@ impl Checker {
         else {
             return;
         };
-        for append in unread_appends(object, &mut self.read) {
+        for append in unread_appends(object, &mut self.processed_keys) {
             let process = append["by"].as_str().and_then(|by| by.split('@').next()).unwrap_or_default();
             let first_sent = self.pending_writes.remove(process).unwrap_or_else(Instant::now);
             if append["entries"][0]["entry"] != "wish" {
-                // Only an outage can delay a write, so an older time is left over from a retry of an earlier one.
+                // A write is delayed by at most the blackout. An older `first_sent` belongs to an earlier write.
                 self.last_decision = Instant::now() - first_sent.elapsed().min(self.scenario.blackout());
                 append["by"].as_str().unwrap_or_default().clone_into(&mut self.last_writer);
             }
@@ -162,8 +170,10 @@ impl Checker {
                 let down = self.pods.values_mut().filter(|pod| pod.unavailable);
                 down.for_each(|pod| (pod.restarting, pod.unavailable) = (false, false));
             }
-            // The eviction of an earlier run's startup check is limited by the PDB only.
-            self.unreplaced *= usize::from(self.scenario.policy.evicts());
+            // Without an eviction policy, only an earlier run's startup check has evicted pods. Only the PDB limits it.
+            if !self.scenario.policy.evicts() {
+                self.unreplaced = 0;
+            }
         }
         if let Some(run) = &mut self.run {
             run.apply(kind, entry, &self.workload.template);
@@ -180,17 +190,17 @@ impl Checker {
             "startupPassed" => self.check_startup_pass(),
             "runStarted" | "resumed" => {
                 self.cover_phase("takeover");
-                self.workload.attended_since = Instant::now();
+                self.workload.taken_over_at = Instant::now();
             }
             _ => {}
         }
     }
 }
 
-/// Decodes the appends of a record whose keys are not in `read`, and adds their keys to it.
-pub fn unread_appends(record: &Value, read: &mut BTreeSet<String>) -> Vec<Value> {
+/// Decodes the appends of a record whose keys are not in `processed`, and adds their keys to it.
+pub fn unread_appends(record: &Value, processed: &mut BTreeSet<String>) -> Vec<Value> {
     let appends = record["binaryData"].as_object().into_iter().flatten();
-    let unread = appends.filter(|(key, _)| key.starts_with('e') && read.insert((*key).clone()));
+    let unread = appends.filter(|(key, _)| key.starts_with('e') && processed.insert((*key).clone()));
     unread.map(|(_, packed)| unpack(packed)).collect()
 }
 

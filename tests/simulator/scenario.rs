@@ -18,6 +18,9 @@ pub const INITIAL_RESOURCES: [(&str, &str, &str); 3] =
 /// The values of a superseding rollout.
 pub const SUPERSEDING_CHANGE: &str = "app=requests.cpu=170m";
 
+/// Node CPU, in millicores, that no scenario can exhaust.
+pub const AMPLE_NODE_CPU: usize = 16_000;
+
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "each is drawn independently")]
 pub struct Scenario {
@@ -31,8 +34,10 @@ pub struct Scenario {
     pub node_cpu: usize,
     /// The workload's pods can preempt others on 1.38.
     pub high_priority: bool,
-    /// The template already has the new values and the pods do not, as eviction policies require.
+    /// The template already has the new values and the pods do not, as `--on-deferred` and `--on-infeasible` require
+    /// for `evict`.
     pub template_has_values: bool,
+    /// The argument of `--set`.
     pub change: &'static str,
     pub policy: Policy,
     /// Preflight errors refuse the run. Otherwise they are ignored, to test the run's own guards.
@@ -44,7 +49,8 @@ pub struct Scenario {
     pub actions: Vec<TimedAction>,
 }
 
-/// An initial condition if `at` is `None`. Otherwise an event, delayed by `at` from the start or from its trigger.
+/// An initial condition if `at` is `None`. Otherwise an event, delayed by `at` from the trigger in `after`, or from the
+/// start if there is none.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 pub struct TimedAction {
@@ -57,9 +63,9 @@ pub struct TimedAction {
 /// A point in kapr's work. An adoption takes milliseconds, so an event at a random time would rarely hit it.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Trigger {
-    /// The first record entry of this kind, or of this phase of the startup check.
+    /// A kind of record entry, or a phase of the startup check. Only its first occurrence triggers the event.
     pub entry: &'static str,
-    /// How many further writes kapr makes first.
+    /// How many writes kapr makes between that entry and the trigger.
     pub writes: usize,
 }
 
@@ -114,24 +120,32 @@ pub enum Action {
     ChangeTemplate,
     /// Applies the manifest that `adopt --hold` is waiting for.
     DeliverManifest,
+    /// `node` counts from 1. Ignored if there is no such node.
     StopKubelet {
         node: usize,
         seconds: u64,
     },
+    /// The fault and its duration in seconds.
     ApiFault(ApiFault, u64),
 
+    /// Moves the wall clock by this many seconds.
     ClockJump(i64),
-    /// Kills the process at its nth next write, before or after the server applies it.
+    /// Kills the process at a write.
     KillAtWrite {
+        /// 1 is the next write.
         write: usize,
+        /// The API server applies the write before the kill.
         after: bool,
     },
+    /// Suspends the process for this many seconds.
     Suspend(u64),
+    /// Sends SIGTERM.
     Signal,
     /// Starts another kapr process, even if one is running.
     RunCommand(UserCommand),
 }
 
+/// A fault of a pod or its kubelet. Delays are in seconds.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub enum PodFault {
     SlowKubelet(u64),
@@ -141,6 +155,7 @@ pub enum PodFault {
     UnreadyAfterResize,
     SlowToBeReady(u64),
     SlowRestart(u64),
+    /// The pod's status reports slightly more than its spec requests.
     Diverges,
 }
 
@@ -162,7 +177,7 @@ pub enum UserCommand {
 }
 
 impl Action {
-    /// Whether it affects only the running process.
+    /// Whether it only interrupts or continues a run, and so must not change the result.
     pub const fn is_interruption(&self) -> bool {
         matches!(
             self,
@@ -174,7 +189,7 @@ impl Action {
         )
     }
 
-    /// For how many seconds it keeps kapr from observing the cluster.
+    /// For how many seconds it keeps kapr from observing the cluster, including 15 to recover.
     pub const fn blackout(&self) -> u64 {
         match self {
             Self::ApiFault(_, seconds) | Self::Suspend(seconds) => *seconds + 15,
@@ -189,8 +204,8 @@ impl Scenario {
         Duration::from_secs(self.actions.iter().map(|timed| timed.action.blackout()).sum())
     }
 
-    pub fn has(&self, is: impl Fn(&Action) -> bool) -> bool {
-        self.actions.iter().any(|timed| is(&timed.action))
+    pub fn has(&self, predicate: impl Fn(&Action) -> bool) -> bool {
+        self.actions.iter().any(|timed| predicate(&timed.action))
     }
 
     pub fn adopt_flags(&self) -> Option<AdoptFlags> {
@@ -204,7 +219,7 @@ impl Scenario {
         !self.policy.persist.is_none() || self.policy.verify_startup.is_some() || self.adopt_flags().is_some()
     }
 
-    pub fn budget(&self) -> Option<usize> {
+    pub fn pdb_max_unavailable(&self) -> Option<usize> {
         self.actions.iter().find_map(|timed| match timed.action {
             Action::Budget { max_unavailable } => Some(max_unavailable),
             _ => None,
@@ -222,9 +237,9 @@ impl Scenario {
         let restart = longest(|action| {
             if let Action::PodBehavior(PodFault::SlowRestart(seconds)) = action { Some(seconds) } else { None }
         });
-        // A resumed run restarts the timeout, and sees such a resize succeed.
+        // A resize this slow times out in an uninterrupted run, but can succeed if `resume` restarts the timeout.
         let exceeds_timeout = Duration::from_secs(kubelet + restart) >= self.policy.resize_timeout;
-        // These pods crash-loop at the old values too, so the result depends on their backoff.
+        // Restarted pods crash-loop at the old values too, so the result depends on their backoff.
         let cannot_restart =
             self.has(|action| matches!(action, Action::RestartOnResize(_))) && !can_start(self, &initial_resources());
         // Without `--min-ready`, an uninterrupted run can end before the crash.
@@ -233,17 +248,18 @@ impl Scenario {
         exceeds_timeout || cannot_restart || may_miss_crash
     }
 
+    /// Whether it has events, and all of them are interruptions.
     pub fn is_only_interrupted(&self) -> bool {
-        let mut later = self.actions.iter().filter(|timed| timed.at.is_some()).peekable();
-        later.peek().is_some() && later.all(|timed| timed.action.is_interruption())
+        let mut events = self.actions.iter().filter(|timed| timed.at.is_some()).peekable();
+        events.peek().is_some() && events.all(|timed| timed.action.is_interruption())
     }
 }
 
 impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let policy = &self.policy;
-        let capacity =
-            if self.node_cpu >= 16_000 { "spare capacity".to_owned() } else { format!("{}m each", self.node_cpu) };
+        let is_ample = self.node_cpu >= AMPLE_NODE_CPU;
+        let capacity = if is_ample { "spare capacity".to_owned() } else { format!("{}m each", self.node_cpu) };
         let text = |wait: Duration| humantime::format_duration(wait).to_string();
         writeln!(
             f,

@@ -1,4 +1,4 @@
-//! Minimizes a failing scenario and prints its trace.
+//! Minimizes a failing scenario and formats its trace.
 
 use std::fmt::Write as _;
 
@@ -9,13 +9,13 @@ use crate::verdict::{Verdict, evaluate};
 /// Removes one action at a time for as long as the same invariant is violated.
 pub fn shrink(scenario: &Scenario, invariant: Invariant) -> Scenario {
     let mut minimal = scenario.clone();
-    let violate =
+    let violates =
         |scenario: &Scenario| evaluate(scenario).violations.iter().any(|violation| violation.invariant == invariant);
     loop {
         let fewer = (0..minimal.actions.len()).rev().find_map(|index| {
             let mut fewer = minimal.clone();
             fewer.actions.remove(index);
-            violate(&fewer).then_some(fewer)
+            violates(&fewer).then_some(fewer)
         });
         match fewer {
             Some(fewer) => minimal = fewer,
@@ -24,7 +24,7 @@ pub fn shrink(scenario: &Scenario, invariant: Invariant) -> Scenario {
     }
 }
 
-/// Filters out routine progress reports.
+/// Whether a trace line is anything but a routine progress report.
 fn is_notable(line: &str) -> bool {
     let usual = ["Chosen", "Pending", "InProgress", "Applied", "Ready", "Restored"];
     !line.contains(" reports: ")

@@ -23,15 +23,17 @@ pub fn evaluate(scenario: &Scenario) -> Verdict {
         Ok(outcome) => outcome,
         Err(panic) => return panicked(&*panic),
     };
-    let Outcome { mut violations, mut trace, coverage, end } = outcome;
+    let Outcome { mut violations, mut trace, coverage, final_state: actual } = outcome;
     if violations.is_empty() && scenario.is_only_interrupted() && !scenario.is_timing_sensitive() {
         let mut undisturbed = scenario.clone();
         undisturbed.actions.retain(|timed| timed.at.is_none());
-        let other = simulate(&undisturbed).end;
+        let expected = simulate(&undisturbed).final_state;
         // A resumed run restarts the deferred timeouts, which can change which pods are evicted.
         let may_evict_other_pods = scenario.policy.on_deferred == OnDeferred::Evict;
-        if other.0 != end.0 || other.1 != end.1 && !may_evict_other_pods {
-            let message = format!("{} with {:?}; without interruptions {} with {:?}", end.0, end.1, other.0, other.1);
+        let is_same_result = actual.ending == expected.ending && actual.template == expected.template;
+        let are_pods_equivalent = actual.pods == expected.pods || may_evict_other_pods;
+        if !(is_same_result && are_pods_equivalent) {
+            let message = format!("{actual}; without interruptions {expected}");
             trace.push((Duration::ZERO, format!("VIOLATED: {}: {message}", Invariant::SameResult.description())));
             violations.push(Violation { invariant: Invariant::SameResult, message });
         }

@@ -13,18 +13,20 @@ use crate::actor::Invocation;
 use crate::environment::{NAMESPACE, STRATEGIC_MERGE, workload_path};
 use crate::scenario::{Action, PodSelector, SUPERSEDING_CHANGE, UserCommand};
 
+const SIGTERM: i32 = 15;
+
 impl Simulation {
     pub(super) async fn apply(&mut self, action: Action) {
         self.checker().has_cluster_events |= !action.is_interruption();
         match action {
             Action::DeletePod(selector) => self.send_to_pod(selector, "is deleted", "DELETE", "", Value::Null).await,
             Action::EvictPod(selector) => {
-                let name = self.find(selector).unwrap_or_default();
+                let name = self.select_pod(selector).unwrap_or_default();
                 let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}});
                 self.send_to_pod(selector, "is evicted externally", "POST", "/eviction", body).await;
             }
             Action::OomKill(selector) => {
-                if let Some(name) = self.find(selector) {
+                if let Some(name) = self.select_pod(selector) {
                     self.checker().on_oom_kill(&name);
                     self.sandbox.oom_kill(NAMESPACE, &name);
                 }
@@ -63,7 +65,7 @@ impl Simulation {
                 self.checker().log(format!("the wall clock jumps by {seconds} s"));
                 self.clock.jump(seconds);
             }
-            Action::RunCommand(invocation) => self.start(match invocation {
+            Action::RunCommand(command) => self.start(match command {
                 UserCommand::Resume => Invocation::Control(ControlAction::Resume),
                 UserCommand::Supersede => Invocation::Rollout(SUPERSEDING_CHANGE),
                 UserCommand::RollBack => Invocation::Control(ControlAction::RollBack),
@@ -96,7 +98,7 @@ impl Simulation {
         match action {
             Action::KillAtWrite { write, after } => self.faults.kill_at(&name, write, after),
             Action::Signal => {
-                let _ = process.actor.commands.send(Command::Interrupt { signal: 15 });
+                let _ = process.actor.commands.send(Command::Interrupt { signal: SIGTERM });
                 self.checker().log(format!("{name} gets a signal"));
             }
             Action::Suspend(seconds) => {
@@ -108,7 +110,8 @@ impl Simulation {
         }
     }
 
-    fn find(&self, selector: PodSelector) -> Option<String> {
+    /// The name of the selected pod. If no pod matches, it selects among all pods.
+    fn select_pod(&self, selector: PodSelector) -> Option<String> {
         let checker = self.checker();
         let resized = |uid: &String| checker.run.as_ref().is_some_and(|run| run.resized.contains(uid));
         let owned = checker.owned();
@@ -117,13 +120,14 @@ impl Simulation {
         (!pool.is_empty()).then(|| pool[selector.index % pool.len()].1.name.clone())
     }
 
-    async fn send_to_pod(&self, selector: PodSelector, message: &str, method: &str, sub: &str, body: Value) {
-        let Some(name) = self.find(selector) else { return };
+    async fn send_to_pod(&self, selector: PodSelector, message: &str, method: &str, subresource: &str, body: Value) {
+        let Some(name) = self.select_pod(selector) else { return };
         self.checker().log(format!("{name} {message}"));
+        // The other requests are deletions and evictions.
         if method != "PATCH" {
             self.checker().workload.expected_terminations.insert(name.clone());
         }
-        self.send(method, &format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}{sub}"), &body).await;
+        self.send(method, &format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}{subresource}"), &body).await;
         self.checker().workload.expected_terminations.remove(&name);
     }
 
@@ -134,9 +138,9 @@ impl Simulation {
     }
 
     async fn send(&self, method: &str, path: &str, body: &Value) {
-        let kind = if method == "PATCH" { STRATEGIC_MERGE } else { "application/json" };
+        let content_type = if method == "PATCH" { STRATEGIC_MERGE } else { "application/json" };
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        if let Err(failure) = self.sandbox.request(method, path, kind, body.into()).await {
+        if let Err(failure) = self.sandbox.request(method, path, content_type, body.into()).await {
             self.checker().log(format!("refused: {}", failure.message));
         }
     }

@@ -3,6 +3,7 @@
 mod events;
 
 use std::collections::BTreeSet;
+use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,11 +27,15 @@ use crate::probe::Probe;
 use crate::record::Run;
 use crate::scenario::{Action, AdoptFlags, Scenario, TimedAction};
 
-/// A run that has not ended this long after the last event is stuck. Skipping every pod in turn takes 25 minutes.
+/// A run that has not ended this long after the last event is stuck. The slowest valid run, which skips every pod in
+/// turn, takes 25 minutes.
 const MAX_DURATION: Duration = Duration::from_mins(40);
 
 /// Delay before an abandoned run is resumed.
 const RESUME_DELAY: Duration = Duration::from_secs(5);
+
+/// The event loop checks the waits at least this often.
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Limit on the kapr processes started in one scenario.
 const MAX_PROCESSES: usize = 40;
@@ -40,8 +45,22 @@ pub struct Outcome {
     pub violations: Vec<Violation>,
     pub trace: Vec<(Duration, String)>,
     pub coverage: BTreeSet<String>,
-    /// The run's ending and the template's resources, and the sorted spec and status resources of the pods.
-    pub end: (String, Vec<(String, String)>),
+    pub final_state: FinalState,
+}
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct FinalState {
+    pub ending: String,
+    /// The resources in the pod template, as JSON.
+    pub template: String,
+    /// The resources in each pod's spec and status, as JSON, sorted.
+    pub pods: Vec<(String, String)>,
+}
+
+impl fmt::Display for FinalState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}, template {}, with {:?}", self.ending, self.template, self.pods)
+    }
 }
 
 /// A runtime whose clock advances only while every task waits.
@@ -54,7 +73,7 @@ pub fn simulate(scenario: &Scenario) -> Outcome {
     paused_runtime().block_on(async {
         let mut simulation = Simulation::new(scenario).await;
         simulation.run().await;
-        let end = simulation.final_state();
+        let final_state = simulation.final_state();
         if scenario.has_persistence() {
             let Simulation { sandbox, checker, exit_code, .. } = &simulation;
             Probe { sandbox, scenario, checker, exit_code: *exit_code }.run().await;
@@ -64,7 +83,7 @@ pub fn simulate(scenario: &Scenario) -> Outcome {
             violations: checker.violations.clone(),
             trace: checker.trace.clone(),
             coverage: checker.coverage.clone(),
-            end,
+            final_state,
         }
     })
 }
@@ -87,13 +106,13 @@ struct Simulation {
     clock: WallClock,
     started: Instant,
     processes: Vec<Process>,
-    actors: usize,
+    started_processes: usize,
     /// Preflight refused the run.
-    refused: bool,
+    rollout_refused: bool,
     /// `adopt` was refused.
     adopt_refused: bool,
-    /// How often a command stopped with a refusal. After the second time, the user rolls back.
-    refusals: usize,
+    /// How often a command stopped midway with a refusal. With persistence, the user rolls back after the second time.
+    refusal_stops: usize,
     /// The exit code of the command that ended the run.
     exit_code: Option<u8>,
     /// Future actions, in order of time.
@@ -101,6 +120,7 @@ struct Simulation {
     /// Actions whose trigger has not been reached.
     untriggered: Vec<TimedAction>,
     kubelet_restarts: Vec<(Instant, String)>,
+    /// The earliest time at which `start_or_resume` starts the next process.
     resume_at: Instant,
     last_event_at: Instant,
 }
@@ -117,7 +137,7 @@ impl Simulation {
         environment::deploy(&sandbox, scenario).await;
         let faults = Arc::new(FaultInjector::new(scenario.seed, checker.clone()));
         let injector = faults.clone();
-        sandbox.intercept(Some(Arc::new(move |phase, seen| injector.intercept(phase, seen))));
+        sandbox.intercept(Some(Arc::new(move |phase, request| injector.intercept(phase, request))));
         checker.lock().unwrap().start();
         let now = Instant::now();
         let (untriggered, timed) =
@@ -131,10 +151,10 @@ impl Simulation {
             clock,
             started: now,
             processes: Vec::new(),
-            actors: 0,
-            refused: false,
+            started_processes: 0,
+            rollout_refused: false,
             adopt_refused: false,
-            refusals: 0,
+            refusal_stops: 0,
             exit_code: None,
             untriggered,
             scheduled,
@@ -177,9 +197,9 @@ impl Simulation {
             let until = self.next_wakeup(now);
             tokio::select! {
                 biased;
-                () = self.faults.killed() => self.killed(),
+                () = self.faults.killed() => self.on_kill(),
                 () = self.faults.written(), if !self.untriggered.is_empty() => {}
-                (index, result) = next_exit(&mut self.processes) => self.ended(index, &result),
+                (index, result) = next_exit(&mut self.processes) => self.on_exit(index, &result),
                 () = tokio::time::sleep_until(until) => {}
             }
         }
@@ -188,8 +208,9 @@ impl Simulation {
     fn schedule_triggered(&mut self, now: Instant) {
         let checker = self.checker.lock().unwrap();
         let is_reached = |timed: &mut TimedAction| {
-            timed.after.is_some_and(|after| {
-                checker.first_entries.get(after.entry).is_some_and(|writes| checker.writes > writes + after.writes)
+            timed.after.is_some_and(|trigger| {
+                let writes_before_entry = checker.first_entries.get(trigger.entry);
+                writes_before_entry.is_some_and(|writes| checker.writes > writes + trigger.writes)
             })
         };
         let reached = self.untriggered.extract_if(.., is_reached);
@@ -213,24 +234,24 @@ impl Simulation {
             .chain(suspensions)
             .chain(resumption)
             .chain(kubelet_restarts)
-            .fold(now + Duration::from_secs(10), Instant::min)
+            .fold(now + CHECK_INTERVAL, Instant::min)
     }
 
-    /// The run has ended, no process is running, and no command is scheduled.
+    /// No process is running, and either nothing is left to do or the process limit is exceeded.
     fn is_over(&self) -> bool {
-        let more = self.scheduled.iter().any(|(_, action)| matches!(action, Action::RunCommand(_)))
+        let has_more_commands = self.scheduled.iter().any(|(_, action)| matches!(action, Action::RunCommand(_)))
             || self.pending_adopt().is_some();
-        let ended = self.checker().run.as_ref().is_some_and(|run| run.ended);
-        self.processes.is_empty()
-            && ((ended || self.refused && self.checker().run.is_none()) && !more || self.actors > MAX_PROCESSES)
+        let is_ended_or_refused = self.checker().run.as_ref().map_or(self.rollout_refused, |run| run.ended);
+        let is_done = is_ended_or_refused && !has_more_commands;
+        self.processes.is_empty() && (is_done || self.started_processes > MAX_PROCESSES)
     }
 
-    /// Starts the run, or resumes an abandoned one.
+    /// Starts the user's next command: the rollout, `resume` or `rollback` for an abandoned run, or `adopt`.
     fn start_or_resume(&mut self) {
-        let run = self.checker().run.as_ref().map(|run| run.ended);
-        match run {
+        let has_ended = self.checker().run.as_ref().map(|run| run.ended);
+        match has_ended {
             None => self.start(Invocation::Rollout(self.scenario.change)),
-            Some(false) if self.refusals >= 2 && self.scenario.has_persistence() => {
+            Some(false) if self.refusal_stops >= 2 && self.scenario.has_persistence() => {
                 self.start(Invocation::Control(ControlAction::RollBack));
             }
             Some(false) => self.start(Invocation::Control(ControlAction::Resume)),
@@ -242,8 +263,8 @@ impl Simulation {
     }
 
     fn start(&mut self, invocation: Invocation) {
-        self.actors += 1;
-        let actor = Arc::new(Actor::new(&self.sandbox, &self.scenario, &self.clock, self.actors));
+        self.started_processes += 1;
+        let actor = Arc::new(Actor::new(&self.sandbox, &self.scenario, &self.clock, self.started_processes));
         self.checker().log(format!("{} starts: {invocation:?}", actor.name));
         let (checker, name) = (self.checker.clone(), actor.name.clone());
         let report = Arc::new(move |event: &Event| {
@@ -262,7 +283,7 @@ impl Simulation {
         self.processes.push(Process { actor, invocation, work, suspended_until: None });
     }
 
-    fn killed(&mut self) {
+    fn on_kill(&mut self) {
         let Some(name) = self.faults.take_killed() else { return };
         let Some(index) = self.processes.iter().position(|process| process.actor.name == name) else { return };
         let process = self.processes.remove(index);
@@ -273,7 +294,7 @@ impl Simulation {
         self.resume_at = Instant::now() + RESUME_DELAY;
     }
 
-    fn ended(&mut self, index: usize, result: &Result<RunResult, RunError<String>>) {
+    fn on_exit(&mut self, index: usize, result: &Result<RunResult, RunError<String>>) {
         let process = self.processes.remove(index);
         let name = &process.actor.name;
         self.resume_at = Instant::now() + RESUME_DELAY;
@@ -285,7 +306,7 @@ impl Simulation {
                     conclusion["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
                 let outcome = conclusion["outcome"].as_str().unwrap_or_default();
                 checker.log(format!("{name} ends with exit code {}: {outcome}{cause}", result.exit_code));
-                self.refusals +=
+                self.refusal_stops +=
                     usize::from(matches!(result.conclusion, Conclusion::Stopped(StopReason::Refused { .. })));
                 let has_ended = matches!(result.conclusion, Conclusion::Ended(_));
                 // The process was suspended after its last write and another has written since: its result is stale.
@@ -299,11 +320,11 @@ impl Simulation {
                 check_end(&mut checker, &self.scenario, result);
                 checker.check_return(result, self.faults.is_api_faulty());
             }
-            Err(failed) => {
-                self.refused |= matches!(failed, RunError::Declined(_)) && checker.run.is_none();
+            Err(error) => {
+                self.rollout_refused |= matches!(error, RunError::Declined(_)) && checker.run.is_none();
                 self.adopt_refused |=
-                    matches!((failed, process.invocation), (RunError::Declined(_), Invocation::Adopt(_)));
-                checker.log(format!("{name} has no result: {failed:?}"));
+                    matches!((error, process.invocation), (RunError::Declined(_), Invocation::Adopt(_)));
+                checker.log(format!("{name} has no result: {error:?}"));
             }
         }
     }
@@ -312,7 +333,7 @@ impl Simulation {
         let wait_tolerance = wait_tolerance(&self.scenario);
         for process in self.processes.iter().filter(|process| process.suspended_until.is_none()) {
             self.checker().check_hold_duration();
-            let wait = process.actor.waits.lock().unwrap().clone();
+            let wait = process.actor.current_wait.lock().unwrap().clone();
             let Some((reason, Some(until))) = wait else { continue };
             if Instant::now() > until + wait_tolerance && !self.checker().is_violated(Invariant::WaitDeadline) {
                 self.checker()
@@ -321,22 +342,23 @@ impl Simulation {
         }
     }
 
+    /// A run that does not end is a violation, unless it waits for a PDB that really allows no disruption.
     fn report_stuck(&self) {
-        let waits = self.processes.iter().filter_map(|process| process.actor.waits.lock().unwrap().clone());
+        let waits = self.processes.iter().filter_map(|process| process.actor.current_wait.lock().unwrap().clone());
         let reasons = waits.map(|(reason, _)| reason).collect::<Vec<_>>();
-        let budget = reasons.iter().any(|reason| reason.contains("PodDisruptionBudget"));
-        if !(budget && self.checker().pdb_is_exhausted()) {
+        let waits_for_pdb = reasons.iter().any(|reason| reason.contains("PodDisruptionBudget"));
+        if !(waits_for_pdb && self.checker().pdb_is_exhausted()) {
             self.checker().violate(Invariant::Terminates, format!("waits for {}", reasons.join(", and for ")));
         }
     }
 
-    fn final_state(&self) -> (String, Vec<(String, String)>) {
+    fn final_state(&self) -> FinalState {
         let checker = self.checker();
-        let mut values =
+        let mut pods =
             checker.owned().iter().map(|(_, pod)| (pod.spec.to_string(), pod.status.to_string())).collect::<Vec<_>>();
-        values.sort();
+        pods.sort();
         let ending = checker.run.as_ref().map(|run| run.ending.clone()).unwrap_or_default();
-        (format!("{ending}, template {},", checker.workload.template), values)
+        FinalState { ending, template: checker.workload.template.to_string(), pods }
     }
 }
 
