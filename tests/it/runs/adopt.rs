@@ -16,7 +16,7 @@ use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
 use serde_json::{Value, json};
 use tokio::sync::Notify;
 
-use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation, web};
+use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, is_from_kapr, policy, recommendation, web};
 use super::rollout::crashes::{ExpectedEnd, crash_at_every_write};
 
 const PERSISTED: Conclusion = Conclusion::Ended(RunOutcome::Persisted);
@@ -31,7 +31,8 @@ fn rollout() -> TestCommand<'static> {
     TestCommand::Rollout("app=requests.cpu=150m", adopt_policy())
 }
 
-async fn adopt(harness: &RunHarness) -> RunResult {
+/// Runs a rollout to 150m with `--persist=adopt`.
+async fn run_adoption(harness: &RunHarness) -> RunResult {
     harness.process("ann").execute(rollout()).await.unwrap()
 }
 
@@ -69,11 +70,11 @@ async fn patch(harness: &RunHarness, path: &str, body: Value) {
 #[tokio::test(start_paused = true)]
 async fn adoption_and_rollback_keep_the_pods() {
     let harness = RunHarness::with_eleven_pods().await;
-    let before = uids(&harness);
-    let result = adopt(&harness).await;
+    let original_pods = uids(&harness);
+    let result = run_adoption(&harness).await;
     assert_eq!((&result.conclusion, result.exit_code, result.new_pod_values.len()), (&PERSISTED, 0, 0));
     tokio::time::sleep(Duration::from_mins(1)).await;
-    assert_settled(&harness, "150m", &before);
+    assert_settled(&harness, "150m", &original_pods);
 
     // A pod created from the new template is rolled back with the others.
     patch(&harness, &format!("{DEPLOYMENT}/scale"), json!({"spec": {"replicas": 12}})).await;
@@ -89,9 +90,9 @@ async fn adoption_and_rollback_keep_the_pods() {
 #[tokio::test(start_paused = true)]
 async fn a_rollback_keeps_earlier_values_validated() {
     let harness = RunHarness::with_eleven_pods().await;
-    let plain = || Policy { steps: "100%".parse().unwrap(), ..policy() };
+    let single_step = || Policy { steps: "100%".parse().unwrap(), ..policy() };
     for values in ["app=requests.cpu=150m,limits.memory=256Mi", "app=requests.cpu=200m"] {
-        harness.process("ann").execute(TestCommand::Rollout(values, plain())).await.unwrap();
+        harness.process("ann").execute(TestCommand::Rollout(values, single_step())).await.unwrap();
     }
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     let adoptable = preflight::adoptable_values(&harness.record().await, &web()).unwrap();
@@ -100,9 +101,9 @@ async fn a_rollback_keeps_earlier_values_validated() {
 
 #[tokio::test(start_paused = true)]
 async fn killed_at_every_write() {
-    let end = ExpectedEnd { conclusion: |end| *end == PERSISTED, cpu: "150m", before: "100m" };
+    let expected = ExpectedEnd { conclusion: |end| *end == PERSISTED, cpu: Some("150m"), baseline_cpu: "100m" };
     let prepare = async || RunHarness::with_eleven_pods().await;
-    let points = crash_at_every_write(prepare, rollout, rollout, end).await;
+    let points = crash_at_every_write(prepare, rollout, expected).await;
     println!("{points} crash points of a run that is adopted");
     assert!(points > 25, "only {points} points");
 }
@@ -110,13 +111,13 @@ async fn killed_at_every_write() {
 #[tokio::test(start_paused = true)]
 async fn killed_at_every_write_of_the_rollback() {
     let rolled_back = |conclusion: &Conclusion| matches!(conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. }));
-    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: Some("100m"), baseline_cpu: "100m" };
     let prepare = async || {
         let harness = RunHarness::with_eleven_pods().await;
-        adopt(&harness).await;
+        run_adoption(&harness).await;
         harness
     };
-    let points = crash_at_every_write(prepare, || TestCommand::RollBack, || TestCommand::RollBack, expected).await;
+    let points = crash_at_every_write(prepare, || TestCommand::RollBack, expected).await;
     assert!(points > 15, "only {points} points");
 }
 
@@ -125,8 +126,7 @@ async fn a_cancelled_hold_is_released_despite_failed_requests() {
     let harness = RunHarness::with_eleven_pods().await;
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let ann = harness.process("ann");
-    let request =
-        AdoptOptions { until: Some(harness.clock_now() + Duration::from_mins(10)), ..AdoptOptions::default() };
+    let hold = AdoptOptions { until: Some(harness.clock_now() + Duration::from_mins(10)), ..AdoptOptions::default() };
     let cancel = async {
         assert!(ann.deploy_gate.ready().await);
         let patches = AtomicU32::new(0);
@@ -136,7 +136,7 @@ async fn a_cancelled_hold_is_released_despite_failed_requests() {
         })));
         ann.deploy_gate.cancel();
     };
-    let (result, ()) = tokio::join!(ann.execute(TestCommand::Adopt(request)), cancel);
+    let (result, ()) = tokio::join!(ann.execute(TestCommand::Adopt(hold)), cancel);
     assert_ne!(deployment(&harness)["spec"]["paused"], true, "{result:?}");
 }
 
@@ -152,27 +152,28 @@ async fn a_terminated_hold_has_no_success_mark() {
     };
     let result = tokio::join!(ann.execute(TestCommand::Adopt(hold)), terminate).0.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert_eq!((result.exit_code, kapr::render::rollout::wording::outcome(&result).0), (143, "⚠"));
+    let (mark, _, _) = kapr::render::rollout::wording::outcome(&result);
+    assert_eq!((result.exit_code, mark), (143, "⚠"));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_adoption_ends_if_its_reads_keep_failing() {
     let harness = RunHarness::with_eleven_pods().await;
-    let (before, held) = (uids(&harness), notify_when_held(&harness));
+    let (original_pods, held) = (uids(&harness), notify_when_held(&harness));
     let fail = async {
         held.notified().await;
         harness.sandbox.intercept(Some(Arc::new(|_, request: &LoggedRequest| {
-            let is_list = request.path.ends_with("/replicasets") && !request.user_agent.starts_with("sandbox/");
+            let is_list = request.path.ends_with("/replicasets") && is_from_kapr(request);
             if is_list { Fault::Drop } else { Fault::None }
         })));
     };
-    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), adopt(&harness)), fail);
+    let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), run_adoption(&harness)), fail);
     assert_ne!(result.expect("the command ends").exit_code, 0);
 
     harness.sandbox.intercept(None);
     harness.process("bob").execute(TestCommand::Resume).await.unwrap();
     assert_ne!(deployment(&harness)["spec"]["paused"], true);
-    assert_eq!(uids(&harness), before);
+    assert_eq!(uids(&harness), original_pods);
 }
 
 /// Notifies when the first patch has paused the Deployment.
@@ -209,7 +210,7 @@ async fn a_scale_up_during_the_hold_is_adopted() {
 async fn an_interrupt_leaves_the_workload_released() {
     for milliseconds in (0..1500).step_by(150) {
         let harness = RunHarness::with_eleven_pods().await;
-        let (before, held, ann) = (uids(&harness), notify_when_held(&harness), harness.process("ann"));
+        let (original_pods, held, ann) = (uids(&harness), notify_when_held(&harness), harness.process("ann"));
         let interrupt = async {
             held.notified().await;
             tokio::time::sleep(Duration::from_millis(milliseconds)).await;
@@ -218,7 +219,7 @@ async fn an_interrupt_leaves_the_workload_released() {
         let (result, ()) = tokio::join!(ann.execute(rollout()), interrupt);
         assert_eq!(result.unwrap().conclusion, PERSISTED);
         tokio::time::sleep(Duration::from_mins(1)).await;
-        assert_settled(&harness, "150m", &before);
+        assert_settled(&harness, "150m", &original_pods);
     }
 }
 
@@ -226,12 +227,12 @@ async fn an_interrupt_leaves_the_workload_released() {
 #[tokio::test(start_paused = true)]
 async fn a_rollback_reports_a_template_that_it_cannot_restore() {
     let harness = RunHarness::with_eleven_pods().await;
-    let before = uids(&harness);
-    adopt(&harness).await;
+    let original_pods = uids(&harness);
+    run_adoption(&harness).await;
     patch(&harness, DEPLOYMENT, json!({"spec": {"paused": true}})).await;
     let result = harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
-    assert_eq!((result.exit_code, uids(&harness)), (8, before), "{result:?}");
+    assert_eq!((result.exit_code, uids(&harness)), (8, original_pods), "{result:?}");
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
     assert_eq!(deployment(&harness)["spec"]["paused"], true, "paused by the user");
     let next = "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi --persist=adopt";
@@ -247,11 +248,12 @@ async fn differences_from_a_normal_rollout_are_announced() {
     assert!(events.contains("`rollout undo`") && events.contains("--force-conflicts"), "{events}");
 }
 
+/// The template has no CPU request, so it defaults to the limit. Raising the limit must not raise it for new pods.
 #[tokio::test(start_paused = true)]
 async fn a_new_pod_keeps_a_request_that_was_defaulted() {
     let manifest =
         WEB.replace("requests: {cpu: 100m, memory: 64Mi}, limits: {", "requests: {memory: 64Mi}, limits: {cpu: 100m, ");
-    let harness = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    let harness = RunHarness::start(SandboxConfig::default(), &manifest, 11).await;
     let ann = harness.process("ann");
     let result = ann.execute(TestCommand::Rollout("app=limits.cpu=200m", adopt_policy())).await.unwrap();
     assert!(Value::from(ann.events_json()).to_string().contains("new resource fields"));
@@ -274,6 +276,7 @@ async fn reverted_writes_end_with_the_workload_released() {
             return Fault::None;
         }
         notify.notify_one();
+        // Delay the response, so that the revert comes before kapr's next read.
         Fault::Delay(Duration::from_millis(100))
     })));
     let revert = async {
@@ -289,8 +292,9 @@ async fn reverted_writes_end_with_the_workload_released() {
                 .unwrap();
         }
     };
+    let adoption = tokio::time::timeout(Duration::from_mins(5), run_adoption(&harness));
     let result = tokio::select! {
-        result = tokio::time::timeout(Duration::from_mins(5), adopt(&harness)) => result.expect("the adoption ends"),
+        result = adoption => result.expect("the adoption ends"),
         () = revert => unreachable!("the revert loop never ends"),
     };
     assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8));

@@ -18,6 +18,8 @@ use super::harness::{RunHarness, TestCommand, TestProcess, WEB, policy};
 
 const LOOKBACK: Duration = Duration::from_mins(2);
 
+/// The CPU limit before the run.
+const CPU_LIMIT: Option<&str> = Some("400m");
 /// Cuts the CPU limit below what the pods use.
 const THROTTLING_LIMIT: &str = "app=limits.cpu=120m";
 const RAISED_LIMIT: &str = "app=limits.cpu=500m";
@@ -29,14 +31,14 @@ fn analysis_policy() -> Policy {
     Policy { analysis, ..policy() }
 }
 
-/// 11 pods with this CPU demand and a limit of 400m or none, with enough scrape history.
-async fn setup(demand: &str, limited: bool) -> RunHarness {
-    let limits = if limited { "limits: {cpu: 400m, " } else { "limits: {" };
+/// 11 pods with this CPU demand and limit, and enough scrape history.
+async fn setup(demand: &str, cpu_limit: Option<&str>) -> RunHarness {
+    let limits = cpu_limit.map_or_else(|| "limits: {".to_owned(), |cpu| format!("limits: {{cpu: {cpu}, "));
     let labels = "metadata: {labels: {app: web}}";
     let annotated =
         format!("metadata: {{labels: {{app: web}}, annotations: {{sandbox.kapr.dev/cpu-demand: {demand}}}}}");
-    let manifest = WEB.replace("limits: {", limits).replace(labels, &annotated);
-    let harness = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    let manifest = WEB.replace("limits: {", &limits).replace(labels, &annotated);
+    let harness = RunHarness::start(SandboxConfig::default(), &manifest, 11).await;
     tokio::time::sleep(LOOKBACK * 2).await;
     harness
 }
@@ -66,8 +68,8 @@ fn events_of_kind(process: &TestProcess, kind: &str) -> Vec<Value> {
 const VALIDATED: Conclusion = Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
 
 #[tokio::test(start_paused = true)]
-async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
-    let harness = setup("200m", true).await;
+async fn a_throttling_limit_is_rolled_back_and_denied_after_two_failed_measurements() {
+    let harness = setup("200m", CPU_LIMIT).await;
     let (_, result) = rollout(&harness, THROTTLING_LIMIT, analysis_policy()).await;
     let Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { evaluator, message, query, seen } }) =
         &result.conclusion
@@ -97,11 +99,11 @@ async fn a_lower_limit_that_throttles_fails_twice_is_rolled_back_and_denied() {
 }
 
 #[rstest]
-#[case::raised("200m", true, RAISED_LIMIT)]
-#[case::already_throttled("600m", true, "app=limits.memory=160Mi")]
+#[case::raised("200m", RAISED_LIMIT)]
+#[case::already_throttled("600m", "app=limits.memory=160Mi")]
 #[tokio::test(start_paused = true)]
-async fn a_harmless_change_passes(#[case] demand: &str, #[case] limited: bool, #[case] values: &'static str) {
-    let harness = setup(demand, limited).await;
+async fn a_harmless_change_passes(#[case] demand: &str, #[case] values: &'static str) {
+    let harness = setup(demand, CPU_LIMIT).await;
     let (_, result) = rollout(&harness, values, analysis_policy()).await;
     assert_eq!(result.conclusion, VALIDATED);
     let run = last_run(&harness).await;
@@ -113,7 +115,7 @@ async fn a_harmless_change_passes(#[case] demand: &str, #[case] limited: bool, #
 
 #[tokio::test(start_paused = true)]
 async fn pods_without_a_cpu_limit_are_skipped_with_a_warning() {
-    let harness = setup("200m", false).await;
+    let harness = setup("200m", None).await;
     let (process, result) = rollout(&harness, "app=requests.cpu=150m", analysis_policy()).await;
     assert_eq!(result.conclusion, VALIDATED);
     assert_eq!(measurements(&last_run(&harness).await, 0)[0].verdict(), Some(&Verdict::Skipped));
@@ -126,7 +128,7 @@ async fn pods_without_a_cpu_limit_are_skipped_with_a_warning() {
 
 #[tokio::test(start_paused = true)]
 async fn a_data_gap_holds_the_run_until_it_is_resumed() {
-    let harness = setup("200m", true).await;
+    let harness = setup("200m", CPU_LIMIT).await;
     harness.sandbox.prometheus(|p| p.scraped_until = Some(harness.clock_now()));
     let (_, result) = rollout(&harness, RAISED_LIMIT, analysis_policy()).await;
     assert!(
@@ -143,7 +145,7 @@ async fn a_data_gap_holds_the_run_until_it_is_resumed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_prometheus_outage_holds_the_run_without_a_verdict() {
-    let harness = setup("200m", true).await;
+    let harness = setup("200m", CPU_LIMIT).await;
     harness.sandbox.prometheus(|p| p.mode = PrometheusMode::Stopped);
     let (_, result) = rollout(&harness, RAISED_LIMIT, analysis_policy()).await;
     let Conclusion::Stopped(StopReason::Inconclusive { message, .. }) = &result.conclusion else {
@@ -160,7 +162,7 @@ async fn a_prometheus_outage_holds_the_run_without_a_verdict() {
 #[case::continue_run(OnInconclusive::Continue)]
 #[tokio::test(start_paused = true)]
 async fn an_inconclusive_analysis_follows_the_policy(#[case] action: OnInconclusive) {
-    let harness = setup("200m", true).await;
+    let harness = setup("200m", CPU_LIMIT).await;
     harness.sandbox.prometheus(|p| p.scraped_until = Some(harness.clock_now()));
     let mut policy = analysis_policy();
     policy.analysis.on_inconclusive = action;
@@ -179,7 +181,7 @@ async fn an_inconclusive_analysis_follows_the_policy(#[case] action: OnInconclus
     assert!(harness.record().await.compacted.denied.is_empty(), "an inconclusive analysis denies nothing");
 }
 
-/// Kills the first process when it emits an event of this kind, and returns the time.
+/// Starts a rollout, kills its process at the first event of this kind, and returns the time of the kill.
 async fn kill_on_event(harness: &RunHarness, values: &'static str, kind: &str) -> Timestamp {
     let process = harness.process("ann");
     tokio::select! {
@@ -198,18 +200,22 @@ async fn kill_on_event(harness: &RunHarness, values: &'static str, kind: &str) -
 #[case::between_measurements("Looked")]
 #[tokio::test(start_paused = true)]
 async fn elapsed_waits_and_measurements_survive_a_kill(#[case] kind: &str) {
-    let harness = setup("200m", true).await;
+    let harness = setup("200m", CPU_LIMIT).await;
     let started = harness.clock_now();
-    let killed = kill_on_event(&harness, THROTTLING_LIMIT, kind).await;
+    let killed_at = kill_on_event(&harness, THROTTLING_LIMIT, kind).await;
     let count_at_kill = measurements(&last_run(&harness).await, 0).len();
     let result = resume(&harness).await;
     assert!(matches!(&result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Analysis { .. } })));
     let run = last_run(&harness).await;
     let recorded = measurements(&run, 0);
-    assert_eq!(recorded.len(), 2, "killed at {killed}: {recorded:?}");
-    assert!(count_at_kill <= 1 && (count_at_kill == 0 || recorded[0].at <= killed));
-    // The gate and both windows count from when the pods reached target, so the 60 s lease expiry adds no time.
-    let uninterrupted = Duration::from_secs(120 + 30 + 15) + LOOKBACK + Duration::from_secs(30);
+    assert_eq!(recorded.len(), 2, "killed at {killed_at}: {recorded:?}");
+    // A measurement from before the kill is kept, not repeated.
+    assert!(count_at_kill <= 1 && (count_at_kill == 0 || recorded[0].at <= killed_at));
+    // The settle gate and both measurement windows count from when the pods reached target, so waiting for the killed
+    // process's lease to expire adds no time.
+    let [collection_lag, scrape_interval, margin] = [30, 15, 30].map(Duration::from_secs);
+    let settle_time = LOOKBACK + collection_lag + scrape_interval;
+    let uninterrupted = settle_time + LOOKBACK + margin;
     let took = harness.clock_now().duration_since(started).unsigned_abs();
     assert!(took <= uninterrupted, "{took:?} against {uninterrupted:?}");
 }

@@ -14,7 +14,7 @@ use super::harness::{NAMESPACE, RunHarness, TestCommand, TestProcess, WEB, polic
 
 const MORE_CPU: &str = "app=requests.cpu=150m";
 
-fn at_once() -> Policy {
+fn single_step() -> Policy {
     Policy { steps: "100%".parse().unwrap(), ..policy() }
 }
 
@@ -22,9 +22,10 @@ fn at_once() -> Policy {
 async fn four_node_cluster(pods: usize) -> RunHarness {
     let nodes = (1..=4).map(|index| NodeConfig::new(&format!("node-{index}"), "16", "16Gi")).collect();
     let config = SandboxConfig { nodes, version: Version::V1_38, ..SandboxConfig::default() };
-    RunHarness::with(config, &WEB.replace("replicas: 11", &format!("replicas: {pods}")), pods).await
+    RunHarness::start(config, &WEB.replace("replicas: 11", &format!("replicas: {pods}")), pods).await
 }
 
+/// A process with the shared informers of a fleet of 20 workloads.
 fn fleet_process(harness: &RunHarness) -> TestProcess {
     let ann = harness.process("ann");
     ann.cluster.enable_node_informer(20);
@@ -33,14 +34,14 @@ fn fleet_process(harness: &RunHarness) -> TestProcess {
     ann
 }
 
-fn too_many_requests(seconds: u32) -> Fault {
-    Fault::Error(
-        StatusError::new(429, "TooManyRequests", "Too many requests, please try again later.").retry_after(seconds),
-    )
+fn too_many_requests(retry_after_seconds: u32) -> Fault {
+    let error = StatusError::new(429, "TooManyRequests", "Too many requests, please try again later.");
+    Fault::Error(error.retry_after(retry_after_seconds))
 }
 
-fn count_reads(harness: &RunHarness, part: &str) -> usize {
-    harness.sandbox.requests().iter().filter(|request| request.method == "GET" && request.path.contains(part)).count()
+fn count_reads(harness: &RunHarness, path_part: &str) -> usize {
+    let requests = harness.sandbox.requests();
+    requests.iter().filter(|request| request.method == "GET" && request.path.contains(path_part)).count()
 }
 
 /// The server handles four patches at a time and throttles the rest with `Retry-After: 7`.
@@ -60,12 +61,14 @@ async fn throttling_pauses_patches_and_lowers_concurrency() {
         log.push((Instant::now(), is_accepted));
         if is_accepted { Fault::Delay(PATCH_DURATION) } else { too_many_requests(7) }
     })));
-    assert_eq!(harness.process("ann").execute(TestCommand::Rollout(MORE_CPU, at_once())).await.unwrap().exit_code, 0);
+    let result = harness.process("ann").execute(TestCommand::Rollout(MORE_CPU, single_step())).await.unwrap();
+    assert_eq!(result.exit_code, 0);
     assert!(harness.all_have("150m"));
     let patches = patches.lock().unwrap();
-    let (first, later): (Vec<_>, Vec<_>) =
+    let (first_burst, later): (Vec<_>, Vec<_>) =
         patches.iter().copied().partition(|(at, _)| *at - patches[0].0 < PATCH_DURATION);
-    assert_eq!((later[0].0 - first[0].0).as_secs(), 7);
+    assert_eq!((later[0].0 - first_burst[0].0).as_secs(), 7);
+    // The first burst resized 4 of the 40 pods. No patch for the others is throttled.
     assert_eq!(later.iter().map(|(_, is_accepted)| *is_accepted).collect::<Vec<_>>(), [true; 36]);
 }
 
@@ -74,7 +77,7 @@ async fn a_fleet_run_does_not_poll_during_a_pause() {
     let mut counts = Vec::new();
     for pause in [30, 120] {
         let harness = four_node_cluster(2).await;
-        let policy = Policy { pause: Duration::from_secs(pause).into(), ..at_once() };
+        let policy = Policy { pause: Duration::from_secs(pause).into(), ..single_step() };
         assert_eq!(fleet_process(&harness).execute(TestCommand::Rollout(MORE_CPU, policy)).await.unwrap().exit_code, 0);
         counts.push(["/configmaps", "/deployments", "/replicasets", "/events"].map(|part| count_reads(&harness, part)));
     }
@@ -89,11 +92,13 @@ async fn a_health_probe_is_shared_briefly_between_runs() {
     for round in 1..=2 {
         futures::future::try_join_all((0..20).map(|_| ann.store.probe(&owner))).await.unwrap();
         assert_eq!(count_reads(&harness, "/leases"), round);
+        // Let the cached probe result expire.
         tokio::time::advance(Duration::from_secs(2)).await;
     }
 }
 
-/// Compares cached and direct reads before and after a resize. `direct_reads` counts requests for nodes.
+/// Compares cached and direct reads of two nodes, before and after a resize. `direct_reads` is the number of node
+/// requests for the second cached read: 2 if the cache is not used.
 #[rstest]
 #[case::cached(20, None, 0)]
 #[case::the_cluster_is_larger_than_the_fleet(1, None, 2)]
@@ -122,7 +127,7 @@ async fn the_node_cache_matches_direct_reads(
     assert_eq!(before, read_capacity(&harness.process("bob")).await);
     tokio::time::sleep(Duration::from_secs(15)).await;
     harness.sandbox.deny(Vec::new());
-    harness.process("bob").execute(TestCommand::Rollout(MORE_CPU, at_once())).await.unwrap();
+    harness.process("bob").execute(TestCommand::Rollout(MORE_CPU, single_step())).await.unwrap();
     harness.sandbox.clear_requests();
     let after = read_capacity(&cached).await;
     assert_eq!(count_reads(&harness, "/nodes"), direct_reads);
@@ -134,8 +139,8 @@ async fn the_node_cache_matches_direct_reads(
 #[tokio::test(start_paused = true)]
 async fn throttled_time_does_not_count_toward_the_resize_timeout() {
     let harness = four_node_cluster(3).await;
-    for (command, cpu) in [(TestCommand::Rollout(MORE_CPU, at_once()), "150m"), (TestCommand::RollBack, "100m")] {
-        let until = Instant::now() + at_once().resize_timeout * 2;
+    for (command, cpu) in [(TestCommand::Rollout(MORE_CPU, single_step()), "150m"), (TestCommand::RollBack, "100m")] {
+        let until = Instant::now() + single_step().resize_timeout * 2;
         harness.sandbox.intercept(Some(Arc::new(move |_, request: &LoggedRequest| {
             if request.path.ends_with("/resize") && Instant::now() < until {
                 too_many_requests(32)

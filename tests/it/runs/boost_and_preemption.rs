@@ -12,13 +12,13 @@ use serde_json::json;
 use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
 
 /// A manifest whose pods have a startup boost, which raises their CPU request from 100m to 500m.
-fn boosted() -> String {
+fn boosted_manifest() -> String {
     let metadata =
         r#"metadata: {labels: {app: web}, annotations: {vpaCpuStartupBoost/app: '{"requests":{"cpu":"100m"}}'}}"#;
     WEB.replace("metadata: {labels: {app: web}}", metadata).replace("cpu: 100m", "cpu: 500m")
 }
 
-/// Removes the boost like the VPA updater: the resize first, then the annotation.
+/// Removes the boost from one pod every `interval`, like the VPA updater: the resize first, then the annotation.
 async fn remove_boost(sandbox: &Sandbox, interval: Duration) {
     for pod in sandbox.view().list("pods", NAMESPACE) {
         tokio::time::sleep(interval).await;
@@ -36,10 +36,10 @@ async fn remove_boost(sandbox: &Sandbox, interval: Duration) {
 #[case::before_the_run(0)]
 #[case::during_the_run(2)]
 #[tokio::test(start_paused = true)]
-async fn a_removed_startup_boost_is_never_restored(#[case] interval: u64) {
-    let harness = RunHarness::with(SandboxConfig::default(), &boosted(), 11).await;
+async fn a_removed_startup_boost_is_never_restored(#[case] interval_seconds: u64) {
+    let harness = RunHarness::start(SandboxConfig::default(), &boosted_manifest(), 11).await;
     assert!(harness.all_have("500m"), "{:?}", harness.cpus());
-    let (sandbox, interval) = (harness.sandbox.clone(), Duration::from_secs(interval));
+    let (sandbox, interval) = (harness.sandbox.clone(), Duration::from_secs(interval_seconds));
     let removal = async move { remove_boost(&sandbox, interval).await };
     if interval.is_zero() {
         removal.await;
@@ -67,7 +67,7 @@ metadata: {name: NAME, namespace: shop}
 spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 400m}}}]}
 ";
 
-/// Two pods with 100m and two others with 400m fill the node. Growing to 500m each preempts both others.
+/// Two `web` pods with 100m and two low-priority pods with 400m fill the node. Each resize to 500m preempts one pod.
 #[tokio::test(start_paused = true)]
 async fn preemptions_are_counted_across_a_resume() {
     let class = "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: high}, value: 1000}\n---";
@@ -80,7 +80,7 @@ async fn preemptions_are_counted_across_a_resume() {
     );
     let nodes = vec![NodeConfig::new("only", "1", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
-    let harness = RunHarness::with(config, &manifest, 2).await;
+    let harness = RunHarness::start(config, &manifest, 2).await;
     let ready = harness.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 4).await;
     ready.unwrap_or_else(|_| panic!("not all four pods became ready"));
     let policy = Policy { steps: "1,100%".parse().unwrap(), allow_preemption: true, ..policy() };

@@ -2,8 +2,8 @@
 //! rejected too. Uses TLS, because credentials are not sent over plain HTTP.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kapr::cluster::client::connection::{ConnectOptions, Connection, Invocation};
@@ -22,16 +22,17 @@ use crate::support::proxy::{Proxy, ProxyFault};
 enum CredentialSource {
     Kubeconfig,
     TokenFile,
-    Plugin,
+    ExecPlugin,
 }
 
 impl CredentialSource {
+    /// The `user` entry of the kubeconfig.
     fn user(self, folder: &Path) -> Value {
         let file = folder.join("token");
         match self {
             Self::Kubeconfig => json!({"token": std::fs::read_to_string(file).unwrap()}),
             Self::TokenFile => json!({"tokenFile": file}),
-            Self::Plugin => json!({"exec": {
+            Self::ExecPlugin => json!({"exec": {
                 "apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": "Never", "command": "sh",
                 "args": ["-c", format!(r#"echo "{{status: {{token: $(cat {})}}}}""#, file.display())],
             }}),
@@ -50,13 +51,9 @@ fn quick_policy() -> Policy {
     Policy { pause: Duration::from_millis(500).into(), min_ready: Duration::from_millis(500), ..policy() }
 }
 
-/// Runs a rollout through a proxy that accepts the token `old` until the first step is at target, and then only
-/// `accepted`. At that point the user logs in with `new`.
-async fn run_with_rotation(
-    source: CredentialSource,
-    new: &str,
-    accepted: &'static str,
-) -> (RunHarness, RunResult, Vec<Event>) {
+/// Runs a rollout through a proxy that accepts the token "old". When the first step is at target, the user logs in with
+/// the token "new", and the proxy starts to accept only `accepted_token`.
+async fn run_with_rotation(source: CredentialSource, accepted_token: &'static str) -> (RunHarness, RunResult) {
     let harness = RunHarness::with_eleven_pods().await;
     let served = harness.sandbox.serve("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let (proxy, folder) = (Proxy::to(&format!("http://{}", served.address())), tempfile::tempdir().unwrap());
@@ -64,7 +61,7 @@ async fn run_with_rotation(
     let rotated = Arc::new(AtomicBool::new(false));
     let is_rotated = rotated.clone();
     proxy.set(move |request| {
-        let valid_token = if is_rotated.load(Ordering::Relaxed) { accepted } else { "old" };
+        let valid_token = if is_rotated.load(Ordering::Relaxed) { accepted_token } else { "old" };
         if request.authorization == format!("Bearer {valid_token}") {
             ProxyFault::Pass
         } else {
@@ -73,31 +70,30 @@ async fn run_with_rotation(
     });
     let options = ConnectOptions { kubeconfig: Some(folder.path().join("config")), ..ConnectOptions::default() };
     let connection = Connection::open(options, Environment::default(), Invocation::default()).await.unwrap();
-    let process = TestProcess::over(&connection, "ann", harness.clock);
+    let process = TestProcess::new(&connection, "ann", harness.clock);
     let events = process.events.clone();
     let rollout = process.execute(TestCommand::Rollout("app=requests.cpu=150m", quick_policy()));
     let log_in = async {
         while !events.lock().unwrap().iter().any(|(_, event)| matches!(event, Event::StepAtTarget { .. })) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        source.log_in(&proxy, folder.path(), new);
+        source.log_in(&proxy, folder.path(), "new");
         rotated.store(true, Ordering::Relaxed);
     };
     let (result, ()) = tokio::join!(rollout, log_in);
-    let events = Mutex::lock(&events).unwrap().iter().map(|(_, event)| event.clone()).collect();
     drop(served);
     // The proxy's runtime cannot be dropped on an async thread.
     tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
-    (harness, result.unwrap(), events)
+    (harness, result.unwrap())
 }
 
 #[rstest]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_continues_with_rotated_credentials(
-    #[values(CredentialSource::Kubeconfig, CredentialSource::TokenFile, CredentialSource::Plugin)]
+    #[values(CredentialSource::Kubeconfig, CredentialSource::TokenFile, CredentialSource::ExecPlugin)]
     source: CredentialSource,
 ) {
-    let (harness, result, _) = run_with_rotation(source, "new", "new").await;
+    let (harness, result) = run_with_rotation(source, "new").await;
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
     assert!(harness.lease_is_free());
@@ -105,7 +101,7 @@ async fn a_run_continues_with_rotated_credentials(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_stops_if_the_new_credentials_are_rejected() {
-    let (harness, result, _) = run_with_rotation(CredentialSource::TokenFile, "new", "another").await;
+    let (harness, result) = run_with_rotation(CredentialSource::TokenFile, "another").await;
     let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else { panic!("{result:?}") };
     assert!(message.ends_with("the API server does not accept the credentials (Unauthorized)"), "{message}");
     assert_eq!(result.exit_code, 7);

@@ -23,7 +23,7 @@ use kapr::core::rollout::types::outcome::RunResult;
 use kapr::core::status::Status;
 use kapr::engine::eviction::EvictionTasks;
 use kapr::engine::{DeployGate, FirstEntriesFn, ProcessIdentity, RunError, RunRequest, Runner, StatusReader};
-use kapr::sandbox::{Sandbox, SandboxConfig};
+use kapr::sandbox::{LoggedRequest, Sandbox, SandboxConfig};
 use kapr::source::set;
 use kapr::store::{KubeStore, LeaseClaim, RecordOwner, Store as _};
 use serde_json::Value;
@@ -48,18 +48,19 @@ pub struct TestProcess {
     pub holder: ProcessIdentity,
     clock: Arc<dyn Clock>,
     server_minor: u32,
+    /// Sends signals to the running command, as `Command::Interrupt`.
     pub commands: mpsc::UnboundedSender<Command>,
     prometheus: Option<kapr::metrics::Prometheus>,
     pub evictor: EvictionTasks<KubeLifecycle>,
     pub deploy_gate: DeployGate,
-    receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
+    command_receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
     pub events: Arc<Mutex<Vec<(Timestamp, Event)>>>,
 }
 
 /// The command that a process executes.
 #[expect(clippy::large_enum_variant, reason = "only one per process")]
 pub enum TestCommand<'a> {
-    /// `rollout --set …`
+    /// `rollout`, with the value of `--set`.
     Rollout(&'a str, Policy),
     Adopt(AdoptOptions),
     Resume,
@@ -102,7 +103,8 @@ pub fn policy() -> Policy {
 }
 
 impl RunHarness {
-    pub async fn with(config: SandboxConfig, manifest: &str, ready: usize) -> Self {
+    /// Starts a sandbox, applies `manifest`, and waits until `ready` pods of `web` are ready.
+    pub async fn start(config: SandboxConfig, manifest: &str, ready: usize) -> Self {
         let minor = config.version.minor;
         let start: Timestamp = "2026-12-01T08:00:00Z".parse().unwrap();
         let sandbox = Sandbox::start(SandboxConfig { start_time: Some(start), ..config }).await;
@@ -117,7 +119,7 @@ impl RunHarness {
 
     /// 11 ready pods of the Deployment `web`.
     pub async fn with_eleven_pods() -> Self {
-        Self::with(SandboxConfig::default(), WEB, 11).await
+        Self::start(SandboxConfig::default(), WEB, 11).await
     }
 
     pub fn process(&self, name: &str) -> TestProcess {
@@ -126,7 +128,7 @@ impl RunHarness {
 
     /// A process with its own wall clock.
     pub fn process_with_clock(&self, name: &str, clock: impl Clock + 'static) -> TestProcess {
-        let process = TestProcess::over(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
+        let process = TestProcess::new(&Connection::from_client(self.sandbox.client(), NAMESPACE), name, clock);
         TestProcess {
             prometheus: Some(SandboxTransport::prometheus(&self.sandbox)),
             server_minor: self.minor,
@@ -134,7 +136,7 @@ impl RunHarness {
         }
     }
 
-    /// The spec and status `requests.cpu` of each pod, sorted.
+    /// The `requests.cpu` of each non-terminating pod as `(spec, status)`, sorted.
     pub fn cpus(&self) -> Vec<(String, String)> {
         let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
         let view = self.sandbox.view();
@@ -204,13 +206,19 @@ pub fn web() -> WorkloadRef {
     WorkloadRef { kind: WorkloadKind::Deployment, namespace: NAMESPACE.into(), name: "web".into() }
 }
 
+/// Whether a simulated process sent the request. The test's own requests, such as `Sandbox::apply`, are logged too.
+pub fn is_from_kapr(request: &LoggedRequest) -> bool {
+    !request.user_agent.starts_with("sandbox/")
+}
+
+/// The recommendation for `web` that `--set` makes of `values`.
 pub fn recommendation(values: &str) -> Recommendation {
     let containers = set::parse_all(&[values.to_owned()]).unwrap();
     Recommendation::new(web(), containers).unwrap()
 }
 
 impl TestProcess {
-    pub fn over(connection: &Connection, name: &str, clock: impl Clock + 'static) -> Self {
+    pub fn new(connection: &Connection, name: &str, clock: impl Clock + 'static) -> Self {
         let clock: Arc<dyn Clock> = Arc::new(clock);
         let (commands, receiver) = mpsc::unbounded_channel();
         Self {
@@ -231,13 +239,9 @@ impl TestProcess {
                 on_event: Arc::new(|_, _| {}),
                 tasks: Mutex::default(),
             },
-            receiver: Mutex::new(Some(receiver)),
+            command_receiver: Mutex::new(Some(receiver)),
             events: Arc::default(),
         }
-    }
-
-    pub const fn cluster(&self) -> &KubeCluster {
-        &self.cluster
     }
 
     /// Executes the command as the CLI does after confirmation.
@@ -260,16 +264,18 @@ impl TestProcess {
         let mut control = |action: ControlAction| -> FirstEntriesFn<'_, String> {
             initial_command = action.command(by);
             Box::new(move |record, _| {
-                let entries = action.select(record, false).and_then(|(_, intent)| intent.first_entries(record, by));
+                let skip_analysis = false;
+                let entries =
+                    action.select(record, skip_analysis).and_then(|(_, intent)| intent.first_entries(record, by));
                 entries.map_err(|error| format!("{error:?}"))
             })
         };
         let decide: FirstEntriesFn<'_, String> = match command {
             TestCommand::Rollout(values, policy) => {
                 let recommendation = recommendation(values);
-                Box::new(move |record, _| start(record, &recommendation, policy.clone(), &uid, eligible))
+                Box::new(move |record, _| rollout_entries(record, &recommendation, policy.clone(), &uid, eligible))
             }
-            TestCommand::Adopt(request) => adopt(request, workload.clone()),
+            TestCommand::Adopt(options) => adopt_entries(options, workload.clone()),
             TestCommand::Resume => control(ControlAction::Resume),
             TestCommand::RollBack => control(ControlAction::RollBack),
             TestCommand::Abort => control(ControlAction::Abort),
@@ -287,7 +293,7 @@ impl TestProcess {
             server_minor: self.server_minor,
             context: None,
         };
-        let commands = self.receiver.lock().unwrap().take().expect("a process executes only one command");
+        let commands = self.command_receiver.lock().unwrap().take().expect("a process executes only one command");
         let request = RunRequest {
             workload,
             read_at: None,
@@ -309,7 +315,8 @@ impl TestProcess {
     }
 }
 
-fn start(
+/// The first entries of a rollout, with fixed values in place of preflight results.
+fn rollout_entries(
     record: &Record,
     recommendation: &Recommendation,
     policy: Policy,
@@ -319,6 +326,7 @@ fn start(
     // Preflight would have measured the scrape interval and the clock skew.
     let timing = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
     let start = RunStarted {
+        // A placeholder: `first_entries` assigns the number.
         run: 0,
         revision: Revision::of(recommendation),
         workload_uid: uid.to_owned(),
@@ -336,10 +344,10 @@ fn start(
     first_entries(record, &web(), &start).map_err(|error| error.to_string())
 }
 
-fn adopt(request: AdoptOptions, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
+fn adopt_entries(options: AdoptOptions, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
     Box::new(move |record, _| {
         let validated = preflight::adoptable_values(record, &web()).map_err(|error| error.to_string())?;
         let is_in_template = workload.new_pods_have(&validated.target);
-        Ok(request.entries(record, validated, is_in_template))
+        Ok(options.entries(record, validated, is_in_template))
     })
 }

@@ -1,4 +1,4 @@
-//! In-process runs against the sandbox with tokio's clock paused, so that hours pass in milliseconds.
+//! In-process runs against the sandbox. Most pause tokio's clock, so that hours pass in milliseconds.
 
 mod adopt;
 mod analysis;

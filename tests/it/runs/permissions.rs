@@ -1,5 +1,5 @@
-//! Permissions revoked during a run: the run stops, names the permission and can be resumed. Also checks that
-//! docs/rbac.yaml covers every request.
+//! Permissions revoked during a run, and admission webhooks that deny its writes or are unavailable. The run must name
+//! the cause. Also checks that docs/rbac.yaml covers every request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, Sto
 use kapr::sandbox::{DenyRule, Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use rstest::rstest;
 
-use super::harness::{NAMESPACE, RunHarness, TestCommand, policy, web};
+use super::harness::{NAMESPACE, RunHarness, TestCommand, is_from_kapr, policy, web};
 
 const LEASE_GROUP: &str = "coordination.k8s.io";
 
@@ -21,12 +21,12 @@ const LEASE_GROUP: &str = "coordination.k8s.io";
 async fn run_and_revoke(harness: &RunHarness, denied: Vec<DenyRule>) -> RunResult {
     let sandbox = harness.sandbox.clone();
     tokio::spawn(async move {
-        let changed = |view: &kapr::sandbox::ClusterSnapshot| {
+        let has_resized_pod = |view: &kapr::sandbox::ClusterSnapshot| {
             view.list("pods", NAMESPACE)
                 .iter()
                 .any(|pod| pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"] == "150m")
         };
-        sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
+        sandbox.wait_until(Duration::from_mins(1), has_resized_pod).await.unwrap();
         sandbox.deny(denied);
         // Ends the open watch, because permissions are checked only when a watch starts.
         sandbox.compact();
@@ -56,7 +56,8 @@ async fn a_revoked_permission_stops_the_run_resumably(
     let Conclusion::Stopped(StopReason::Refused { message }) = &result.conclusion else {
         panic!("{:?}", result.conclusion)
     };
-    assert!(message.contains(expected_text) && message.contains("sandbox"), "{message}");
+    let user = "sandbox";
+    assert!(message.contains(expected_text) && message.contains(user), "{message}");
     assert_eq!(result.exit_code, Exit::Refused.code());
     assert!(result.next.iter().any(|next| next.contains("resume")), "{:?}", result.next);
 
@@ -94,7 +95,7 @@ async fn no_pod_is_restarted_if_pdbs_cannot_be_read() {
         "image: kapr.test/busybox:1",
         "image: a\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]",
     );
-    let harness = RunHarness::with(SandboxConfig::default(), &manifest, 11).await;
+    let harness = RunHarness::start(SandboxConfig::default(), &manifest, 11).await;
     harness.sandbox.deny(vec![DenyRule::new("list", "policy", "poddisruptionbudgets", "")]);
     let stopped =
         harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
@@ -127,7 +128,7 @@ fn rbac_attributes(request: &LoggedRequest) -> Option<(String, String, String)> 
     if resource.ends_with("reviews") {
         return None;
     }
-    let target = rest.get(2).map_or_else(|| resource.to_owned(), |sub| format!("{resource}/{sub}"));
+    let resource_path = rest.get(2).map_or_else(|| resource.to_owned(), |sub| format!("{resource}/{sub}"));
     let verb = match (request.method.as_str(), rest.len()) {
         ("GET", 1) if request.query.contains("watch=") => "watch",
         ("GET", 1) => "list",
@@ -138,7 +139,7 @@ fn rbac_attributes(request: &LoggedRequest) -> Option<(String, String, String)> 
         ("DELETE", _) => "delete",
         _ => return None,
     };
-    Some((verb.to_owned(), group, target))
+    Some((verb.to_owned(), group, resource_path))
 }
 
 #[tokio::test(start_paused = true)]
@@ -148,14 +149,15 @@ async fn rbac_yaml_covers_every_request() {
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     let process = harness.process("ann");
-    process.cluster().conflicting_controllers(&web()).await;
+    process.cluster.conflicting_controllers(&web()).await;
     let granted = permissions_for(RbacFeature::Rollout);
-    for request in harness.sandbox.requests().iter().filter(|request| !request.user_agent.starts_with("sandbox/")) {
-        let Some((verb, group, target)) = rbac_attributes(request) else { continue };
+    for request in harness.sandbox.requests().iter().filter(|request| is_from_kapr(request)) {
+        let Some((verb, group, resource_path)) = rbac_attributes(request) else { continue };
         let is_granted = granted.iter().any(|permission| {
-            (permission.verb, permission.group, permission.resource_path()) == (&*verb, &*group, target.clone())
+            (permission.verb, permission.group, permission.resource_path()) == (&*verb, &*group, resource_path.clone())
         });
-        assert!(is_granted, "{verb} {target} in group {group:?} ({} {}) is not granted", request.method, request.path);
+        let LoggedRequest { method, path, .. } = request;
+        assert!(is_granted, "{verb} {resource_path} in group {group:?} ({method} {path}) is not granted");
     }
 }
 
@@ -173,12 +175,12 @@ async fn a_denied_record_or_lease_write_stops_the_run_resumably(
     let harness = RunHarness::with_eleven_pods().await;
     let sandbox = harness.sandbox.clone();
     tokio::spawn(async move {
-        let changed = |view: &kapr::sandbox::ClusterSnapshot| {
+        let has_resized_pod = |view: &kapr::sandbox::ClusterSnapshot| {
             let is_changed =
                 |pod: &&serde_json::Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "150m";
             view.list("pods", NAMESPACE).iter().any(is_changed)
         };
-        sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
+        sandbox.wait_until(Duration::from_mins(1), has_resized_pod).await.unwrap();
         sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
             let is_targeted = phase == Phase::Before && request.method != "GET" && request.path.ends_with(path_suffix);
             if is_targeted { Fault::Error(StatusError::new(code, "", WEBHOOK_DENIAL)) } else { Fault::None }
@@ -206,11 +208,10 @@ async fn the_run_waits_for_an_unavailable_webhook() {
     let message = "Internal error occurred: failed calling webhook \"team.example.com\": connection refused";
     let sandbox = harness.sandbox.clone();
     tokio::spawn(async move {
-        let changed = |view: &kapr::sandbox::ClusterSnapshot| !view.list("configmaps", NAMESPACE).is_empty();
-        sandbox.wait_until(Duration::from_mins(1), changed).await.unwrap();
+        let has_record = |view: &kapr::sandbox::ClusterSnapshot| !view.list("configmaps", NAMESPACE).is_empty();
+        sandbox.wait_until(Duration::from_mins(1), has_record).await.unwrap();
         sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-            let is_targeted =
-                phase == Phase::Before && request.is_write() && !request.user_agent.starts_with("sandbox/");
+            let is_targeted = phase == Phase::Before && request.is_write() && is_from_kapr(request);
             if is_targeted { Fault::Error(StatusError::new(500, "InternalError", message)) } else { Fault::None }
         })));
         tokio::time::sleep(Duration::from_secs(40)).await;
@@ -226,7 +227,8 @@ async fn the_run_waits_for_an_unavailable_webhook() {
     assert!(reported, "{:#?}", process.events_json());
 }
 
-/// The rollback is denied too, so each affected pod is listed with the webhook's message.
+/// The webhook allows three resizes and denies all later ones, including those of the rollback. Its status code is 429,
+/// which must not be mistaken for throttling.
 #[tokio::test(start_paused = true)]
 async fn denied_resizes_end_the_run_with_the_webhook_message() {
     let harness = RunHarness::with_eleven_pods().await;

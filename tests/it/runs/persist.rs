@@ -1,4 +1,5 @@
-//! Persistence of validated values at the next template update, and their replacement by a later run.
+//! Persistence with admission policies: for the next template update or for new pods, and what a later run, a rollback
+//! or an abort does to the policies.
 
 use bytes::Bytes;
 use kapr::cluster::Cluster as _;
@@ -20,12 +21,18 @@ async fn roll_out(harness: &RunHarness, cpu: &str, persist: Persist) -> RunResul
     harness.process("ann").execute(TestCommand::Rollout(&format!("app=requests.cpu={cpu}"), policy)).await.unwrap()
 }
 
-/// Deploys an image with a manifest that has the original values. Returns the template's resulting CPU request.
-async fn deploy(harness: &RunHarness, image: &str, dry_run: bool) -> Value {
-    let container = json!({"name": "app", "image": image, "resources": {"requests": {"cpu": "100m"}}});
+#[derive(Clone, Copy, PartialEq)]
+enum DeployMode {
+    Apply,
+    DryRun,
+}
+
+/// Deploys a new image with a manifest that has the original values. Returns the template's resulting CPU request.
+async fn deploy(harness: &RunHarness, mode: DeployMode) -> Value {
+    let container = json!({"name": "app", "image": "kapr.test/busybox:2", "resources": {"requests": {"cpu": "100m"}}});
     let patch = json!({"spec": {"template": {"spec": {"containers": [container]}}}}).to_string();
-    let path =
-        format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web{}", if dry_run { "?dryRun=All" } else { "" });
+    let query = if mode == DeployMode::DryRun { "?dryRun=All" } else { "" };
+    let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web{query}");
     let response = harness.sandbox.request("PATCH", &path, STRATEGIC, Bytes::from(patch)).await.unwrap();
     response["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"].clone()
 }
@@ -35,15 +42,15 @@ async fn the_next_image_change_persists_the_values() {
     let harness = RunHarness::with_eleven_pods().await;
     let result = roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     assert_eq!((result.conclusion, result.exit_code), (AWAITING, 0));
-    assert_eq!(deploy(&harness, "kapr.test/busybox:2", false).await, "150m");
-    let workload = harness.process("bob").cluster().workload(&web()).await.unwrap().unwrap();
+    assert_eq!(deploy(&harness, DeployMode::Apply).await, "150m");
+    let workload = harness.process("bob").cluster.workload(&web()).await.unwrap().unwrap();
     assert!(matches!(harness.record().await.persisted_entry(&workload), Some(Entry::Persisted { .. })));
     // Reapplying the old manifest changes nothing.
-    assert_eq!(deploy(&harness, "kapr.test/busybox:2", false).await, "150m");
+    assert_eq!(deploy(&harness, DeployMode::Apply).await, "150m");
 }
 
-/// The names, annotations and specs of the cluster's policies.
-fn policies(harness: &RunHarness) -> Vec<Value> {
+/// The names, annotations and specs of the cluster's admission policies and their bindings.
+fn admission_policies(harness: &RunHarness) -> Vec<Value> {
     let view = harness.sandbox.view();
     let lists = ["mutatingadmissionpolicies", "mutatingadmissionpolicybindings"].map(|plural| view.list(plural, ""));
     let summary =
@@ -55,20 +62,20 @@ fn policies(harness: &RunHarness) -> Vec<Value> {
 async fn a_new_run_removes_the_pending_policy_and_rollback_restores_it() {
     let harness = RunHarness::with_eleven_pods().await;
     roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    let before = policies(&harness);
-    assert_eq!(before.len(), 2);
+    let before = admission_policies(&harness);
+    assert_eq!(before.len(), 2, "one policy and its binding");
     let result = roll_out(&harness, "200m", Persist::None).await;
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     let record = harness.record().await;
     assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedWithoutPersistence);
-    assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "100m");
+    assert_eq!(deploy(&harness, DeployMode::DryRun).await, "100m");
 
     // The rollback restores the pods' previous values and the policy that persists them.
     let result = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert_eq!(result.restored_persistence["app"].to_string(), "requests.cpu=150m");
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
-    assert_eq!(policies(&harness), before);
-    assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "150m");
+    assert_eq!(admission_policies(&harness), before);
+    assert_eq!(deploy(&harness, DeployMode::DryRun).await, "150m");
     let record = harness.record().await;
     assert_eq!(record.compacted.runs[0].outcome, RunOutcome::ValidatedAwaitingPersistence);
     assert_eq!(
@@ -82,15 +89,15 @@ async fn a_rollback_removes_the_runs_own_policy() {
     let harness = RunHarness::with_eleven_pods().await;
     roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
     harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    assert_eq!(deploy(&harness, "kapr.test/busybox:2", true).await, "100m");
-    assert_eq!((policies(&harness), harness.record().await.compacted.persistence), (Vec::new(), None));
+    assert_eq!(deploy(&harness, DeployMode::DryRun).await, "100m");
+    assert_eq!((admission_policies(&harness), harness.record().await.compacted.persistence), (Vec::new(), None));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_abort_restores_the_previous_policy() {
     let harness = RunHarness::with_eleven_pods().await;
     roll_out(&harness, "150m", Persist::Pods).await;
-    let before = policies(&harness);
+    let before = admission_policies(&harness);
     let ann = harness.process("ann");
     let commands = ann.commands.clone();
     let run = ann.execute(TestCommand::Rollout("app=requests.cpu=200m", policy()));
@@ -99,11 +106,12 @@ async fn an_abort_restores_the_previous_policy() {
         commands.send(Command::Interrupt { signal: 2 }).unwrap();
     };
     let _ = tokio::join!(run, stop);
-    assert_eq!(policies(&harness), [Value::Null; 0]);
+    // The interrupted run has removed the first run's policy.
+    assert_eq!(admission_policies(&harness), [Value::Null; 0]);
     let result = harness.process("bob").execute(TestCommand::Abort).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "bob@test".into() }));
     assert!(result.new_pod_values.is_empty(), "new pods get the persisted values: {:?}", result.new_pod_values);
-    assert_eq!(policies(&harness), before);
+    assert_eq!(admission_policies(&harness), before);
 }
 
 /// A user who can read but not delete policies changes nothing, and can abort the run.
@@ -111,7 +119,7 @@ async fn an_abort_restores_the_previous_policy() {
 async fn without_delete_permission_nothing_changes() {
     let harness = RunHarness::with_eleven_pods().await;
     roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    let before = policies(&harness);
+    let before = admission_policies(&harness);
     let deny_rule = DenyRule::new("delete", "admissionregistration.k8s.io", "mutatingadmissionpolicybindings", "");
     harness.sandbox.deny(vec![deny_rule]);
     let refused = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=200m", policy())).await;
@@ -119,7 +127,7 @@ async fn without_delete_permission_nothing_changes() {
     let result = harness.process("ann").execute(TestCommand::Abort).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::Aborted { by: "ann@test".into() }));
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
-    assert_eq!(policies(&harness), before);
+    assert_eq!(admission_policies(&harness), before);
     assert_eq!(harness.record().await.compacted.persistence.map(|persistence| persistence.run), Some(1));
 }
 

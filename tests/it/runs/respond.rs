@@ -35,7 +35,7 @@ impl FakeHook {
         Self { duration, outcome, log: Mutex::default() }
     }
 
-    fn log(&self, action: &str, input: &HookInput) {
+    fn record(&self, action: &str, input: &HookInput) {
         self.log.lock().unwrap().push(format!("{action} {}", input.pod.target.name));
     }
 }
@@ -47,16 +47,17 @@ impl Hook for FakeHook {
         output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
     ) -> HookResult {
-        self.log("begin", input);
+        self.record("begin", input);
         let _ = output.send(HookLine { text: "half way".to_owned(), local_only: false });
         tokio::select! {
-            () = tokio::time::sleep(self.duration) => self.log("end", input),
-            _ = stop => self.log("stop", input),
+            () = tokio::time::sleep(self.duration) => self.record("end", input),
+            _ = stop => self.record("stop", input),
         }
         HookResult { outcome: self.outcome, message: String::new() }
     }
 }
 
+/// Pods with the responders `FIRST` and `SECOND`, on a cluster that runs its own eviction controllers.
 async fn setup(replicas: usize) -> RunHarness {
     let responders = format!(
         "      evictionResponders: [{{name: {SECOND}, priority: 10000}}, {{name: {FIRST}, priority: 10001}}]\n      containers:"
@@ -64,7 +65,7 @@ async fn setup(replicas: usize) -> RunHarness {
     let manifest =
         WEB.replace("replicas: 11", &format!("replicas: {replicas}")).replace("      containers:", &responders);
     let config = SandboxConfig { lifecycle: Lifecycle::Controllers, ..SandboxConfig::default() };
-    RunHarness::with(config, &manifest, replicas).await
+    RunHarness::start(config, &manifest, replicas).await
 }
 
 /// Everything that a responder emitted.
@@ -117,6 +118,7 @@ async fn request_eviction(sandbox: &Sandbox, pod: &str) {
     sandbox.apply(object).await.unwrap();
 }
 
+/// The first Eviction of a pod, or null.
 fn eviction<'a>(view: &'a ClusterSnapshot, pod: &str) -> &'a Value {
     view.get("evictions", NAMESPACE, &format!("pod-1-{pod}")).unwrap_or(&Value::Null)
 }
@@ -126,9 +128,15 @@ fn has_condition(view: &ClusterSnapshot, pod: &str, condition: &str) -> bool {
     conditions.iter().any(|c| c["type"] == condition && c["status"] == "True")
 }
 
+/// The states of `FIRST`, `SECOND` and the default evictor, in that order.
 fn responder_states(view: &ClusterSnapshot, pod: &str) -> Vec<String> {
     let targets = eviction(view, pod)["status"]["targetResponders"].as_array().cloned().unwrap_or_default();
     targets.iter().map(|target| target["state"].as_str().unwrap_or_default().to_owned()).collect()
+}
+
+/// Whether `FIRST` has completed and handed over to `SECOND`.
+fn is_second_active(view: &ClusterSnapshot, pod: &str) -> bool {
+    responder_states(view, pod) == ["Completed", "Active", "Inactive"]
 }
 
 #[tokio::test(start_paused = true)]
@@ -140,9 +148,8 @@ async fn two_responders_run_in_order() {
         (FakeHook::new(30 * MINUTE, HookOutcome::Done), FakeHook::new(MINUTE, HookOutcome::Declined));
     let scenario = async {
         request_eviction(&harness.sandbox, &pod).await;
-        let is_second_active =
-            |view: &ClusterSnapshot| responder_states(view, &pod) == ["Completed", "Active", "Inactive"];
-        harness.sandbox.wait_until(31 * MINUTE, is_second_active).await.expect("heartbeats extend the 20-minute limit");
+        let handed_over = harness.sandbox.wait_until(31 * MINUTE, |view| is_second_active(view, &pod));
+        handed_over.await.expect("heartbeats extend the 20-minute limit");
         assert!(second_hook.log.lock().unwrap().iter().all(|line| line.starts_with("begin")));
         let is_evicted = |view: &ClusterSnapshot| has_condition(view, &pod, "TargetEvicted");
         let view = harness.sandbox.wait_until(5 * MINUTE, is_evicted).await.expect("the evictor comes last");
@@ -179,6 +186,7 @@ async fn a_withdrawal_stops_the_hook() {
         let body = json!({"spec": {"intent": "Withdrawn"}}).to_string();
         harness.sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
         harness.sandbox.wait_until(MINUTE, |view| has_condition(view, &pod, "Failed")).await.expect("canceled");
+        // Wait for the `stop` entry.
         while hook.log.lock().unwrap().len() < 2 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -208,22 +216,23 @@ async fn a_new_process_continues_after_shutdown() {
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let quick = FakeHook::new(MINUTE, HookOutcome::Done);
     let next = async {
-        let is_finished = |view: &ClusterSnapshot| responder_states(view, &pod) == ["Completed", "Active", "Inactive"];
-        harness.sandbox.wait_until(2 * MINUTE, is_finished).await.expect("restarted and completed");
+        let handed_over = harness.sandbox.wait_until(2 * MINUTE, |view| is_second_active(view, &pod));
+        handed_over.await.expect("restarted and completed");
         shutdown_sender.send(ShutdownPhase::Draining).unwrap();
     };
     let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &quick, shutdown), next);
     assert_eq!((totals.done, totals.unfinished), (1, Vec::new()));
 }
 
-/// Reports alternately get a 503 or lose their response. Completion is still recorded.
+/// The responder's status updates alternately get a 503 or lose their response. Completion is still recorded.
 #[tokio::test(start_paused = true)]
-async fn failed_reports_are_retried() {
+async fn failed_status_updates_are_retried() {
     const FAILURES: usize = 7;
     let harness = setup(1).await;
     let pod = pod_names(&harness.sandbox).remove(0);
     let count = AtomicUsize::new(0);
     harness.sandbox.intercept(Some(Arc::new(move |phase, request| {
+        // The field manager in the query identifies the responder.
         if request.method != "PATCH" || !request.query.contains("first.acme.io") {
             return Fault::None;
         }
@@ -244,8 +253,8 @@ async fn failed_reports_are_retried() {
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let hook = FakeHook::new(Duration::from_secs(2), HookOutcome::Done);
     let scenario = async {
-        let is_finished = |view: &ClusterSnapshot| responder_states(view, &pod) == ["Completed", "Active", "Inactive"];
-        harness.sandbox.wait_until(5 * MINUTE, is_finished).await.expect("completion is recorded");
+        let handed_over = harness.sandbox.wait_until(5 * MINUTE, |view| is_second_active(view, &pod));
+        handed_over.await.expect("completion is recorded");
         shutdown_sender.send(ShutdownPhase::Draining).unwrap();
     };
     let (output, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
+use kapr::core::exit::Exit;
 use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
 use kapr::core::rollout::types::event::PodState;
@@ -16,16 +17,20 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy, recommendation};
-use super::rollout::crashes::{CrashPoint, run_until_crash};
+use super::rollout::crashes::{CrashPoint, ends_before_crash};
 
 const HARMLESS: &str = "app=limits.memory=110Mi";
 const TOO_LOW: &str = "app=limits.memory=80Mi";
 const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
 
-async fn cluster() -> RunHarness {
+const ROLLED_BACK: u8 = Exit::RolledBack.code();
+const REFUSED: u8 = Exit::Refused.code();
+const INCONCLUSIVE: u8 = Exit::Inconclusive.code();
+
+async fn two_pods() -> RunHarness {
     let behavior = Behavior { startup_memory: Some(100 << 20), startup_cpu: Some(200), ..Behavior::default() };
     let manifest = WEB.replace("replicas: 11", "replicas: 2").replace("limits: {", "limits: {cpu: 500m, ");
-    RunHarness::with(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, 2).await
+    RunHarness::start(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, 2).await
 }
 
 fn rollout(values: &str, mode: StartupMode) -> TestCommand<'_> {
@@ -70,10 +75,11 @@ async fn wait_for_trial_pod(harness: &RunHarness) {
     harness.sandbox.wait_until(Duration::from_mins(1), |view| view.list("pods", NAMESPACE).len() == 3).await.unwrap();
 }
 
+/// `Pod` starts an extra trial pod, so both original pods survive. `Replace` evicts one of them.
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn a_harmless_reduction_passes(#[values((Pod, 2), (Replace, 1))] case: (StartupMode, usize)) {
-    let (harness, (mode, survivors)) = (cluster().await, case);
+    let (harness, (mode, survivors)) = (two_pods().await, case);
     let before = uids(&harness);
     let result = run(&harness, rollout(HARMLESS, mode)).await;
     assert_eq!((result.exit_code, result.checks.startup, result.startup_untested), (0, Passed, false), "{result:?}");
@@ -88,11 +94,13 @@ async fn a_reduction_that_breaks_startup_is_denied(
     #[values(Pod, Replace)] mode: StartupMode,
     #[values(TOO_LOW, "app=limits.cpu=150m")] values: &str,
 ) {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     let result = run(&harness, rollout(values, mode)).await;
-    assert_eq!((result.exit_code, result.checks.startup, denials(&harness).await), (3, Failed, 1), "{result:?}");
+    assert_eq!((result.exit_code, result.checks.startup), (ROLLED_BACK, Failed), "{result:?}");
+    assert_eq!(denials(&harness).await, 1, "{result:?}");
     assert_limits(&harness, "128Mi", "128Mi");
     assert_eq!(harness.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
+    // With a trial pod, the check fails before any pod is resized.
     assert_eq!(harness.sandbox.requests().iter().any(|request| request.path.ends_with("/resize")), mode == Replace);
 }
 
@@ -105,22 +113,23 @@ async fn an_unrelated_failure_denies_nothing(
     #[case] reason: &str,
     #[values(Pod, Replace)] mode: StartupMode,
 ) {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     harness.sandbox.behave(NAMESPACE, "web", fault);
     let result = run(&harness, rollout(HARMLESS, mode)).await;
-    assert_eq!((result.exit_code, result.checks.startup, denials(&harness).await), (11, NotChecked, 0), "{result:?}");
+    assert_eq!((result.exit_code, result.checks.startup), (INCONCLUSIVE, NotChecked), "{result:?}");
+    assert_eq!(denials(&harness).await, 0, "{result:?}");
     assert!(result.conclusion.cause().unwrap().to_string().contains(reason), "{result:?}");
     assert_limits(&harness, "128Mi", "128Mi");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_disruption_budget_is_respected() {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     let budget = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
                   spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}}";
     harness.sandbox.apply_yaml(budget).await.unwrap();
     let before = uids(&harness);
-    assert_eq!(run(&harness, rollout(HARMLESS, Replace)).await.exit_code, 11);
+    assert_eq!(run(&harness, rollout(HARMLESS, Replace)).await.exit_code, INCONCLUSIVE);
     assert_eq!(uids(&harness), before);
     assert_limits(&harness, "128Mi", "128Mi");
 }
@@ -131,8 +140,8 @@ async fn adopt_checks_an_earlier_run(
     #[values(Pod, Replace)] mode: StartupMode,
     #[values(Persist::None, Persist::Adopt)] persist: Persist,
 ) {
-    for (values, exit_code, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, 3, "128Mi")] {
-        let harness = cluster().await;
+    for (values, exit_code, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, ROLLED_BACK, "128Mi")] {
+        let harness = two_pods().await;
         let unchecked = run(&harness, TestCommand::Rollout(values, Policy { persist, ..policy() })).await;
         assert_eq!((unchecked.exit_code, unchecked.checks.startup, unchecked.startup_untested), (0, NotChecked, true));
         assert_eq!(run(&harness, adopt(Some(mode))).await.exit_code, exit_code);
@@ -142,17 +151,17 @@ async fn adopt_checks_an_earlier_run(
 
 #[tokio::test(start_paused = true)]
 async fn an_inconclusive_adopt_keeps_the_run_validated() {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
     harness.sandbox.behave(NAMESPACE, "web", |b| b.image_pull_fails = true);
-    assert_eq!(run(&harness, adopt(Some(Pod))).await.exit_code, 11);
+    assert_eq!(run(&harness, adopt(Some(Pod))).await.exit_code, INCONCLUSIVE);
     assert_limits(&harness, "128Mi", "110Mi");
     assert_eq!(run(&harness, adopt(None)).await.exit_code, 0);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_check_under_gitops_rolls_back_the_pods_and_asks_to_revert_the_manifest() {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     run(&harness, TestCommand::Rollout(TOO_LOW, policy())).await;
     let gitops_sync = async {
         let paused = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
@@ -167,13 +176,13 @@ async fn a_failed_check_under_gitops_rolls_back_the_pods_and_asks_to_revert_the_
             .await
             .unwrap();
     };
-    let request = AdoptOptions {
+    let options = AdoptOptions {
         until: Some(harness.clock_now() + Duration::from_mins(10)),
         verify_startup: Some(Replace),
         allow_unhealthy: false,
     };
-    let (result, ()) = tokio::join!(run(&harness, TestCommand::Adopt(request)), gitops_sync);
-    assert_eq!(result.exit_code, 3, "{result:?}");
+    let (result, ()) = tokio::join!(run(&harness, TestCommand::Adopt(options)), gitops_sync);
+    assert_eq!(result.exit_code, ROLLED_BACK, "{result:?}");
     assert_eq!(result.revert_manifest_to, *recommendation("app=limits.memory=128Mi").containers());
     assert_limits(&harness, "80Mi", "128Mi");
     assert_eq!(harness.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
@@ -181,7 +190,7 @@ async fn a_failed_check_under_gitops_rolls_back_the_pods_and_asks_to_revert_the_
 
 #[tokio::test(start_paused = true)]
 async fn an_interrupt_deletes_the_trial_pod() {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     let ann = harness.process("ann");
     let interrupt = async {
         wait_for_trial_pod(&harness).await;
@@ -198,7 +207,7 @@ async fn an_interrupt_deletes_the_trial_pod() {
 #[case::supersede(TestCommand::Rollout("app=requests.cpu=150m", policy()), "128Mi")]
 #[tokio::test(start_paused = true)]
 async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: TestCommand<'static>, #[case] limit: &str) {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     tokio::select! {
         result = run(&harness, rollout(HARMLESS, Pod)) => panic!("{result:?}"),
         () = wait_for_trial_pod(&harness) => {}
@@ -224,9 +233,9 @@ async fn killed_before_and_after_every_write(
 ) {
     for crash_point in (1..).flat_map(|write| [CrashPoint::Before(write), CrashPoint::After(write)]) {
         println!("{crash_point:?}");
-        let harness = cluster().await;
+        let harness = two_pods().await;
         let before = uids(&harness);
-        if run_until_crash(&harness, &harness.process("ann"), rollout(values, mode), crash_point).await {
+        if ends_before_crash(&harness, &harness.process("ann"), rollout(values, mode), crash_point).await {
             // The run finished before this crash point, so every write is covered. It makes at least nine.
             assert!(matches!(crash_point, CrashPoint::Before(10..)));
             break;
@@ -246,7 +255,7 @@ async fn killed_before_and_after_every_write(
 
 #[tokio::test(start_paused = true)]
 async fn status_reports_replacements_that_crash() {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     run(&harness, TestCommand::Rollout(TOO_LOW, Policy { persist: Persist::Adopt, ..policy() })).await;
     let patch = json!({"spec": {"replicas": 3}}).to_string();
     harness.sandbox.request("PATCH", DEPLOYMENT, "application/merge-patch+json", patch.into()).await.unwrap();
@@ -265,18 +274,14 @@ async fn wait_for_oom_kill(harness: &RunHarness) {
 
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_since_the_run_blocks_adoption() {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     harness.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_mins(5)));
     run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
     wait_for_oom_kill(&harness).await;
-    assert_eq!(run(&harness, adopt(None)).await.exit_code, 7);
+    assert_eq!(run(&harness, adopt(None)).await.exit_code, REFUSED);
     // A later CPU change would carry the same memory limit into the template.
-    assert_eq!(
-        run(&harness, TestCommand::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() }))
-            .await
-            .exit_code,
-        7
-    );
+    let cpu_change = TestCommand::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() });
+    assert_eq!(run(&harness, cpu_change).await.exit_code, REFUSED);
     assert_limits(&harness, "128Mi", "110Mi");
     run(&harness, TestCommand::Adopt(AdoptOptions { allow_unhealthy: true, ..AdoptOptions::default() })).await;
     assert_limits(&harness, "110Mi", "110Mi");
@@ -284,10 +289,10 @@ async fn an_oom_kill_since_the_run_blocks_adoption() {
 
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_at_rolled_back_values_does_not_count() {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
     harness.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_secs(4)));
-    assert_eq!(run(&harness, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, 3);
+    assert_eq!(run(&harness, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, ROLLED_BACK);
     assert_eq!(harness.status().await.unhealthy, []);
 }
 
@@ -297,13 +302,14 @@ async fn an_oom_kill_at_rolled_back_values_does_not_count() {
 #[case::resume(TestCommand::Resume)]
 #[tokio::test(start_paused = true)]
 async fn the_eviction_request_of_a_killed_process_is_deleted(#[case] command: TestCommand<'static>) {
-    let harness = cluster().await;
+    let harness = two_pods().await;
     let has_request = |view: &ClusterSnapshot| !view.list("evictionrequests", NAMESPACE).is_empty();
     let ann = harness.process("ann");
     tokio::select! {
         result = ann.execute(rollout(HARMLESS, Replace)) => panic!("{result:?}"),
         observed = harness.sandbox.wait_until(Duration::from_mins(5), has_request) => assert!(observed.is_ok()),
     }
+    // Dropping the future does not stop the eviction tasks that it spawned, but a kill would.
     ann.evictor.tasks.lock().unwrap().iter().for_each(|(_, task)| task.abort());
 
     let bob = harness.process("bob");

@@ -2,11 +2,12 @@
 
 /// Uses 20 ms of CPU time, sleeps for `pause_ms`, and repeats.
 ///
-/// A burst ends by the shell's own CPU time (fields 14 and 15 of `/proc/self/stat`, in ticks of 10 ms). With a fixed
-/// number of iterations, the share of throttled periods would depend on the speed of the machine.
+/// A burst is measured in the shell's own CPU time (fields 14 and 15 of `/proc/self/stat`, in ticks of 10 ms). With a
+/// fixed number of iterations, the share of throttled periods would depend on the speed of the machine.
 pub fn bursts(pause_ms: u32) -> String {
-    let used = "read -r stat </proc/self/stat; set -- $stat; used=$((${14} + ${15}))";
-    format!("while :; do goal=$((goal + 2)); until {used}; [ $used -ge $goal ]; do :; done; usleep {pause_ms}000; done")
+    let read_used = "read -r stat </proc/self/stat; set -- $stat; used=$((${14} + ${15}))";
+    let burst = format!("goal=$((goal + 2)); until {read_used}; [ $used -ge $goal ]; do :; done");
+    format!("while :; do {burst}; usleep {pause_ms}000; done")
 }
 
 /// Runs briefly in every CFS period, so that throttling can be measured but does not occur.

@@ -1,4 +1,5 @@
-//! A `Lifecycle` wrapper that records rejected writes and can simulate a crash at a chosen write.
+//! A `Lifecycle` wrapper that records rejected writes and can simulate a crash at a chosen write, and functions that
+//! run evictions through any `Lifecycle`.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -78,7 +79,7 @@ pub async fn run_until_crash(
     }
 }
 
-/// Runs the evictions to completion. `Mode::Request` is for clusters that may have their own controllers.
+/// Runs the evictions to completion. `Mode::Request` falls back to drive mode if no controller responds.
 pub async fn process<L: Lifecycle + Sync>(
     lifecycle: &L,
     clock: &dyn Clock,

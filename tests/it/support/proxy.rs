@@ -36,6 +36,7 @@ impl ProxiedRequest {
 /// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyFault {
+    /// Forwards the request without a fault.
     Pass,
     /// Returns this status without forwarding the request.
     Refused(u16),
@@ -49,6 +50,7 @@ pub enum ProxyFault {
     Truncated,
     /// Returns half of the body, then resets the connection.
     ResetMidBody,
+    /// Forwards the request after this time.
     Delayed(Duration),
     /// Closes a watch after this time.
     WatchClosed(Duration),
@@ -80,14 +82,14 @@ struct Forwarder {
 }
 
 impl Proxy {
-    /// Proxies to the server in this kubeconfig, on a separate runtime.
+    /// Proxies to the first server in this kubeconfig.
     pub fn for_kubeconfig(kubeconfig: &Path) -> Self {
         let text = std::fs::read_to_string(kubeconfig).unwrap();
         let config: serde_json::Value = serde_saphyr::from_str(&text).unwrap();
         Self::to(config["clusters"][0]["cluster"]["server"].as_str().unwrap())
     }
 
-    /// Proxies to an HTTP or HTTPS URL, without verifying its certificate.
+    /// Proxies to an HTTP or HTTPS URL, without verifying its certificate. Runs on a separate runtime.
     pub fn to(upstream: &str) -> Self {
         // Another test may already have installed the provider.
         let _ = rustls::crypto::ring::default_provider().install_default();
@@ -150,14 +152,14 @@ impl Forwarder {
         let hook = self.hook.lock().unwrap().clone();
         let fault = hook(&proxied);
         match fault {
-            ProxyFault::Refused(code) => return Ok(status(code)),
+            ProxyFault::Refused(code) => return Ok(status_response(code)),
             ProxyFault::ResetBefore => return Err(Reset),
             ProxyFault::Delayed(wait) => tokio::time::sleep(wait).await,
             _ => {}
         }
         let response = self.forward(request).await?;
         match fault {
-            ProxyFault::RefusedAfter(code) => Ok(status(code)),
+            ProxyFault::RefusedAfter(code) => Ok(status_response(code)),
             ProxyFault::ResetAfter => Err(Reset),
             ProxyFault::Truncated | ProxyFault::ResetMidBody => {
                 truncate(response, fault == ProxyFault::ResetMidBody).await
@@ -172,8 +174,9 @@ impl Forwarder {
         let (mut parts, body) = request.into_parts();
         let bytes = body.collect().await.map_err(|_| Reset)?.to_bytes();
         let path = parts.uri.path_and_query().map_or("/", |path| path.as_str());
-        for hop_by_hop in [HOST, CONTENT_LENGTH, TRANSFER_ENCODING] {
-            parts.headers.remove(hop_by_hop);
+        // The HTTP client sets these for the upstream connection.
+        for name in [HOST, CONTENT_LENGTH, TRANSFER_ENCODING] {
+            parts.headers.remove(name);
         }
         let builder = self.client.request(parts.method, format!("{}{path}", self.upstream));
         // An unreachable upstream becomes a connection reset.
@@ -195,14 +198,14 @@ impl Forwarder {
 /// The response headers, without those that describe framing.
 fn forwarded_headers(headers: &HeaderMap) -> HeaderMap {
     let mut forwarded = headers.clone();
-    for hop_by_hop in [CONTENT_LENGTH, TRANSFER_ENCODING] {
-        forwarded.remove(hop_by_hop);
+    for name in [CONTENT_LENGTH, TRANSFER_ENCODING] {
+        forwarded.remove(name);
     }
     forwarded
 }
 
 /// The API server's response for a status code. A 429 has `Retry-After: 1`.
-fn status(code: u16) -> Response<ProxyBody> {
+fn status_response(code: u16) -> Response<ProxyBody> {
     let (reason, message) = match code {
         401 => ("Unauthorized", "Unauthorized"),
         410 => ("Expired", "too old resource version: 1 (2)"),
@@ -243,10 +246,11 @@ async fn truncate(response: Response<ProxyBody>, reset: bool) -> Result<Response
 /// A 410 watch event, captured from a real server.
 const EXPIRED: &[u8] = include_bytes!("../../fixtures/wire/expired.pb");
 
-fn end_watch(response: Response<ProxyBody>, after: Duration, last: &'static [u8]) -> Response<ProxyBody> {
+/// Ends the response stream after this time, with `last_event` unless that is empty.
+fn end_watch(response: Response<ProxyBody>, after: Duration, last_event: &'static [u8]) -> Response<ProxyBody> {
     let (parts, body) = response.into_parts();
-    let lines = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
-    let last = futures::stream::iter(Some(Ok(Bytes::from(last))).filter(|_| !last.is_empty()));
-    let frames = lines.chain(last).map(|chunk| chunk.map(Frame::data));
+    let events = body.into_data_stream().take_until(Box::pin(tokio::time::sleep(after)));
+    let last = futures::stream::iter(Some(Ok(Bytes::from(last_event))).filter(|_| !last_event.is_empty()));
+    let frames = events.chain(last).map(|chunk| chunk.map(Frame::data));
     Response::from_parts(parts, StreamBody::new(frames).boxed_unsync())
 }

@@ -14,6 +14,7 @@ use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
+/// A self-signed certificate authority.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 /// A certificate and its key, as PEM.
@@ -56,12 +57,12 @@ impl Authority {
 
     /// A TLS acceptor that accepts, but does not require, client certificates from this CA.
     pub fn acceptor(&self, server: &Identity) -> TlsAcceptor {
-        let mut clients = RootCertStore::empty();
-        clients.add(self.0.der().clone()).unwrap();
-        let clients = WebPkiClientVerifier::builder(Arc::new(clients)).allow_unauthenticated().build().unwrap();
+        let mut roots = RootCertStore::empty();
+        roots.add(self.0.der().clone()).unwrap();
+        let verifier = WebPkiClientVerifier::builder(Arc::new(roots)).allow_unauthenticated().build().unwrap();
         let chain = vec![CertificateDer::from_pem_slice(server.certificate.as_bytes()).unwrap()];
         let key = PrivateKeyDer::from_pem_slice(server.key.as_bytes()).unwrap();
-        let config = ServerConfig::builder().with_client_cert_verifier(clients).with_single_cert(chain, key).unwrap();
+        let config = ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(chain, key).unwrap();
         TlsAcceptor::from(Arc::new(config))
     }
 }

@@ -1,4 +1,5 @@
-//! Drive-mode evictions on the sandbox with paused time: silent responders, crashes at every write, and availability.
+//! Evictions, on their own and as a rollout's fallback: crashes at every write, silent responders, PDBs and
+//! availability. Most use drive mode, in which kapr does the work of the cluster's eviction controllers.
 
 mod timeouts;
 
@@ -13,6 +14,7 @@ use kapr::core::eviction::event::{Event, PodState};
 use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::Outcome;
+use kapr::core::exit::Exit;
 use kapr::core::model::pod::PodUid;
 use kapr::core::model::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::sandbox::{Behavior, ClusterSnapshot, NodeConfig, SandboxConfig};
@@ -38,7 +40,7 @@ spec:
 
 async fn single_pod(responders: &str) -> (RunHarness, Target) {
     let config = SandboxConfig::default();
-    let harness = RunHarness::with(config, &POD.replace("RESPONDERS", responders), 0).await;
+    let harness = RunHarness::start(config, &POD.replace("RESPONDERS", responders), 0).await;
     let reached = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["phase"] == "Running")
     });
@@ -52,7 +54,7 @@ fn lifecycle(harness: &RunHarness) -> KubeLifecycle {
 }
 
 /// Adds a second request, which keeps the Eviction from being garbage collected.
-async fn second_requester(harness: &RunHarness, target: &Target) {
+async fn add_second_request(harness: &RunHarness, target: &Target) {
     let spec = json!({"target": {"pod": {"name": target.name, "uid": target.uid}},
         "requester": "test.example.com/second", "intent": "Eviction"});
     let request = json!({"apiVersion": "lifecycle.k8s.io/v1alpha1", "kind": "EvictionRequest",
@@ -60,7 +62,7 @@ async fn second_requester(harness: &RunHarness, target: &Target) {
     harness.sandbox.apply(request).await.unwrap();
 }
 
-/// The requests that the server rejected, excluding conflicts (409).
+/// The API requests that the server rejected as invalid or forbidden. Conflicts (409) are expected.
 fn rejected_requests(harness: &RunHarness) -> Vec<String> {
     let requests = harness.sandbox.requests();
     let rejected = requests.iter().filter(|request| matches!(request.status, 400 | 403 | 422));
@@ -72,7 +74,8 @@ async fn final_objects(harness: &RunHarness) -> Vec<Value> {
     let is_cleaned_up = |objects: &[&Value]| {
         objects.iter().all(|object| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
-            owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
+            let has_kapr_requester_label = !object["metadata"]["labels"]["kapr.dev/cli"].is_null();
+            owners == 1 && !has_kapr_requester_label
         })
     };
     let reached = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
@@ -86,7 +89,7 @@ async fn final_objects(harness: &RunHarness) -> Vec<Value> {
 #[tokio::test(start_paused = true)]
 async fn a_crash_at_any_write_recovers_to_the_same_state() {
     let (uninterrupted, target) = single_pod("[]").await;
-    second_requester(&uninterrupted, &target).await;
+    add_second_request(&uninterrupted, &target).await;
     let result =
         process(&lifecycle(&uninterrupted), &uninterrupted.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {})
             .await;
@@ -97,7 +100,7 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
         (1..40).flat_map(|number| [LifecycleCrashPoint::Before(number), LifecycleCrashPoint::After(number)])
     {
         let (harness, target) = single_pod("[]").await;
-        second_requester(&harness, &target).await;
+        add_second_request(&harness, &target).await;
         let targets = [target];
         let crashing = CrashingLifecycle::new(lifecycle(&harness), crash_point);
         if run_until_crash(&crashing, &harness.clock, NAMESPACE, &targets).await.is_some() {
@@ -113,7 +116,8 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
     assert!(points >= 16, "only {points} crash points");
 }
 
-/// The new process starts in request mode, and must detect that only kapr has driven the Eviction.
+/// The new process starts in request mode. It must detect that only kapr has driven the Eviction, and switch to drive
+/// mode if work is left. The timeout allows for the 20-minute heartbeat deadline of the silent responder.
 #[tokio::test(start_paused = true)]
 async fn request_mode_recovers_a_crashed_driver() {
     for crash_point in (1..9).map(LifecycleCrashPoint::After) {
@@ -121,36 +125,37 @@ async fn request_mode_recovers_a_crashed_driver() {
         let targets = [target];
         let crashing = CrashingLifecycle::new(lifecycle(&harness), crash_point);
         assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &targets).await.is_none(), "{crash_point:?}");
-        let (client, mut modes) = (lifecycle(&harness), Vec::new());
+        let (client, mut mode_switches) = (lifecycle(&harness), Vec::new());
         let mut on_event = |_: jiff::Timestamp, event: &Event| {
             if let Event::Mode { mode, .. } = event {
-                modes.push(*mode);
+                mode_switches.push(*mode);
             }
         };
         let rerun = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut on_event);
         let result = tokio::time::timeout(Duration::from_mins(21), rerun).await.expect("the eviction finishes");
         assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
-        assert!(modes.len() <= 1 && modes.iter().all(|mode| *mode == Mode::Drive), "{crash_point:?}: {modes:?}");
+        assert!(matches!(mode_switches[..], [] | [Mode::Drive]), "{crash_point:?}: {mode_switches:?}");
     }
 }
 
+/// Each responder has 20 minutes to send a heartbeat.
 #[tokio::test(start_paused = true)]
 async fn two_silent_responders_take_forty_minutes() {
     let (harness, target) =
         single_pod("[{name: a.example.com/x, priority: 2000}, {name: b.example.com/x, priority: 1000}]").await;
     let started = harness.clock.now();
-    let mut evicting = None;
+    let mut evicting_at = None;
     let mut on_event = |at: jiff::Timestamp, event: &Event| {
         if let Event::Pod(pod) = event
             && pod.state == PodState::Evicting
         {
-            evicting.get_or_insert(at);
+            evicting_at.get_or_insert(at);
         }
     };
     let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut on_event).await;
     assert_eq!(result.outcome, Outcome::Evicted);
     // Times are stored in whole seconds.
-    let seconds = evicting.unwrap().duration_since(started).as_secs();
+    let seconds = evicting_at.unwrap().duration_since(started).as_secs();
     assert!((2399..2402).contains(&seconds), "{seconds}");
     assert_eq!(rejected_requests(&harness), Vec::<String>::new());
 }
@@ -212,17 +217,18 @@ async fn a_deleted_target_does_not_block_the_next() {
 }
 
 /// Tracks the minimum number of ready pods from now on.
-pub(super) fn track_min_ready(harness: &RunHarness) -> Arc<AtomicUsize> {
-    let min_ready = Arc::new(AtomicUsize::new(usize::MAX));
-    let (sandbox, shared) = (harness.sandbox.clone(), Arc::clone(&min_ready));
+pub(super) fn track_min_ready_pods(harness: &RunHarness) -> Arc<AtomicUsize> {
+    let min_ready_pods = Arc::new(AtomicUsize::new(usize::MAX));
+    let (sandbox, shared) = (harness.sandbox.clone(), Arc::clone(&min_ready_pods));
     tokio::spawn(async move {
-        let count = |view: &ClusterSnapshot| {
+        // The condition never holds, so `wait_until` keeps calling it.
+        let record_minimum = |view: &ClusterSnapshot| {
             shared.fetch_min(view.ready_pods(NAMESPACE, "web"), Ordering::Relaxed);
             false
         };
-        let _ = sandbox.wait_until(Duration::from_hours(24), count).await;
+        let _ = sandbox.wait_until(Duration::from_hours(24), record_minimum).await;
     });
-    min_ready
+    min_ready_pods
 }
 
 /// A Deployment whose pods request 500m each; see `shrink_and_fill`.
@@ -280,13 +286,13 @@ pub(super) async fn shrink_and_fill(harness: &RunHarness) {
 async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi"), NodeConfig::new("node-2", "2", "8Gi")];
     let behavior = Behavior { ready_delay: Duration::from_secs(10), ..Behavior::default() };
-    let harness = RunHarness::with(SandboxConfig { nodes, behavior, ..SandboxConfig::default() }, WEB_500M, 3).await;
+    let harness = RunHarness::start(SandboxConfig { nodes, behavior, ..SandboxConfig::default() }, WEB_500M, 3).await;
     shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
-    let min_ready = track_min_ready(&harness);
+    let min_ready_pods = track_min_ready_pods(&harness);
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(result.exit_code, 0, "{result:?}");
-    assert_eq!(min_ready.load(Ordering::Relaxed), 2);
+    assert_eq!(min_ready_pods.load(Ordering::Relaxed), 2);
     let view = harness.sandbox.view();
     let pods = view.list("pods", NAMESPACE).into_iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
     let placements = pods.map(|pod| {
@@ -301,13 +307,12 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
 async fn four_pods(ready_delay: Duration) -> (RunHarness, Vec<Target>) {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let behavior = Behavior { ready_delay, ..Behavior::default() };
-    let harness = RunHarness::with(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, 4).await;
-    let targets = targets(&harness);
+    let harness = RunHarness::start(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, 4).await;
+    let targets = current_targets(&harness);
     (harness, targets)
 }
 
-/// The current pods.
-fn targets(harness: &RunHarness) -> Vec<Target> {
+fn current_targets(harness: &RunHarness) -> Vec<Target> {
     let target = |pod: &Value| Target {
         name: pod["metadata"]["name"].as_str().unwrap().into(),
         uid: PodUid::new(pod["metadata"]["uid"].as_str().unwrap()),
@@ -319,22 +324,23 @@ fn targets(harness: &RunHarness) -> Vec<Target> {
 #[tokio::test(start_paused = true)]
 async fn a_new_process_counts_missing_replicas() {
     for crash_point in [4, 8, 12].map(LifecycleCrashPoint::After) {
-        let (harness, first) = four_pods(Duration::from_secs(20)).await;
-        let min_ready = track_min_ready(&harness);
+        let (harness, original_targets) = four_pods(Duration::from_secs(20)).await;
+        let min_ready_pods = track_min_ready_pods(&harness);
         let crashing = CrashingLifecycle::new(lifecycle(&harness), crash_point);
-        assert!(run_until_crash(&crashing, &harness.clock, NAMESPACE, &first).await.is_none(), "{crash_point:?}");
-        let (client, targets) = (lifecycle(&harness), targets(&harness));
+        let first_result = run_until_crash(&crashing, &harness.clock, NAMESPACE, &original_targets).await;
+        assert!(first_result.is_none(), "{crash_point:?}");
+        let (client, targets) = (lifecycle(&harness), current_targets(&harness));
         let result = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
-        assert_eq!((result.outcome, min_ready.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{crash_point:?}");
+        assert_eq!((result.outcome, min_ready_pods.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{crash_point:?}");
     }
 }
 
-/// Evicts four pods in turn, and patches the workload when the first is terminating. Returns the outcome (`None` after
-/// five minutes), the notices, and the number of evictions started.
+/// Evicts four pods in turn, and patches the workload when the first is terminating. Returns the outcome (`None` if
+/// there is none within five minutes), the notices, and the number of evictions started.
 async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Vec<String>, usize) {
     let (harness, targets) = four_pods(Duration::ZERO).await;
     let (mut notices, mut pending_change) = (Vec::new(), Some(change));
-    let mut requested = std::collections::BTreeSet::new();
+    let mut started = std::collections::BTreeSet::new();
     let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel::<serde_json::Value>();
     let sandbox = harness.sandbox.clone();
     let changing = tokio::spawn(async move {
@@ -348,14 +354,14 @@ async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Ve
         Event::Pod(pod) if pod.state == PodState::Terminating => {
             pending_change.take().into_iter().for_each(|change| sender.send(change).unwrap());
         }
-        Event::Pod(pod) if pod.state != PodState::Queued => drop(requested.insert(pod.name.clone())),
+        Event::Pod(pod) if pod.state != PodState::Queued => drop(started.insert(pod.name.clone())),
         _ => {}
     };
     let client = lifecycle(&harness);
     let evicting = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut on_event);
     let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.ok();
     changing.await.unwrap();
-    (result.map(|result| result.outcome), notices, requested.len())
+    (result.map(|result| result.outcome), notices, started.len())
 }
 
 #[tokio::test(start_paused = true)]
@@ -366,10 +372,11 @@ async fn a_scale_down_lowers_the_expected_replicas() {
 
 #[tokio::test(start_paused = true)]
 async fn an_unschedulable_replacement_blocks_further_evictions() {
+    // More CPU than any node has.
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "900"}}});
     let change = json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}});
-    let (outcome, notices, requested) = evict_while_patching(change).await;
-    assert_eq!((outcome, requested), (None, 1));
+    let (outcome, notices, started) = evict_while_patching(change).await;
+    assert_eq!((outcome, started), (None, 1));
     let [notice] = &*notices else { panic!("{notices:?}") };
     assert!(notice.starts_with("waiting for ready pods before the next eviction: 3 of 4 ready; cannot schedule web-"));
     assert!(notice.contains(" nodes are available: ") && notice.contains("Insufficient cpu"), "{notice}");
@@ -379,7 +386,7 @@ async fn an_unschedulable_replacement_blocks_further_evictions() {
 #[tokio::test(start_paused = true)]
 async fn one_pod_waits_for_another_that_is_not_ready() {
     let (harness, targets) = four_pods(Duration::from_secs(20)).await;
-    let min_ready = track_min_ready(&harness);
+    let min_ready_pods = track_min_ready_pods(&harness);
     let other = format!("/api/v1/namespaces/{NAMESPACE}/pods/{}", targets[1].name);
     harness.sandbox.request("DELETE", &other, "application/json", "{}".into()).await.unwrap();
     let unready = |view: &ClusterSnapshot| view.ready_pods(NAMESPACE, "web") == 3;
@@ -392,7 +399,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
     };
     let client = lifecycle(&harness);
     let result = process(&client, &harness.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut on_event).await;
-    assert_eq!((result.outcome, min_ready.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
+    assert_eq!((result.outcome, min_ready_pods.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
     assert_eq!(notices, ["waiting for ready pods before the next eviction: 3 of 4 ready"]);
 }
 
@@ -401,7 +408,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
 async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let nodes = vec![NodeConfig::new("node-1", "2", "8Gi")];
     let manifest = WEB_500M.replace("cpu: 500m", "cpu: 100m");
-    let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
+    let harness = RunHarness::start(SandboxConfig { nodes, ..SandboxConfig::default() }, &manifest, 3).await;
     let path = format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments/web");
     let container = json!({"name": "app", "resources": {"requests": {"cpu": "3"}}});
     // Pods of the new template cannot be scheduled, so the template change itself replaces no pod.
@@ -409,19 +416,20 @@ async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let change = json!({"spec": {"strategy": strategy, "template": {"spec": {"containers": [container]}}}});
     let kind = "application/strategic-merge-patch+json";
     harness.sandbox.request("PATCH", &path, kind, change.to_string().into()).await.unwrap();
-    let min_ready = track_min_ready(&harness);
+    let min_ready_pods = track_min_ready_pods(&harness);
     let policy = Policy { steps: "100%".parse().unwrap(), on_infeasible: OnInfeasible::Evict, ..policy() };
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=3", policy)).await.unwrap();
-    assert_eq!((result.exit_code, min_ready.load(Ordering::Relaxed)), (4, 2), "{result:?}");
+    assert_eq!(result.exit_code, Exit::RollbackIncomplete.code(), "{result:?}");
+    assert_eq!(min_ready_pods.load(Ordering::Relaxed), 2, "{result:?}");
 }
 
-/// An evicted pod counts against its step until its replacement is ready.
+/// The step does not pass until the replacement of an evicted pod is ready. Here no node has capacity for it.
 #[tokio::test(start_paused = true)]
 async fn a_run_does_not_pass_without_the_replacement_pod() {
     let nodes = vec![NodeConfig::new("node-1", "1600m", "8Gi")];
-    let harness = RunHarness::with(SandboxConfig { nodes, ..SandboxConfig::default() }, WEB_500M, 3).await;
+    let harness = RunHarness::start(SandboxConfig { nodes, ..SandboxConfig::default() }, WEB_500M, 3).await;
     shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
-    assert_eq!(result.exit_code, 4, "{result:?}");
+    assert_eq!(result.exit_code, Exit::RollbackIncomplete.code(), "{result:?}");
 }

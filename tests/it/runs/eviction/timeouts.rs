@@ -1,4 +1,5 @@
-//! What an eviction reports when `--timeout` expires while the pod is terminating or blocked, and what stops it sooner.
+//! Evictions with `--timeout`: the result if it expires while the pod is terminating or blocked, and forbidden lists
+//! and watches, which fail before it expires.
 
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use kapr::core::eviction::event::{Event, PodEvent, PodState};
 use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome};
+use kapr::core::exit::Exit;
 use kapr::core::model::pod::PodUid;
 use kapr::sandbox::{DenyRule, SandboxConfig};
 use rstest::rstest;
@@ -44,25 +46,26 @@ async fn a_terminating_pod_is_reported_with_its_deadline(#[values(Mode::Api, Mod
     let harness = RunHarness::with_eleven_pods().await;
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.stop_delay = Duration::from_secs(30));
     let (result, events) = evict(&harness, mode).await;
-    assert_eq!((result.outcome, result.exit_code), (Outcome::PartlyEvicted, 5));
+    assert_eq!((result.outcome, result.exit_code), (Outcome::PartlyEvicted, Exit::TimedOut.code()));
     let view = harness.sandbox.view();
     let deadline = &view.get("pods", NAMESPACE, &result.pods[0].name).unwrap()["metadata"]["deletionTimestamp"];
     assert_eq!(json!(result.pods[0].outcome), json!({"outcome": "Leaving", "deadline": deadline}));
     assert!(events.iter().all(|pod| pod.state != PodState::Withdrawing));
 }
 
+/// `expected` is whether `unhealthyPodEvictionPolicy` is the reason for the block, or `None` if nothing blocks.
 #[rstest]
 #[case::unready(0, "IfHealthyBudget", Some(true))]
 #[case::ready(11, "IfHealthyBudget", Some(false))]
 #[case::allowed(0, "AlwaysAllow", None)]
 #[tokio::test(start_paused = true)]
 async fn the_unhealthy_pod_policy_is_reported_only_if_it_blocks(
-    #[case] ready: usize,
+    #[case] ready_pods: usize,
     #[case] policy: &str,
     #[case] expected: Option<bool>,
 ) {
-    let annotated = format!("{{annotations: {{sandbox.kapr.dev/never-ready: '{}'}}, labels:", ready == 0);
-    let harness = RunHarness::with(SandboxConfig::default(), &WEB.replace("{labels:", &annotated), ready).await;
+    let annotated = format!("{{annotations: {{sandbox.kapr.dev/never-ready: '{}'}}, labels:", ready_pods == 0);
+    let harness = RunHarness::start(SandboxConfig::default(), &WEB.replace("{labels:", &annotated), ready_pods).await;
     let running = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().filter(|pod| pod["status"]["phase"] == "Running").count() == 11
     });
@@ -91,7 +94,7 @@ async fn a_forbidden_initial_list_fails_before_the_timeout(
     let (result, _) = evict(&harness, mode).await;
     let Some(EvictStopReason::Refused { message }) = &result.stopped else { panic!("not refused: {result:?}") };
     assert!(message.contains(&format!("cannot list resource \"{resource}\"")), "{message}");
-    assert_eq!((result.outcome, result.exit_code), (Outcome::NotEvicted, 7));
+    assert_eq!((result.outcome, result.exit_code), (Outcome::NotEvicted, Exit::Refused.code()));
 }
 
 /// An API server rejects every request for a moment after it starts.
@@ -119,7 +122,7 @@ async fn a_forbidden_watch_fails_before_the_timeout(#[case] group: &str, #[case]
     let (result, _) = evict(&harness, mode).await;
     let Some(EvictStopReason::Refused { message }) = &result.stopped else { panic!("not refused: {result:?}") };
     assert!(message.contains(&format!("cannot watch resource \"{resource}\"")), "{message}");
-    assert_eq!((result.outcome, result.exit_code), (Outcome::PartlyEvicted, 8));
+    assert_eq!((result.outcome, result.exit_code), (Outcome::PartlyEvicted, Exit::PartiallyDone.code()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Basic rollouts: steps, pauses, rollback and the deny-list.
+//! Basic rollouts: steps, failed resizes, signals, resume, rollback, abort and denied revisions.
 
 use std::time::Duration;
 
@@ -38,16 +38,17 @@ async fn one_patch_per_pod_and_few_record_writes() {
     let requests = harness.sandbox.requests();
     let resizes = requests.iter().filter(|r| r.method == "PATCH" && r.path.ends_with("/resize")).count();
     assert_eq!(resizes, 11);
-    let records = requests.iter().filter(|r| r.is_write() && r.path.contains("/configmaps")).count();
+    let record_writes = requests.iter().filter(|r| r.is_write() && r.path.contains("/configmaps")).count();
     // One write to start, and three per step. Passing the last step and ending the run share a write.
-    assert!(records <= 1 + 3 * 3, "{records} writes of the record");
+    assert!(record_writes <= 1 + 3 * 3, "{record_writes} writes of the record");
 }
 
+/// No node has 200 cores.
 #[tokio::test(start_paused = true)]
 async fn infeasible_has_the_same_outcome_on_1_34_and_1_37() {
     for version in [Version::V1_37, Version::V1_34] {
         let config = SandboxConfig { version, ..SandboxConfig::default() };
-        let harness = RunHarness::with(config, WEB, 11).await;
+        let harness = RunHarness::start(config, WEB, 11).await;
         let result =
             harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=200", policy())).await.unwrap();
         let Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Infeasible { message, .. } }) = &result.conclusion
@@ -68,7 +69,7 @@ fn small_node() -> SandboxConfig {
 
 #[tokio::test(start_paused = true)]
 async fn a_deferred_resize_continues_when_capacity_is_freed() {
-    let harness = RunHarness::with(small_node(), WEB, 11).await;
+    let harness = RunHarness::start(small_node(), WEB, 11).await;
     let process = harness.process("ann");
     let sandbox = harness.sandbox.clone();
     let free_capacity = tokio::spawn(async move {
@@ -96,7 +97,7 @@ async fn a_deferred_resize_continues_when_capacity_is_freed() {
         )
         .await
         .unwrap();
-    let slow = kapr::core::model::policy::Policy { deferred_timeout: Duration::from_hours(1), ..policy() };
+    let slow = Policy { deferred_timeout: Duration::from_hours(1), ..policy() };
     let result = process.execute(TestCommand::Rollout("app=requests.cpu=130m", slow)).await.unwrap();
     free_capacity.await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
@@ -110,7 +111,7 @@ async fn a_deferred_resize_continues_when_capacity_is_freed() {
 
 #[tokio::test(start_paused = true)]
 async fn deferred_for_too_long_is_rolled_back_and_denied() {
-    let harness = RunHarness::with(small_node(), WEB, 11).await;
+    let harness = RunHarness::start(small_node(), WEB, 11).await;
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy())).await.unwrap();
     assert!(
         matches!(&result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::DeferredTooLong { waited, .. } })
@@ -153,22 +154,22 @@ async fn a_crash_after_the_resize_fails_the_step() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_container_that_restarts_by_policy_restarts_once_and_one_at_a_time() {
+async fn pods_with_a_restarting_resize_policy_restart_once_and_one_at_a_time() {
     let restarting = WEB.replace(
         "image: kapr.test/busybox:1",
         "image: kapr.test/busybox:1\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]",
     );
-    let harness = RunHarness::with(SandboxConfig::default(), &restarting, 11).await;
+    let harness = RunHarness::start(SandboxConfig::default(), &restarting, 11).await;
     let sandbox = harness.sandbox.clone();
-    let watch = tokio::spawn(async move {
+    let disruption_detector = tokio::spawn(async move {
         let two_unavailable =
             sandbox.wait_until(Duration::from_hours(1), |view| view.ready_pods(NAMESPACE, "web") < 10);
         two_unavailable.await.is_ok()
     });
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert!(!watch.is_finished(), "two pods were unavailable at the same time");
-    watch.abort();
+    assert!(!disruption_detector.is_finished(), "two pods were unavailable at the same time");
+    disruption_detector.abort();
     for pod in harness.sandbox.view().list("pods", NAMESPACE) {
         assert_eq!(pod["status"]["containerStatuses"][0]["restartCount"], 1);
     }
@@ -254,14 +255,14 @@ async fn abort_leaves_the_pods_as_they_are() {
 /// An abort does not fail Deferred pods, and can be rolled back.
 #[tokio::test(start_paused = true)]
 async fn an_abort_skips_deferred_pods() {
-    let harness = RunHarness::with(small_node(), WEB, 11).await;
+    let harness = RunHarness::start(small_node(), WEB, 11).await;
     let first = harness.process("ann");
     let commands = first.commands.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(9)).await;
         let _ = commands.send(Command::Interrupt { signal: 15 });
     });
-    let single_step = kapr::core::model::policy::Policy { steps: "100%".parse().unwrap(), ..policy() };
+    let single_step = Policy { steps: "100%".parse().unwrap(), ..policy() };
     let _ = first.execute(TestCommand::Rollout("app=requests.cpu=500m", single_step)).await.unwrap();
     let aborted = harness.process("ann").execute(TestCommand::Abort).await.unwrap();
     let states = aborted.pods.iter().map(|pod| pod.state).collect::<std::collections::BTreeSet<_>>();
@@ -278,14 +279,14 @@ async fn a_rollback_lists_restored_values_that_differ_from_the_template() {
     let _ = harness.process("ann").execute(rollout()).await.unwrap();
     // The pods already have these values, so they are also the second run's baseline.
     assert_eq!(harness.process("ann").execute(rollout()).await.unwrap().run, 2);
-    let last = harness.process("ann");
-    let rollback = last.execute(TestCommand::RollBack).await.unwrap();
-    assert_eq!(last.events_json()[0]["undoes"], true);
-    let summary = kapr::render::rollout::wording::outcome(&rollback).2;
+    let process = harness.process("ann");
+    let rollback = process.execute(TestCommand::RollBack).await.unwrap();
+    assert_eq!(process.events_json()[0]["undoes"], true);
+    let (_, _, summary) = kapr::render::rollout::wording::outcome(&rollback);
     let expected = "rolled back: every pod is back at its old values (app: requests.cpu 150m, as run 1 left it)";
     assert_eq!(summary, expected);
-    let last = rollback.next.last().unwrap();
-    assert_eq!(last, "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m");
+    let suggestion = rollback.next.last().unwrap();
+    assert_eq!(suggestion, "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m");
 }
 
 #[tokio::test(start_paused = true)]
@@ -295,7 +296,7 @@ async fn a_rollback_counts_the_pods_that_are_not_back_at_the_template() {
     let _ = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", half)).await.unwrap();
     let _ = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=170m", policy())).await.unwrap();
     let rollback = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    let summary = kapr::render::rollout::wording::outcome(&rollback).2;
+    let (_, _, summary) = kapr::render::rollout::wording::outcome(&rollback);
     let expected = "every pod is back at its old values (app: requests.cpu 150m on 6 pods, as run 1 left it)";
     assert!(summary.ends_with(expected), "{summary}");
 }

@@ -17,7 +17,7 @@ use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, policy};
 
 const MERGE: &str = "application/merge-patch+json";
 
-/// Sends one request after a delay.
+/// Sends one request after this many seconds. A null `body` is sent as an empty one.
 fn request_after(harness: &RunHarness, seconds: u64, method: &'static str, path: String, body: Value) {
     let sandbox = harness.sandbox.clone();
     tokio::spawn(async move {
@@ -81,9 +81,9 @@ async fn scaled_down_pods_are_not_waited_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_without_pods_reports_its_wait() {
+async fn a_scale_to_zero_during_a_pause_is_reported_as_a_wait() {
     let manifest = crate::runs::harness::WEB.replace("replicas: 11", "replicas: 1");
-    let harness = RunHarness::with(SandboxConfig::default(), &manifest, 1).await;
+    let harness = RunHarness::start(SandboxConfig::default(), &manifest, 1).await;
     let process = harness.process("ann");
     request_after(&harness, 10, "PATCH", deployment_path(), json!({"spec": {"replicas": 0}}));
     request_after(&harness, 40, "PATCH", deployment_path(), json!({"spec": {"replicas": 3}}));
@@ -97,9 +97,9 @@ async fn a_pause_without_pods_reports_its_wait() {
         Event::Waiting { on: Some(on) } if on.reason == WaitReason::NoPods => Some(index),
         _ => None,
     });
-    let started = events.iter().rposition(|(_, event)| matches!(event, Event::StepStarted { step: 0, .. })).unwrap();
+    let last_start = events.iter().rposition(|(_, event)| matches!(event, Event::StepStarted { step: 0, .. })).unwrap();
     let waits = waits.collect::<Vec<_>>();
-    assert!(waits.len() == 1 && waits[0] < started, "NoPods at event indexes {waits:?}, StepStarted at {started}");
+    assert!(waits.len() == 1 && waits[0] < last_start, "NoPods at indexes {waits:?}, StepStarted at {last_start}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -315,20 +315,21 @@ async fn a_recreated_workload_ends_the_run() {
 
 #[tokio::test(start_paused = true)]
 async fn a_suspended_process_fails_no_pod() {
+    // Suspends the process, by not polling its future, at every 100 ms between 3 s and 7 s.
     for tenths in 30..70 {
         let harness = RunHarness::with_eleven_pods().await;
         // Delay responses, so that the first reconcile after the suspension sees a stale cache.
         harness.sandbox.intercept(Some(Arc::new(|_, _| Fault::Delay(Duration::from_millis(150)))));
         let process = harness.process("ann");
-        let mut work = Box::pin(process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())));
+        let mut run = Box::pin(process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())));
         let suspended_at = Duration::from_millis(100 * tenths);
         assert!(
-            tokio::time::timeout(suspended_at, &mut work).await.is_err(),
+            tokio::time::timeout(suspended_at, &mut run).await.is_err(),
             "must still be running after {suspended_at:?}"
         );
         // Longer than --resize-timeout. No other process takes over.
         tokio::time::sleep(Duration::from_mins(3)).await;
-        let result = work.await.unwrap();
+        let result = run.await.unwrap();
         assert_eq!(
             result.conclusion,
             Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence),
@@ -338,7 +339,8 @@ async fn a_suspended_process_fails_no_pod() {
     }
 }
 
-/// `expected` is the exit code, the number of ready pods and the number of denied revisions.
+/// The pods need 200Mi to start. Before Kubernetes 1.37, the pod-level cgroup may keep the old limit, so a failure does
+/// not deny the revision. `expected` is the exit code, the number of ready pods and the number of denied revisions.
 #[rstest::rstest]
 #[case::recovered(37, "256Mi", (0, 11, 0))]
 #[case::still_too_low(37, "160Mi", (3, 0, 1))]
@@ -353,15 +355,15 @@ async fn raising_the_memory_limit_of_crash_looping_pods(
     config.version.minor = minor;
     let manifest = crate::runs::harness::WEB
         .replace("{labels:", "{annotations: {sandbox.kapr.dev/startup-memory: 200Mi}, labels:");
-    let harness = RunHarness::with(config, &manifest, 0).await;
+    let harness = RunHarness::start(config, &manifest, 0).await;
     let looping = harness.sandbox.wait_until(Duration::from_mins(1), |view| {
         view.list("pods", NAMESPACE).iter().filter(|pod| pod.to_string().contains("CrashLoopBackOff")).count() == 11
     });
     looping.await.unwrap();
-    let adopt = Policy { persist: kapr::core::persist::Persist::Adopt, ..policy() };
+    let adopting = Policy { persist: kapr::core::persist::Persist::Adopt, ..policy() };
     let result = harness
         .process("ann")
-        .execute(TestCommand::Rollout(&format!("app=limits.memory={limit}"), adopt))
+        .execute(TestCommand::Rollout(&format!("app=limits.memory={limit}"), adopting))
         .await
         .unwrap();
     let ready = harness.sandbox.view().ready_pods(NAMESPACE, "web");

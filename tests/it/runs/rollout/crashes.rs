@@ -16,9 +16,9 @@ use kapr::sandbox::{Fault, LoggedRequest, Phase};
 use serde_json::Value;
 use tokio::sync::Notify;
 
-use crate::runs::harness::{RunHarness, TestCommand, TestProcess, policy};
+use crate::runs::harness::{RunHarness, TestCommand, TestProcess, is_from_kapr, policy};
 
-/// Where the process dies.
+/// The write at which the process dies, counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CrashPoint {
     /// The write never reaches the server.
@@ -32,7 +32,7 @@ fn inject_crash(harness: &RunHarness, crash_point: CrashPoint) -> Arc<Notify> {
     let (writes, crashed) = (Mutex::new(Vec::<u64>::new()), Arc::new(Notify::new()));
     let notify = crashed.clone();
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-        if !request.is_write() || request.user_agent.starts_with("sandbox/") {
+        if !request.is_write() || !is_from_kapr(request) {
             return Fault::None;
         }
         let mut writes = writes.lock().unwrap();
@@ -40,10 +40,10 @@ fn inject_crash(harness: &RunHarness, crash_point: CrashPoint) -> Arc<Notify> {
         if is_before {
             writes.push(request.number);
         }
-        let number = writes.iter().position(|write| *write == request.number).map_or(0, |i| i as u64 + 1);
+        let ordinal = writes.iter().position(|write| *write == request.number).map_or(0, |i| i as u64 + 1);
         let hit = match crash_point {
-            CrashPoint::Before(n) => is_before && number == n,
-            CrashPoint::After(n) => !is_before && number == n,
+            CrashPoint::Before(n) => is_before && ordinal == n,
+            CrashPoint::After(n) => !is_before && ordinal == n,
         };
         if hit {
             notify.notify_one();
@@ -54,8 +54,8 @@ fn inject_crash(harness: &RunHarness, crash_point: CrashPoint) -> Arc<Notify> {
     crashed
 }
 
-/// Runs the first process until it crashes or ends. Returns `true` if it ended.
-pub async fn run_until_crash(
+/// Runs the command until it crashes or ends. Returns whether it ended, with any result, before the crash point.
+pub async fn ends_before_crash(
     harness: &RunHarness,
     process: &TestProcess,
     command: TestCommand<'_>,
@@ -72,11 +72,12 @@ pub async fn run_until_crash(
 
 /// The expected final state.
 pub struct ExpectedEnd {
+    /// Accepts the expected conclusion.
     pub conclusion: fn(&Conclusion) -> bool,
-    /// The final CPU request of every pod. Empty for an abort, which leaves three pods resized.
-    pub cpu: &'static str,
-    /// The baseline CPU request.
-    pub before: &'static str,
+    /// The final CPU request of every pod. `None` for an abort, which leaves three pods resized.
+    pub cpu: Option<&'static str>,
+    /// The CPU request that the record must have as each pod's baseline.
+    pub baseline_cpu: &'static str,
 }
 
 /// Crashes the scenario at each write in turn, and finishes it from a fresh process. Returns the number of crash
@@ -84,35 +85,35 @@ pub struct ExpectedEnd {
 pub async fn crash_at_every_write(
     prepare: impl AsyncFn() -> RunHarness,
     command: impl Fn() -> TestCommand<'static>,
-    retry: impl Fn() -> TestCommand<'static>,
     expected: ExpectedEnd,
 ) -> u64 {
     let mut points = 0;
-    for after in [false, true] {
-        for n in 1.. {
-            let crash_point = if after { CrashPoint::After(n) } else { CrashPoint::Before(n) };
+    for crash_at in [CrashPoint::Before, CrashPoint::After] {
+        for write in 1.. {
+            let crash_point = crash_at(write);
             let harness = prepare().await;
             let earlier_run = harness.record().await.run.and_then(|run| run.is_ended().then_some(run.started.run));
-            let before = persistence_state(&harness).await;
-            if run_until_crash(&harness, &harness.process("ann"), command(), crash_point).await {
+            let earlier_persistence = persistence_state(&harness).await;
+            if ends_before_crash(&harness, &harness.process("ann"), command(), crash_point).await {
                 break;
             }
             points += 1;
-            let result = finish(&harness, earlier_run, &retry).await.unwrap_or_else(|e| panic!("{crash_point:?}: {e}"));
-            assert!((expected.conclusion)(&result), "{crash_point:?}: {result:?}");
-            if expected.cpu.is_empty() {
+            let finished = finish(&harness, earlier_run, &command).await;
+            let conclusion = finished.unwrap_or_else(|error| panic!("{crash_point:?}: {error}"));
+            assert!((expected.conclusion)(&conclusion), "{crash_point:?}: {conclusion:?}");
+            if let Some(cpu) = expected.cpu {
+                assert!(harness.all_have(cpu), "{crash_point:?}: {:?}", harness.cpus());
+            } else {
                 let resized =
                     harness.cpus().iter().filter(|(desired, actual)| desired == "150m" && actual == "150m").count();
                 assert_eq!(resized, 3, "{crash_point:?}: an abort leaves the pods as they are");
-            } else {
-                assert!(harness.all_have(expected.cpu), "{crash_point:?}: {:?}", harness.cpus());
             }
             assert!(harness.lease_is_free(), "{crash_point:?}: the lease is still held");
             assert!(harness.record().await.active().is_none(), "{crash_point:?}: the run is still active");
-            check_write_ahead(&harness, crash_point, expected.before).await;
+            check_write_ahead(&harness, crash_point, expected.baseline_cpu).await;
             assert_eq!(
                 persistence_state(&harness).await,
-                before,
+                earlier_persistence,
                 "{crash_point:?}: the earlier persistence must be restored"
             );
         }
@@ -120,15 +121,15 @@ pub async fn crash_at_every_write(
     points
 }
 
-/// The recorded persistence state and the number of admission policy bindings.
+/// The recorded persistence (its run, and whether the template has the values), and the number of policy bindings.
 async fn persistence_state(harness: &RunHarness) -> (Option<(u32, bool)>, usize) {
     let persistence = harness.record().await.compacted.persistence;
-    let policies = harness.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
-    (persistence.map(|persistence| (persistence.run, persistence.persisted.is_some())), policies)
+    let bindings = harness.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
+    (persistence.map(|persistence| (persistence.run, persistence.persisted.is_some())), bindings)
 }
 
-/// Finishes from a second process: resumes the run, or starts it if nothing was recorded. `earlier_run` is the run that
-/// had ended before the scenario.
+/// Finishes from a second process by repeating the command, which resumes the run or starts it if nothing was recorded.
+/// `earlier_run` is the run that had ended before the scenario.
 async fn finish(
     harness: &RunHarness,
     earlier_run: Option<u32>,
@@ -160,7 +161,7 @@ async fn recorded_conclusion(harness: &RunHarness) -> Conclusion {
 /// Checks that no pod was patched before it was recorded, and that each baseline is the pod's original values.
 ///
 /// The request log is in server order, so each patch is checked against the record as of that moment.
-async fn check_write_ahead(harness: &RunHarness, crash_point: CrashPoint, cpu: &str) {
+async fn check_write_ahead(harness: &RunHarness, crash_point: CrashPoint, baseline_cpu: &str) {
     let record = harness.record().await;
     let run = record.run.expect("there is a run");
     let mut recorded = BTreeSet::new();
@@ -177,9 +178,9 @@ async fn check_write_ahead(harness: &RunHarness, crash_point: CrashPoint, cpu: &
     }
     assert!(patches > 0 || run.pods.is_empty(), "{crash_point:?}: pods were recorded but none was patched");
     for intent in run.pods.values() {
-        let before = intent.baseline["app"].to_string();
-        let expected = format!("requests.cpu={cpu},requests.memory=64Mi,limits.memory=128Mi");
-        assert_eq!(before, expected, "{crash_point:?}: {}", intent.name);
+        let baseline = intent.baseline["app"].to_string();
+        let expected = format!("requests.cpu={baseline_cpu},requests.memory=64Mi,limits.memory=128Mi");
+        assert_eq!(baseline, expected, "{crash_point:?}: {}", intent.name);
     }
 }
 
@@ -212,9 +213,9 @@ fn rolled_back(conclusion: &Conclusion) -> bool {
 
 #[tokio::test(start_paused = true)]
 async fn a_run_that_passes() {
-    let expected = ExpectedEnd { conclusion: validated, cpu: "150m", before: "100m" };
+    let expected = ExpectedEnd { conclusion: validated, cpu: Some("150m"), baseline_cpu: "100m" };
     let command = || TestCommand::Rollout("app=requests.cpu=150m", policy());
-    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, command, command, expected).await;
+    let points = crash_at_every_write(async || RunHarness::with_eleven_pods().await, command, expected).await;
     println!("{points} crash points of a run that passes");
     assert!(points > 40, "only {points} points");
 }
@@ -228,9 +229,9 @@ async fn a_failure_in_the_second_step_and_its_rollback() {
         harness.sandbox.behave("shop", &third, |b| b.crash_after_resize = Some(Duration::from_secs(1)));
         harness
     };
-    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: Some("100m"), baseline_cpu: "100m" };
     let command = || TestCommand::Rollout("app=requests.cpu=150m", policy());
-    let points = crash_at_every_write(prepare, command, command, expected).await;
+    let points = crash_at_every_write(prepare, command, expected).await;
     println!("{points} crash points of a run that fails in step 2");
     assert!(points > 15, "only {points} points");
 }
@@ -244,16 +245,16 @@ async fn a_failure_after_a_persisted_run() {
         harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", persisting)).await.unwrap();
         harness
     };
-    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "150m", before: "150m" };
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: Some("150m"), baseline_cpu: "150m" };
     // More CPU than any node has.
     let command = || TestCommand::Rollout("app=requests.cpu=900", policy());
-    let points = crash_at_every_write(prepare, command, command, expected).await;
+    let points = crash_at_every_write(prepare, command, expected).await;
     println!("{points} crash points of a run that removes and restores a policy");
     assert!(points > 25, "only {points} points");
 }
 
 /// A run that was interrupted in its second step: three pods are at 150m.
-async fn interrupted() -> RunHarness {
+async fn interrupted_run() -> RunHarness {
     let harness = RunHarness::with_eleven_pods().await;
     let ann = harness.process("ann");
     let commands = ann.commands.clone();
@@ -266,26 +267,26 @@ async fn interrupted() -> RunHarness {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_supersession_in_flight() {
-    let expected = ExpectedEnd { conclusion: validated, cpu: "170m", before: "100m" };
+async fn a_run_that_supersedes_an_interrupted_run() {
+    let expected = ExpectedEnd { conclusion: validated, cpu: Some("170m"), baseline_cpu: "100m" };
     let command = || TestCommand::Rollout("app=requests.cpu=170m", policy());
-    let points = crash_at_every_write(interrupted, command, command, expected).await;
+    let points = crash_at_every_write(interrupted_run, command, expected).await;
     println!("{points} crash points of a supersession");
     assert!(points > 40, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_abort() {
-    let expected = ExpectedEnd { conclusion: aborted, cpu: "", before: "100m" };
-    let points = crash_at_every_write(interrupted, || TestCommand::Abort, || TestCommand::Abort, expected).await;
+    let expected = ExpectedEnd { conclusion: aborted, cpu: None, baseline_cpu: "100m" };
+    let points = crash_at_every_write(interrupted_run, || TestCommand::Abort, expected).await;
     println!("{points} crash points of an abort");
     assert!(points >= 6, "only {points} points");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_that_is_itself_killed() {
-    let expected = ExpectedEnd { conclusion: rolled_back, cpu: "100m", before: "100m" };
-    let points = crash_at_every_write(interrupted, || TestCommand::RollBack, || TestCommand::RollBack, expected).await;
+async fn a_rollback() {
+    let expected = ExpectedEnd { conclusion: rolled_back, cpu: Some("100m"), baseline_cpu: "100m" };
+    let points = crash_at_every_write(interrupted_run, || TestCommand::RollBack, expected).await;
     println!("{points} crash points of a rollback");
     assert!(points >= 10, "only {points} points");
 }
@@ -299,16 +300,16 @@ fn aborted(conclusion: &Conclusion) -> bool {
 fn third_pod(harness: &RunHarness) -> String {
     use kapr::core::model::pod::PodUid;
     let view = harness.sandbox.view();
-    let uid = view.get("deployments", "shop", "web").unwrap()["metadata"]["uid"].as_str().unwrap().to_owned();
+    let workload_uid = view.get("deployments", "shop", "web").unwrap()["metadata"]["uid"].as_str().unwrap().to_owned();
     let pods = view.list("pods", "shop");
     let uids = pods.iter().map(|pod| PodUid::new(pod["metadata"]["uid"].as_str().unwrap())).collect::<Vec<_>>();
-    let third = kapr::core::model::stable_hash::stable_order(&uid, &uids)[2].clone();
+    let third = kapr::core::model::stable_hash::stable_order(&workload_uid, &uids)[2].clone();
     let pod = pods.iter().find(|pod| pod["metadata"]["uid"] == *third.0).unwrap();
     pod["metadata"]["name"].as_str().unwrap().to_owned()
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_total_of_a_resumed_run_includes_pods_resized_earlier() {
-    let run = interrupted().await.record().await.run.unwrap();
+async fn the_requests_delta_of_a_resumed_run_includes_pods_resized_earlier() {
+    let run = interrupted_run().await.record().await.run.unwrap();
     assert_eq!((run.pods.len(), kapr::core::fleet::RequestsDelta::resumed(&run).millicores), (3, 11 * 50));
 }

@@ -1,4 +1,5 @@
-//! Network and API server faults: random request failures, failing watches and outages. None may change the outcome.
+//! Network and API server faults: random request failures, failing watches and outages, none of which may change the
+//! outcome. Also checks that a rejected lease claim is not retried.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,14 +13,14 @@ use kapr::sandbox::{Fault, LoggedRequest, Phase, SeededRng, StatusError, WatchEn
 use rstest::rstest;
 use tokio::time::Instant;
 
-use crate::runs::harness::{RunHarness, TestCommand, policy};
+use crate::runs::harness::{RunHarness, TestCommand, is_from_kapr, policy};
 
 /// Injects faults into 10% of kapr's requests, and counts them.
 fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
     let (rng, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
     let counter = count.clone();
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-        if request.user_agent.starts_with("sandbox/") {
+        if !is_from_kapr(request) {
             return Fault::None;
         }
         let mut rng = rng.lock().unwrap();
@@ -39,6 +40,7 @@ fn inject_faults(harness: &RunHarness, seed: u64) -> Arc<Mutex<u32>> {
 /// A fault before the server applies the request.
 fn fault_before(rng: &mut SeededRng, is_watch: bool) -> Fault {
     let throttled = StatusError::new(429, "TooManyRequests", "too many requests, please try again later");
+    // The last fault, 410, applies only to watches.
     match rng.below(5 + u64::from(is_watch)) {
         0 => Fault::Error(throttled.retry_after(1)),
         1 => Fault::Error(StatusError::new(500, "InternalError", "etcdserver: request timed out")),
@@ -64,7 +66,9 @@ fn fault_after(rng: &mut SeededRng, is_watch: bool) -> Fault {
     }
 }
 
-async fn run(seed: Option<u64>) -> (Duration, u32) {
+/// Runs a rollout with faults from this seed, or with none, and checks its outcome. Returns its duration and the number
+/// of faults.
+async fn run_with_faults(seed: Option<u64>) -> (Duration, u32) {
     let harness = RunHarness::with_eleven_pods().await;
     let faults = seed.map(|seed| inject_faults(&harness, seed));
     let started = Instant::now();
@@ -72,8 +76,8 @@ async fn run(seed: Option<u64>) -> (Duration, u32) {
     let mut tries = 0;
     let result = loop {
         let process = harness.process("ann");
-        let result = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
-        let result = tokio::time::timeout(Duration::from_mins(30), result).await;
+        let run = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+        let result = tokio::time::timeout(Duration::from_mins(30), run).await;
         let Ok(result) = result else { panic!("seed {seed:?} hangs: {:#?}", process.events_json().pop()) };
         match result {
             Ok(result) => break result,
@@ -97,10 +101,10 @@ async fn run(seed: Option<u64>) -> (Duration, u32) {
 #[tokio::test(start_paused = true)]
 async fn faults_keep_the_outcome_and_at_most_triple_the_duration() {
     const SEEDS: u64 = 100;
-    let (baseline, _) = run(None).await;
+    let (baseline, _) = run_with_faults(None).await;
     let (mut slowest, mut faults) = (Duration::ZERO, 0);
     for seed in 1..=SEEDS {
-        let (took, count) = run(Some(seed)).await;
+        let (took, count) = run_with_faults(Some(seed)).await;
         slowest = slowest.max(took);
         faults += count;
     }
@@ -117,7 +121,7 @@ fn inject_watch_faults(
     let opened = Arc::new(Mutex::new(0));
     let count = opened.clone();
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-        if request.user_agent.starts_with("sandbox/") || !request.is_watch() {
+        if !is_from_kapr(request) || !request.is_watch() {
             return Fault::None;
         }
         *count.lock().unwrap() += u32::from(phase == Phase::Before);
@@ -149,25 +153,26 @@ async fn a_run_completes_although_every_watch_fails(#[case] watch_end: Option<Wa
     assert!(u64::from(opened) <= took.as_secs() * 10, "{opened} watches in {took:?}");
 }
 
-/// Once `begins` matches, every request hangs for 20 s. Open watches stay open and idle.
-fn start_outage(
+/// Every request in the 20 s after `is_trigger` first matches hangs. Open watches stay open. Returns a cell for the
+/// start time of the outage.
+fn inject_outage(
     harness: &RunHarness,
-    begins: impl Fn(Phase, &LoggedRequest) -> bool + Send + Sync + 'static,
+    is_trigger: impl Fn(Phase, &LoggedRequest) -> bool + Send + Sync + 'static,
 ) -> Arc<Mutex<Option<Instant>>> {
-    let since = Arc::new(Mutex::new(None::<Instant>));
-    let began = since.clone();
+    let outage_start = Arc::new(Mutex::new(None::<Instant>));
+    let began = outage_start.clone();
     harness.sandbox.intercept(Some(Arc::new(move |phase: Phase, request: &LoggedRequest| {
-        if request.user_agent.starts_with("sandbox/") {
+        if !is_from_kapr(request) {
             return Fault::None;
         }
         let mut began = began.lock().unwrap();
-        if began.is_none() && begins(phase, request) {
+        if began.is_none() && is_trigger(phase, request) {
             *began = Some(Instant::now());
         }
         let is_down = began.is_some_and(|at| at.elapsed() < Duration::from_secs(20));
         if is_down { Fault::Hang } else { Fault::None }
     })));
-    since
+    outage_start
 }
 
 fn writes_the_record(request: &LoggedRequest) -> bool {
@@ -187,34 +192,34 @@ async fn an_outage_is_reported_within_5_s(#[case] is_trigger: fn(&LoggedRequest)
     let process = harness.process("ann");
     let count = Mutex::new(0);
     // Start the outage at the third matching request, when the run is in progress.
-    let since = start_outage(&harness, move |phase, logged| {
+    let outage_start = inject_outage(&harness, move |phase, logged| {
         *count.lock().unwrap() += u32::from(phase == Phase::Before && is_trigger(logged));
         *count.lock().unwrap() == 3
     });
-    let start = harness.clock.now();
-    let started = Instant::now();
+    let (start_timestamp, start_instant) = (harness.clock.now(), Instant::now());
     let result = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 
-    let outage_start = since.lock().unwrap().expect("the outage started").duration_since(started);
+    let outage_offset = outage_start.lock().unwrap().expect("the outage started").duration_since(start_instant);
     let events = process.events.lock().unwrap();
     let reported = events.iter().filter(|(_, event)| is_api_server_wait(event)).collect::<Vec<_>>();
-    let first = reported.first().expect("the outage was reported").0.duration_since(start).unsigned_abs();
+    let (first_report, _) = reported.first().expect("the outage was reported");
+    let report_offset = first_report.duration_since(start_timestamp).unsigned_abs();
     assert!(
-        first.saturating_sub(outage_start) <= Duration::from_secs(5),
-        "started at {outage_start:?}, reported at {first:?}"
+        report_offset.saturating_sub(outage_offset) <= Duration::from_secs(5),
+        "started at {outage_offset:?}, reported at {report_offset:?}"
     );
     assert!(reported.len() <= 3, "reported repeatedly: {reported:#?}");
-    let after = events.iter().skip_while(|(_, event)| !is_api_server_wait(event)).skip(reported.len());
-    assert!(after.map(|(_, event)| event).any(|event| matches!(event, Event::Waiting { .. })), "its end is reported");
+    let later = events.iter().skip_while(|(_, event)| !is_api_server_wait(event)).skip(reported.len());
+    assert!(later.map(|(_, event)| event).any(|event| matches!(event, Event::Waiting { .. })), "its end is reported");
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_during_the_first_write_is_reported_within_5_s() {
     let harness = RunHarness::with_eleven_pods().await;
     let process = harness.process("ann");
-    start_outage(&harness, |_, request| request.method == "POST" && request.path.ends_with("/configmaps"));
+    inject_outage(&harness, |_, request| request.method == "POST" && request.path.ends_with("/configmaps"));
     let run = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
     assert!(tokio::time::timeout(Duration::from_secs(5), run).await.is_err());
     assert!(process.events.lock().unwrap().iter().any(|(_, event)| is_api_server_wait(event)));
@@ -224,7 +229,8 @@ fn is_api_server_wait(event: &Event) -> bool {
     matches!(event, Event::Waiting { on: Some(on) } if matches!(on.reason, WaitReason::ApiServer { .. }))
 }
 
-/// A released lease is claimed with a JSON patch, whose failed test counts as a conflict. Other rejections do not.
+/// A released lease is claimed with a JSON patch. A failed `test` operation in it is retried as a conflict, but these
+/// rejections must not be. `variant` is the expected variant of the store error.
 #[rstest]
 #[case::permission(403, "leases is forbidden: User \"bob\" cannot patch resource \"leases\"", "Forbidden")]
 #[case::webhook(400, "admission webhook \"team.example.com\" denied the request: no label", "Denied")]

@@ -10,13 +10,13 @@ use kapr::core::model::policy::Policy;
 use kapr::engine::RunError;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, SeededRng, StatusError};
 
-use crate::runs::harness::{RunHarness, TestCommand, WEB, policy};
+use crate::runs::harness::{RunHarness, TestCommand, WEB, is_from_kapr, policy};
 
 /// Every request takes up to 300 ms.
 fn inject_latency(harness: &RunHarness, seed: u64) {
     let rng = Mutex::new(SeededRng(seed));
     harness.sandbox.intercept(Some(Arc::new(move |_: Phase, request: &LoggedRequest| {
-        if request.user_agent.starts_with("sandbox/") {
+        if !is_from_kapr(request) {
             return Fault::None;
         }
         Fault::Delay(Duration::from_millis(rng.lock().unwrap().below(300)))
@@ -40,17 +40,19 @@ fn rollout_command() -> TestCommand<'static> {
 /// hour off. Returns the number of Ann's patches after Bob's first record write, and whether Bob wrote.
 async fn run_seed(seed: u64) -> (usize, bool) {
     let mut rng = SeededRng(seed);
-    let harness = RunHarness::with(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
+    let harness = RunHarness::start(SandboxConfig::default(), &WEB.replace("replicas: 11", "replicas: 5"), 5).await;
     inject_latency(&harness, seed);
     let ann = harness.process("ann");
+    // The harness clock starts at 08:00.
     let skewed_start = if rng.below(2) == 0 { "2026-12-01T09:00:00Z" } else { "2026-12-01T07:00:00Z" };
     let skewed_clock = TokioClock::starting_at(skewed_start.parse().unwrap());
     let (run_ms, suspend_ms) = (rng.below(10_000), 45_000 + rng.below(60_000));
     let killed = rng.below(3) == 0;
     let bob_delay = Duration::from_millis(rng.below(2_000));
-    let mut first = Box::pin(ann.execute(rollout_command()));
-    let finished = tokio::time::timeout(Duration::from_millis(run_ms), &mut first).await.is_ok();
-    let second = async {
+    let mut ann_run = Box::pin(ann.execute(rollout_command()));
+    let finished = tokio::time::timeout(Duration::from_millis(run_ms), &mut ann_run).await.is_ok();
+    // Ann's process is suspended from here on, because nothing polls its future.
+    let bob_run = async {
         tokio::time::sleep(bob_delay).await;
         // Retry while Ann holds the lease, as a user would.
         for _ in 0..100 {
@@ -60,15 +62,15 @@ async fn run_seed(seed: u64) -> (usize, bool) {
             tokio::time::sleep(Duration::from_secs(5)).await;
         }
     };
-    let resume_first = async {
+    let wake_or_kill_ann = async {
         tokio::time::sleep(Duration::from_millis(suspend_ms)).await;
         if killed || finished {
-            drop(first);
+            drop(ann_run);
         } else {
-            let _ = first.await;
+            let _ = ann_run.await;
         }
     };
-    let ((), ()) = tokio::join!(second, resume_first);
+    let ((), ()) = tokio::join!(bob_run, wake_or_kill_ann);
     harness.sandbox.intercept(None);
     let took = harness.clock.now().duration_since("2026-12-01T08:00:00Z".parse().unwrap());
     assert!(took.as_mins() < 10, "seed {seed}: took {took:?}; clock skew must not delay the takeover");
@@ -140,6 +142,7 @@ async fn a_process_that_lost_its_lease_while_starting_does_not_stop_the_new_hold
     assert!(tokio::time::timeout(Duration::from_secs(1), &mut suspended).await.is_err());
     harness.sandbox.intercept(None);
     let wake = async {
+        // Longer than the 60 s lease.
         tokio::time::sleep(Duration::from_secs(65)).await;
         suspended.await
     };

@@ -1,4 +1,4 @@
-//! Rollouts under faults, crashes, takeovers and cluster changes.
+//! Rollouts: steps and approvals, and their behavior under faults, crashes, takeovers and cluster changes.
 
 pub mod approval;
 pub mod basic;

@@ -55,17 +55,18 @@ async fn pods_of_a_superseded_run_keep_their_values_until_their_turn() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_process_is_refused_with_the_lease_holder() {
+async fn a_second_process_is_refused_and_told_who_holds_the_lease() {
     let harness = RunHarness::with_eleven_pods().await;
     let (ann, bob) = (harness.process("ann"), harness.process("bob"));
-    let results = tokio::join!(ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())), async {
+    let ann_run = ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+    let (ann_result, bob_result) = tokio::join!(ann_run, async {
         tokio::time::sleep(Duration::from_secs(3)).await;
         bob.execute(TestCommand::Rollout("app=requests.cpu=170m", policy())).await
     });
-    assert_eq!(results.0.unwrap().exit_code, 0);
-    let Err(RunError::Lease(error @ LeaseError::Held { .. })) = results.1 else { panic!("{:?}", results.1) };
+    assert_eq!(ann_result.unwrap().exit_code, 0);
+    let Err(RunError::Lease(error @ LeaseError::Held { .. })) = bob_result else { panic!("{bob_result:?}") };
     assert!(error.to_string().contains("locked by ann@test (pid "), "{error}");
-    assert!(error.to_string().contains(" since 2"), "{error}");
+    assert!(error.to_string().contains(" since 2"), "the acquisition date is shown: {error}");
     assert!(harness.all_have("150m"));
 }
 
@@ -108,14 +109,15 @@ async fn a_suspended_process_reports_what_happened_to_its_run() {
 async fn supersede_stops_the_holder_and_takes_over() {
     let harness = RunHarness::with_eleven_pods().await;
     let (ann, bob) = (harness.process("ann"), harness.process("bob"));
-    let results = tokio::join!(ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())), async {
+    let ann_run = ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+    let (ann_result, bob_result) = tokio::join!(ann_run, async {
         tokio::time::sleep(Duration::from_secs(3)).await;
         bob.execute(TestCommand::TakeOver(Box::new(TestCommand::Rollout("app=requests.cpu=170m", policy())))).await
     });
-    let first = results.0.unwrap();
-    assert_eq!(first.conclusion, Conclusion::Stopped(StopReason::SupersedeRequested { by: "bob@test".to_owned() }));
-    assert_eq!(first.exit_code, 6);
-    assert_eq!(results.1.unwrap().conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
+    let stopped = ann_result.unwrap();
+    assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::SupersedeRequested { by: "bob@test".to_owned() }));
+    assert_eq!(stopped.exit_code, 6);
+    assert_eq!(bob_result.unwrap().conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(harness.all_have("170m"));
     assert!(harness.lease_is_free());
 }
@@ -125,18 +127,19 @@ async fn taken_over(command: TestCommand<'static>) -> (RunHarness, RunResult) {
     let harness = RunHarness::with_eleven_pods().await;
     let (ann, bob) = (harness.process("ann"), harness.process("bob"));
     let started = Instant::now();
-    let results = tokio::join!(ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())), async {
+    let ann_run = ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
+    let (ann_result, bob_result) = tokio::join!(ann_run, async {
         tokio::time::sleep(Duration::from_secs(3)).await;
         let result = bob.execute(TestCommand::TakeOver(Box::new(command))).await.unwrap();
         assert!(started.elapsed() < Duration::from_secs(40), "took {:?}", started.elapsed());
         result
     });
     assert_eq!(
-        results.0.unwrap().conclusion,
+        ann_result.unwrap().conclusion,
         Conclusion::Stopped(StopReason::SupersedeRequested { by: "bob@test".to_owned() })
     );
     assert!(harness.lease_is_free());
-    (harness, results.1)
+    (harness, bob_result)
 }
 
 #[tokio::test(start_paused = true)]
@@ -166,7 +169,8 @@ async fn an_active_run_is_taken_over_and_resumed() {
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 }
 
-/// Bob and Carl both request a takeover. The loser must not wait for the winner's whole run.
+/// Bob requests a takeover to resume, and Carl one to abort. Whoever acquires the lease first, Carl must not wait for
+/// Bob's whole run.
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn both_of_two_concurrent_takeovers_are_served(#[values(100, 400, 700, 1000)] carl_delay_ms: u64) {
@@ -192,7 +196,7 @@ async fn both_of_two_concurrent_takeovers_are_served(#[values(100, 400, 700, 100
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_takeover_of_an_ended_run_does_not_stop_its_own_rollback() {
+async fn a_rollback_is_not_stopped_by_its_own_supersede_request() {
     let harness = RunHarness::with_eleven_pods().await;
     let _ = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     // Ann's process died after its last write, so the lease is still held by a dead process.

@@ -8,21 +8,24 @@ use kapr::core::rollout::types::event::{Event, PodState};
 use kapr::sandbox::{Behavior, SandboxConfig};
 use serde_json::Value;
 
-use super::{all_resized, final_state, interrupted, pod_values, pod_with_cpu, policy, resize, run_to_end, web_pods};
-use crate::runs::eviction::track_min_ready;
+use super::{
+    ROLLBACK_INCOMPLETE, ROLLED_BACK, all_resized, final_state, pod_values, pod_with_cpu, policy, resize,
+    run_and_interrupt, run_to_end, web_pods,
+};
+use crate::runs::eviction::track_min_ready_pods;
 use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, WEB};
 
 const BUDGET: &str = "{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: web, namespace: shop}, \
                       spec: {maxUnavailable: 1, selector: {matchLabels: {app: web}}}}";
 
 /// Pods that restart when their memory changes.
-async fn restarting(replicas: usize, behavior: Behavior) -> RunHarness {
+async fn restarting_pods(replicas: usize, behavior: Behavior) -> RunHarness {
     let image = "image: kapr.test/busybox:1";
-    let restarts = "resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]";
+    let resize_policy = "resizePolicy: [{resourceName: memory, restartPolicy: RestartContainer}]";
     let manifest = WEB
         .replace("replicas: 11", &format!("replicas: {replicas}"))
-        .replace(image, &format!("{image}\n        {restarts}"));
-    RunHarness::with(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, replicas).await
+        .replace(image, &format!("{image}\n        {resize_policy}"));
+    RunHarness::start(SandboxConfig { behavior, ..SandboxConfig::default() }, &manifest, replicas).await
 }
 
 #[tokio::test(start_paused = true)]
@@ -32,26 +35,26 @@ async fn a_pdb_limits_concurrent_restarts() {
         restart_delay: Duration::from_secs(10),
         ..Behavior::default()
     };
-    let harness = restarting(6, slow).await;
+    let harness = restarting_pods(6, slow).await;
     harness.sandbox.apply_yaml(BUDGET).await.unwrap();
-    let min_ready = track_min_ready(&harness);
+    let min_ready_pods = track_min_ready_pods(&harness);
     let policy = Policy { max_unavailable: 6, resize_timeout: Duration::from_mins(5), ..policy("100%") };
     let result = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
-    assert_eq!(min_ready.load(Ordering::Relaxed), 5, "ready pods at the worst moment");
+    assert_eq!(min_ready_pods.load(Ordering::Relaxed), 5, "ready pods at the worst moment");
     assert_eq!(final_state(&harness, &result, "limits.memory").await, all_resized("100Mi", 6));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_that_stays_unready_blocks_further_restarts() {
-    let harness = restarting(3, Behavior::default()).await;
+    let harness = restarting_pods(3, Behavior::default()).await;
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
-    let min_ready = track_min_ready(&harness);
+    let min_ready_pods = track_min_ready_pods(&harness);
     let policy =
         Policy { min_ready: Duration::from_secs(30), resize_timeout: Duration::from_secs(12), ..policy("100%") };
     let result = run_to_end(&harness.process("ann"), TestCommand::Rollout("app=limits.memory=100Mi", policy)).await;
-    assert_eq!(min_ready.load(Ordering::Relaxed), 2, "ready pods at the worst moment");
+    assert_eq!(min_ready_pods.load(Ordering::Relaxed), 2, "ready pods at the worst moment");
     let (exit_code, denied, pods) = final_state(&harness, &result, "limits.memory").await;
-    assert_eq!((exit_code, pods), (3, vec!["128Mi".to_owned(); 3]), "{result:?}");
+    assert_eq!((exit_code, pods), (ROLLED_BACK, vec!["128Mi".to_owned(); 3]), "{result:?}");
     let view = harness.sandbox.view();
     let unready = web_pods(&view).into_iter().find(|pod| pod["status"]["containerStatuses"][0]["ready"] == false);
     let unready = unready.expect("a restarted pod is unready")["metadata"]["name"].as_str().unwrap();
@@ -61,14 +64,14 @@ async fn a_pod_that_stays_unready_blocks_further_restarts() {
 /// Restarting a pod that is already unavailable is not a disruption.
 #[tokio::test(start_paused = true)]
 async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
-    let harness = restarting(4, Behavior::default()).await;
+    let harness = restarting_pods(4, Behavior::default()).await;
     harness.sandbox.apply_yaml(BUDGET).await.unwrap();
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.never_ready = true);
     let ann = harness.process("ann");
     let result = run_to_end(&ann, TestCommand::Rollout("app=limits.memory=100Mi", policy("1,100%"))).await;
     assert_eq!(
         (result.exit_code, pod_values(&harness, "limits.memory")),
-        (3, vec!["128Mi".to_owned(); 4]),
+        (ROLLED_BACK, vec!["128Mi".to_owned(); 4]),
         "{result:?}"
     );
     let events = ann.events.lock().unwrap();
@@ -81,7 +84,7 @@ async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
 #[tokio::test(start_paused = true)]
 async fn an_oom_kill_before_the_patch_does_not_fail_the_run() {
     let slow = Behavior { restart_delay: Duration::from_secs(10), ..Behavior::default() };
-    let harness = restarting(4, slow).await;
+    let harness = restarting_pods(4, slow).await;
     // Each CPU resize below schedules an OOM kill 12 s later, when the run has not yet patched every pod.
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.oom_after_resize = Some(Duration::from_secs(12)));
     for _ in 0..4 {
@@ -114,7 +117,8 @@ async fn an_impossible_rollback_ends_and_lists_the_pods() {
     let tried = requests.iter().filter(|request| request.path.ends_with("/resize")).map(|request| &request.path);
     assert_eq!(tried.collect::<std::collections::BTreeSet<_>>().len(), 4, "every pod is tried");
     // The failed resizes are cancelled.
-    assert_eq!(final_state(&harness, &result, "limits.memory").await, (4, Vec::new(), vec!["256Mi".to_owned(); 4]));
+    let state = final_state(&harness, &result, "limits.memory").await;
+    assert_eq!(state, (ROLLBACK_INCOMPLETE, Vec::new(), vec!["256Mi".to_owned(); 4]));
     assert_eq!(result.pods.len(), 4);
     for pod in &result.pods {
         assert!(pod.state == PodState::NotRestored && pod.message.contains("below current usage"), "{pod:?}");
@@ -124,7 +128,7 @@ async fn an_impossible_rollback_ends_and_lists_the_pods() {
 #[tokio::test(start_paused = true)]
 async fn a_superseded_pod_does_not_shrink_before_it_grows() {
     let harness = super::harness_with_replicas(4).await;
-    interrupted(&harness, "app=limits.memory=256Mi", policy("3,100%")).await;
+    run_and_interrupt(&harness, "app=limits.memory=256Mi", policy("3,100%")).await;
     // The application uses the added memory.
     harness.sandbox.behave(NAMESPACE, "web", |pod| pod.memory_usage = 200 << 20);
     let result =

@@ -1,5 +1,5 @@
-//! Runs on a busy cluster: pods are killed, edited, evicted and recreated, nodes are full, and clocks jump. Each test
-//! checks the outcome and the pods' final resources.
+//! Runs on a busy cluster: other clients edit pods and scale the workload, resizes do not fit, and clocks jump. Tests
+//! check the outcome and the pods' final resources, with helpers that the submodules share.
 
 mod full_nodes;
 mod memory_limits;
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use kapr::clock::{Clock, TokioClock};
+use kapr::core::exit::Exit;
 use kapr::core::model::policy::Policy;
 use kapr::core::rollout::types::event::{Event, PodState};
 use kapr::core::rollout::types::observation::Command;
@@ -20,6 +21,10 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, TestProcess, WEB};
+
+const ROLLED_BACK: u8 = Exit::RolledBack.code();
+const ROLLBACK_INCOMPLETE: u8 = Exit::RollbackIncomplete.code();
+const PARTIALLY_DONE: u8 = Exit::PartiallyDone.code();
 
 /// A run that takes longer than this is considered stuck.
 const STUCK_AFTER: Duration = Duration::from_mins(20);
@@ -38,10 +43,10 @@ fn policy(steps: &str) -> Policy {
 
 async fn harness_with_replicas(replicas: usize) -> RunHarness {
     let manifest = WEB.replace("replicas: 11", &format!("replicas: {replicas}"));
-    RunHarness::with(SandboxConfig::default(), &manifest, replicas).await
+    RunHarness::start(SandboxConfig::default(), &manifest, replicas).await
 }
 
-/// The final state: the exit code, the denial causes, and one resource value of each pod.
+/// The exit code, the causes of the denied revisions, and one resource value of each pod.
 type FinalState = (u8, Vec<String>, Vec<String>);
 
 /// A successful end, with every pod at `amount`.
@@ -59,14 +64,14 @@ fn pod_values(harness: &RunHarness, key: &str) -> Vec<String> {
     let (section, resource) = key.split_once('.').unwrap();
     let quantity =
         |container: &Value| container["resources"][section][resource].as_str().unwrap_or("nothing").to_owned();
-    let pod = |pod: &Value| {
+    let value_of = |pod: &Value| {
         let (desired, actual) =
             (quantity(&pod["spec"]["containers"][0]), quantity(&pod["status"]["containerStatuses"][0]));
         if desired == actual { actual } else { format!("spec {desired}, status {actual}") }
     };
-    let mut pods = web_pods(&harness.sandbox.view()).into_iter().map(pod).collect::<Vec<_>>();
-    pods.sort();
-    pods
+    let mut values = web_pods(&harness.sandbox.view()).into_iter().map(value_of).collect::<Vec<_>>();
+    values.sort();
+    values
 }
 
 fn web_pods(view: &ClusterSnapshot) -> Vec<&Value> {
@@ -108,7 +113,7 @@ async fn run_to_end(process: &TestProcess, command: TestCommand<'_>) -> RunResul
 }
 
 /// Runs to the end, applying `change` after the first event that matches `trigger`.
-async fn with_change(
+async fn run_with_change(
     process: &TestProcess,
     command: TestCommand<'_>,
     trigger: impl Fn(&Event) -> bool,
@@ -136,11 +141,11 @@ const fn is_step_at_target(event: &Event) -> bool {
 }
 
 /// Runs until the first step is at target, then interrupts it like Ctrl-C.
-async fn interrupted(harness: &RunHarness, values: &str, policy: Policy) {
+async fn run_and_interrupt(harness: &RunHarness, values: &str, policy: Policy) {
     let ann = harness.process("ann");
     let commands = ann.commands.clone();
     let stop = async move { commands.send(Command::Interrupt { signal: 2 }).unwrap() };
-    let stopped = with_change(&ann, TestCommand::Rollout(values, policy), is_step_at_target, stop).await;
+    let stopped = run_with_change(&ann, TestCommand::Rollout(values, policy), is_step_at_target, stop).await;
     assert_eq!(stopped.exit_code, 130, "{stopped:?}");
 }
 
@@ -156,37 +161,38 @@ async fn a_write_to_another_pod_field_is_not_a_resize() {
         patch(sandbox, &path, json!({"spec": {"activeDeadlineSeconds": 86400}})).await;
     };
     let command = TestCommand::Rollout("app=requests.cpu=150m", policy);
-    let result = with_change(&ann, command, is_step_at_target, write).await;
+    let result = run_with_change(&ann, command, is_step_at_target, write).await;
     assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 4));
 }
 
 /// A wall clock that can be set back.
 struct AdjustableClock {
     clock: TokioClock,
-    behind: Arc<AtomicI64>,
+    seconds_behind: Arc<AtomicI64>,
 }
 
 impl Clock for AdjustableClock {
     fn now(&self) -> Timestamp {
-        self.clock.now() - SignedDuration::from_secs(self.behind.load(Ordering::Relaxed))
+        self.clock.now() - SignedDuration::from_secs(self.seconds_behind.load(Ordering::Relaxed))
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_clock_that_is_set_back_fails_no_pod() {
     let harness = harness_with_replicas(4).await;
-    let behind = Arc::new(AtomicI64::new(0));
-    let ann = harness.process_with_clock("ann", AdjustableClock { clock: harness.clock, behind: Arc::clone(&behind) });
+    let seconds_behind = Arc::new(AtomicI64::new(0));
+    let clock = AdjustableClock { clock: harness.clock, seconds_behind: Arc::clone(&seconds_behind) };
+    let ann = harness.process_with_clock("ann", clock);
     let set_clock_back = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        behind.store(300, Ordering::Relaxed);
+        seconds_behind.store(300, Ordering::Relaxed);
     };
     let command = TestCommand::Rollout(
         "app=requests.cpu=150m",
         Policy { pause: Duration::from_secs(10).into(), ..policy("1,100%") },
     );
     let started = Instant::now();
-    let result = with_change(&ann, command, is_step_at_target, set_clock_back).await;
+    let result = run_with_change(&ann, command, is_step_at_target, set_clock_back).await;
     assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 4));
     assert!(started.elapsed() < Duration::from_mins(1), "a pause of 10 s took {:?}", started.elapsed());
 }
@@ -195,24 +201,25 @@ async fn a_clock_that_is_set_back_fails_no_pod() {
 async fn pods_created_in_the_last_pause_are_resized() {
     let harness = harness_with_replicas(4).await;
     let ann = harness.process("ann");
-    let is_last = |event: &Event| matches!(event, Event::StepAtTarget { step: 1, .. });
+    let is_last_step_at_target = |event: &Event| matches!(event, Event::StepAtTarget { step: 1, .. });
     let command = TestCommand::Rollout(
         "app=requests.cpu=150m",
         Policy { pause: Duration::from_secs(8).into(), ..policy("50%,100%") },
     );
-    let result = with_change(&ann, command, is_last, scale(&harness.sandbox, 7)).await;
+    let result = run_with_change(&ann, command, is_last_step_at_target, scale(&harness.sandbox, 7)).await;
     assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 7));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pod_reverted_while_stopped_is_reported_on_resume() {
+async fn a_pod_reverted_while_the_run_is_stopped_is_reported_on_resume() {
     let harness = harness_with_replicas(4).await;
-    interrupted(&harness, "app=requests.cpu=150m", policy("1,100%")).await;
+    run_and_interrupt(&harness, "app=requests.cpu=150m", policy("1,100%")).await;
     let pod = pod_with_cpu(&harness, "150m");
     resize(&harness.sandbox, &pod, "100m").await;
     let result = run_to_end(&harness.process("bob"), TestCommand::Resume).await;
     let expected = ["100m", "150m", "150m", "150m"].map(str::to_owned).to_vec();
-    assert_eq!(final_state(&harness, &result, "requests.cpu").await, (8, Vec::new(), expected), "{result:?}");
+    let state = final_state(&harness, &result, "requests.cpu").await;
+    assert_eq!(state, (PARTIALLY_DONE, Vec::new(), expected), "{result:?}");
     let foreign = result.pods.iter().filter(|pod| pod.state == PodState::Foreign).map(|pod| &*pod.name);
     assert_eq!(foreign.collect::<Vec<_>>(), [pod]);
 }
@@ -221,11 +228,11 @@ async fn a_pod_reverted_while_stopped_is_reported_on_resume() {
 async fn an_infeasible_resize_is_rolled_back_on_1_33() {
     let manifest = WEB.replace("replicas: 11", "replicas: 4");
     let config = SandboxConfig { version: Version::V1_33, ..SandboxConfig::default() };
-    let harness = RunHarness::with(config, &manifest, 4).await;
+    let harness = RunHarness::start(config, &manifest, 4).await;
     let result =
         run_to_end(&harness.process("ann"), TestCommand::Rollout("app=requests.cpu=64", policy("1,100%"))).await;
     let (exit_code, denied, pods) = final_state(&harness, &result, "requests.cpu").await;
-    assert_eq!((exit_code, denied.len(), pods), (3, 1, vec!["100m".to_owned(); 4]), "{result:?}");
+    assert_eq!((exit_code, denied.len(), pods), (ROLLED_BACK, 1, vec!["100m".to_owned(); 4]), "{result:?}");
     let shown = harness.status().await.inspection.and_then(|inspection| inspection.result).expect("the run has ended");
     assert!(matches!(shown.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{shown:?}");
     assert_eq!((shown.exit_code, shown.pods), (result.exit_code, result.pods));
@@ -251,6 +258,6 @@ async fn a_scale_down_does_not_count_as_lost_pods() {
         "app=requests.cpu=150m",
         Policy { pause: Duration::from_secs(8).into(), ..policy("25%,100%") },
     );
-    let result = with_change(&harness.process("ann"), command, is_step_at_target, scale(&harness.sandbox, 2)).await;
+    let result = run_with_change(&harness.process("ann"), command, is_step_at_target, scale(&harness.sandbox, 2)).await;
     assert_eq!(final_state(&harness, &result, "requests.cpu").await, all_resized("150m", 2));
 }
