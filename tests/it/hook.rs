@@ -54,6 +54,11 @@ fn hook_input() -> HookInput {
     }
 }
 
+fn install_crypto_provider() {
+    // Fails only if another test in this process has already installed it.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
+
 /// Runs a hook to completion. Local-only output lines are returned in brackets.
 async fn run(hook: &impl Hook) -> (HookResult, Vec<String>) {
     let (output, mut lines) = mpsc::unbounded_channel();
@@ -95,13 +100,13 @@ async fn the_command_gets_the_pod_in_its_environment() {
 #[tokio::test]
 async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
     let (output, mut lines) = mpsc::unbounded_channel();
-    let (stop, stopped) = oneshot::channel();
+    let (stop_sender, stop) = oneshot::channel();
     let command = Command(script.to_owned());
     let input = hook_input();
-    let work = command.run(&input, output, stopped);
+    let work = command.run(&input, output, stop);
     let stopping = async {
         assert_eq!(lines.recv().await.unwrap().text, "begun");
-        stop.send(()).unwrap();
+        stop_sender.send(()).unwrap();
         assert_eq!(lines.recv().await.unwrap().text, "undone");
     };
     let joined = async { tokio::join!(work, stopping) };
@@ -119,7 +124,7 @@ async fn http_status_codes(
     #[case] outcome: HookOutcome,
     #[case] message: &str,
 ) {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    install_crypto_provider();
     let server = MockServer::start().await;
     let pod = serde_json::json!({"pod": {"namespace": "shop", "name": "web-1", "uid": "u-1", "labels": {"app": "web"}},
         "eviction": "pod-1-web-1", "responder": "acme.io/x", "attempt": 2});
@@ -135,7 +140,7 @@ async fn http_status_codes(
 #[case::repeats_the_post(307, HookOutcome::Done)]
 #[tokio::test]
 async fn a_redirect_is_followed_only_as_a_post(#[case] status: u16, #[case] outcome: HookOutcome) {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    install_crypto_provider();
     let server = MockServer::start().await;
     let redirect = ResponseTemplate::new(status).insert_header("location", "/moved");
     Mock::given(wiremock::matchers::path("/")).respond_with(redirect).mount(&server).await;
@@ -146,7 +151,7 @@ async fn a_redirect_is_followed_only_as_a_post(#[case] status: u16, #[case] outc
 
 #[tokio::test]
 async fn connection_errors_are_retried_and_bad_urls_rejected() {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    install_crypto_provider();
     let (result, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
     assert_eq!(result.outcome, HookOutcome::Retry);
     assert!(Endpoint::new("ftp://example.com").is_err() && Endpoint::new("nonsense").is_err());

@@ -23,7 +23,7 @@ fn render_template() -> String {
     for line in template.lines() {
         let indent = &line[..line.len() - line.trim_start().len()];
         let uri = line.trim().strip_prefix("{{addURIAndSha \"").and_then(|rest| rest.strip_suffix("\" .TagName }}"));
-        // The bot always indents its second line by four spaces.
+        // The bot always indents the `sha256` line by four spaces.
         let filled = uri.map(|uri| format!("{indent}uri: {uri}\n    sha256: {PLACEHOLDER_SHA256}"));
         out.push_str(filled.as_deref().unwrap_or(line));
         out.push('\n');
@@ -113,6 +113,7 @@ fn descriptions_follow_the_krew_index_guidelines() {
 #[derive(PartialEq, Debug)]
 struct Member {
     name: String,
+    /// The tar type flag: `'0'` is a regular file.
     kind: char,
     mode: u32,
     content: Vec<u8>,
@@ -127,6 +128,7 @@ fn members(archive: &Path) -> Vec<Member> {
         let digits = std::str::from_utf8(bytes).unwrap().trim_matches(['\0', ' ']);
         u32::from_str_radix(digits, 8).unwrap()
     };
+    // Each member is a 512-byte ustar header, then its content padded to 512 bytes. A block of zeros ends the archive.
     let mut files = Vec::new();
     let mut offset = 0;
     while tar[offset] != 0 {
@@ -140,6 +142,7 @@ fn members(archive: &Path) -> Vec<Member> {
     files
 }
 
+/// Runs `release/package` on a fake binary and returns the archive's path.
 fn pack(os: &str, folder: &Path) -> PathBuf {
     let binary = folder.join("built");
     std::fs::write(&binary, "not really a program").unwrap();
@@ -164,8 +167,8 @@ fn the_archive_can_be_installed() {
             .unwrap_or_else(|| panic!("no platform downloads {}", archive.display()));
         assert_eq!(text(platform, "/bin"), bin);
         let members = members(&archive);
-        let names = members.iter().map(|member| (member.name.as_str(), member.kind, member.mode)).collect::<Vec<_>>();
-        assert_eq!(names, [("LICENSE", '0', 0o644), (bin, '0', 0o755)]);
+        let listing = members.iter().map(|member| (member.name.as_str(), member.kind, member.mode)).collect::<Vec<_>>();
+        assert_eq!(listing, [("LICENSE", '0', 0o644), (bin, '0', 0o755)]);
         assert_eq!(members[1].content, b"not really a program");
     }
 }

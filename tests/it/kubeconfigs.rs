@@ -44,6 +44,7 @@ impl EchoFixture {
         write_file("other.crt", &Authority::new("other").pem());
         write_file("server.crt", &server.certificate);
         write_file("token", "of-the-file\n");
+        // The plugin leaves the marker file `ran` and prints its argument.
         write_file("plugin", "#!/bin/sh\ntouch \"$(dirname \"$0\")/ran\"\necho \"$1\"\n");
         let mut known = Vec::new();
         for name in CLIENTS {
@@ -76,7 +77,8 @@ impl EchoFixture {
         Self { dir, http, https }
     }
 
-    /// Replaces the placeholders with this fixture's paths and addresses.
+    /// Replaces the placeholders: `HTTP` and `HTTPS` (server URLs), `BARE` (the HTTP address without a scheme), `DIR`
+    /// (the fixture's directory) and `PLUGIN` (an `exec` entry that returns the token `of-the-plugin`).
     fn fill(&self, text: &str) -> String {
         let plugin = "{apiVersion: client.authentication.k8s.io/v1, interactiveMode: Never, command: sh, args: [DIR/plugin, \
                       '{\"apiVersion\":\"client.authentication.k8s.io/v1\",\"kind\":\"ExecCredential\",\"status\":{\"token\":\"of-the-plugin\"}}']}";
@@ -190,6 +192,8 @@ const TLS: &str = "server: HTTPS, certificate-authority: ca.crt";
 const PLAIN: &str = "server: HTTP";
 const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
 
+/// `cluster` and `user` are the fields of the kubeconfig's entries. `expected` is the server's echo:
+/// `SCHEME [CLIENT CERTIFICATE] [AUTHORIZATION] [as USER] [in GROUP] [EXTRA=VALUE]`.
 #[rstest]
 #[case::token(TLS, "token: t", "", "https Bearer t")]
 #[case::password(TLS, "username: u, password: p", "", "https Basic dTpw")]
@@ -238,7 +242,7 @@ const CERTIFICATE: &str = "client-certificate: ann.crt, client-key: ann.key";
 #[case::http_password(PLAIN, "username: u, password: p", "", "http")]
 #[case::http_plugin(PLAIN, "exec: PLUGIN", "", "http")]
 #[case::http_missing_token_file(PLAIN, "tokenFile: none", "", "http")]
-#[case::http_token_flag(PLAIN, "{}", "--token x", "http")]
+#[case::http_token_flag(PLAIN, "", "--token x", "http")]
 #[case::http_server_flag(TLS, "token: t", "--server HTTP", "http")]
 #[case::http_impersonation(PLAIN, "token: t, as: eve", "", "http as eve")]
 #[case::no_scheme_is_http("server: BARE, insecure-skip-tls-verify: true", "token: t", "", "http")]
@@ -337,7 +341,7 @@ async fn credentials_match_kubectl(
     #[case] args: &str,
     #[case] expected: &str,
 ) {
-    let user = if user == "{}" { "{}".to_owned() } else { format!("{{{user}}}") };
+    let user = format!("{{{user}}}");
     let config = format!(
         "{{apiVersion: v1, kind: Config, current-context: c, contexts: [{{name: c, context: {{cluster: one, user: ann}}}}],
         clusters: [{{name: one, cluster: {{{cluster}}}}}, {{name: plain, cluster: {{server: HTTP}}}}],
@@ -346,9 +350,9 @@ async fn credentials_match_kubectl(
     assert_parity(&[&config], args, expected).await;
 }
 
-const EMPTY_FIRST: &str = "{apiVersion: v1, kind: Config, preferences: {}, current-context: '', users: [],
+const NO_CURRENT_CONTEXT: &str = "{apiVersion: v1, kind: Config, preferences: {}, current-context: '', users: [],
     clusters: [{name: one, cluster: {server: 'http://127.0.0.1:1'}}], contexts: [{name: dev, context: {cluster: one, user: ''}}]}";
-const SECOND: &str = "{apiVersion: v1, kind: Config, current-context: prod, users: [{name: ann, user: {token: t}}],
+const VALID: &str = "{apiVersion: v1, kind: Config, current-context: prod, users: [{name: ann, user: {token: t}}],
     clusters: [{name: two, cluster: {server: HTTPS, certificate-authority: ca.crt}}, {name: one, cluster: {server: HTTP}}],
     contexts: [{name: prod, context: {cluster: two, user: ann}}, {name: dev, context: {cluster: two, user: ann}}]}";
 /// Invalid and dangling entries.
@@ -359,14 +363,14 @@ const BROKEN: &str = "{apiVersion: v1, kind: Config, current-context: nowhere,
     users: [{name: bad, user: {client-certificate: none, exec: {interactiveMode: Sometimes, args: null}}}]}";
 
 #[rstest]
-#[case::empty_context_does_not_count(&[EMPTY_FIRST, SECOND], "", "https Bearer t")]
-#[case::first_context_wins(&[SECOND, BROKEN], "", "https Bearer t")]
-#[case::first_entry_wins_without_merging(&[SECOND, EMPTY_FIRST], "--context dev", "https Bearer t")]
-#[case::unused_broken_entries(&[BROKEN, SECOND], "--context prod", "https Bearer t")]
-#[case::user_that_http_does_not_need(&[BROKEN], "--context plain", "http")]
-#[case::cluster_that_a_server_does_not_need(&[BROKEN], "--server HTTP", "http")]
-#[case::unknown_context(&[BROKEN, SECOND], "--context prd", "refused: context \"prd\" does not exist; known contexts: bare, dev, nothing, nowhere, plain, prod")]
-#[case::unknown_cluster(&[SECOND], "--cluster three", "refused: cluster \"three\" does not exist; known clusters: one, two")]
+#[case::empty_current_context_is_skipped(&[NO_CURRENT_CONTEXT, VALID], "", "https Bearer t")]
+#[case::first_current_context_wins(&[VALID, BROKEN], "", "https Bearer t")]
+#[case::first_entry_wins_without_merging(&[VALID, NO_CURRENT_CONTEXT], "--context dev", "https Bearer t")]
+#[case::unused_broken_entries(&[BROKEN, VALID], "--context prod", "https Bearer t")]
+#[case::missing_user_is_ignored_over_http(&[BROKEN], "--context plain", "http")]
+#[case::missing_cluster_is_ignored_with_a_server_flag(&[BROKEN], "--server HTTP", "http")]
+#[case::unknown_context(&[BROKEN, VALID], "--context prd", "refused: context \"prd\" does not exist; known contexts: bare, dev, nothing, nowhere, plain, prod")]
+#[case::unknown_cluster(&[VALID], "--cluster three", "refused: cluster \"three\" does not exist; known clusters: one, two")]
 #[tokio::test(flavor = "multi_thread")]
 async fn merging_matches_kubectl(#[case] contents: &[&str], #[case] args: &str, #[case] expected: &str) {
     assert_parity(contents, args, expected).await;

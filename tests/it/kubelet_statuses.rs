@@ -1,4 +1,7 @@
 //! Classification of pod statuses captured from kubelets 1.37.2 and 1.34.4 during resizes.
+//!
+//! Each fixture is a sequence of snapshots of one pod. A snapshot is `Foreign` whenever its spec differs from the
+//! target, so before the patch and after a revert.
 
 use kapr::cluster::wire::convert::pod_view;
 use kapr::cluster::wire::partial_pod::{PartialPod, StringInterner};
@@ -8,8 +11,8 @@ use kapr::core::model::resources::ContainerResources;
 use kapr::source::set;
 use rstest::rstest;
 
-fn captured_statuses(version: &str, name: &str) -> Vec<PodView> {
-    let path = format!("{}/tests/fixtures/pods/{version}/{name}.json", env!("CARGO_MANIFEST_DIR"));
+fn captured_statuses(version: &str, fixture: &str) -> Vec<PodView> {
+    let path = format!("{}/tests/fixtures/pods/{version}/{fixture}.json", env!("CARGO_MANIFEST_DIR"));
     let pods: Vec<PartialPod> = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     pods.iter().map(|pod| pod_view(pod, &StringInterner::default()).unwrap()).collect()
 }
@@ -31,9 +34,9 @@ fn state_name(state: &ResizeState) -> &'static str {
     }
 }
 
-fn state_sequence(version: &str, name: &str, target: &ContainerResources) -> String {
+fn state_sequence(version: &str, fixture: &str, target: &ContainerResources) -> String {
     let states =
-        captured_statuses(version, name).iter().map(|view| state_name(&classify(view, target))).collect::<Vec<_>>();
+        captured_statuses(version, fixture).iter().map(|view| state_name(&classify(view, target))).collect::<Vec<_>>();
     states.join(" ")
 }
 
@@ -57,10 +60,10 @@ fn a_memory_limit_below_usage_fails_and_is_restored(#[values("1.37", "1.34")] ve
     assert_eq!(lowered, "Foreign Pending InProgress Failed Foreign Foreign");
     let restored = state_sequence(version, "hungry", &resources("50m", "128Mi"));
     assert_eq!(restored, "Applied Foreign Foreign Foreign Pending Applied");
-    let failed =
+    let states =
         captured_statuses(version, "hungry").into_iter().map(|view| classify(&view, &resources("50m", "40Mi")));
     let messages =
-        failed.filter_map(|state| if let ResizeState::Failed(message) = state { Some(message) } else { None });
+        states.filter_map(|state| if let ResizeState::Failed(message) = state { Some(message) } else { None });
     for message in messages {
         assert!(message.contains("below current usage"), "{message}");
     }

@@ -1,4 +1,5 @@
-//! The client middleware's headers, retries and deadlines, tested against a real HTTP server.
+//! The Kubernetes client's headers, retries, deadlines, warnings, proxy support and credential refresh, tested against
+//! a real HTTP server.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -111,6 +112,7 @@ async fn a_403_right_after_a_restart_is_transient() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let connection = open(options(&format!("http://{}", socket.local_addr().unwrap())), Invocation::default()).await;
+    // The port is bound but not listening yet, so the client sees an outage.
     pods(&connection.read).get("web-0").await.unwrap_err();
     let server = MockServer::builder().listener(socket.listen(8).unwrap().into_std().unwrap()).start().await;
     Mock::given(wiremock::matchers::any())
@@ -121,12 +123,13 @@ async fn a_403_right_after_a_restart_is_transient() {
     Mock::given(method("GET")).respond_with(ResponseTemplate::new(200).set_body_json(pod())).mount(&server).await;
     let config_maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
     let error = config_maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
-    assert_eq!(request_error(&error).map(|error| !error.may_have_applied()), Some(true), "{error}");
+    // The write gets the first 403 and is reported as not applied. The read gets the second and is retried.
+    assert!(!request_error(&error).unwrap().may_have_applied(), "{error}");
     pods(&connection.read).get("web-0").await.unwrap();
 }
 
 #[tokio::test]
-async fn a_retry_past_the_deadline_returns_the_last_response() {
+async fn a_retry_after_beyond_the_deadline_returns_the_response_at_once() {
     let server = mock_server(too_many_requests().insert_header("Retry-After", "86400")).await;
     let mut options = options(&server.uri());
     options.request_timeout = Some(Duration::from_secs(2));
@@ -208,7 +211,7 @@ async fn a_watch_outlives_the_deadline() {
 }
 
 #[tokio::test]
-async fn each_warning_is_reported_once() {
+async fn each_warning_is_reported_once_and_each_request_is_traced() {
     let template = ResponseTemplate::new(200)
         .set_body_json(pod())
         .append_header("Warning", r#"299 - "unknown field \"x\"""#)
@@ -216,11 +219,11 @@ async fn each_warning_is_reported_once() {
     let server = mock_server(template).await;
     let warnings = Arc::new(Mutex::new(Vec::new()));
     let traced = Arc::new(Mutex::new(Vec::new()));
-    let (warning_sink, trace) = (Arc::clone(&warnings), Arc::clone(&traced));
+    let (warning_sink, trace_sink) = (Arc::clone(&warnings), Arc::clone(&traced));
     let hooks = Hooks {
         warning: Some(Arc::new(move |text: &str| warning_sink.lock().unwrap().push(text.to_owned()))),
         request: Some(Arc::new(move |request: &kapr::cluster::client::middleware::RequestTrace| {
-            trace.lock().unwrap().push(request.to_string());
+            trace_sink.lock().unwrap().push(request.to_string());
         })),
         ..Hooks::default()
     };
@@ -325,6 +328,7 @@ async fn a_socks_proxy_receives_the_credentials_of_its_url() {
     assert_eq!(proxy.await.unwrap(), ["corp:ann", "p@ss:word"]);
 }
 
+/// A TLS server that responds with 401 to every bearer token but this one.
 async fn server_accepting(token: &str) -> (MockServer, TlsTerminator) {
     let server = MockServer::start().await;
     Mock::given(header("authorization", format!("Bearer {token}").as_str()))
@@ -352,7 +356,7 @@ async fn a_401_refreshes_the_credentials() {
     write_tls_kubeconfig(dir.path(), &tls, &json!({"token": "new"}));
     pods(&connection.write).get("web-0").await.unwrap();
     pods(&connection.read).get("web-0").await.unwrap();
-    assert_eq!(server.received_requests().await.unwrap().len(), 3);
+    assert_eq!(server.received_requests().await.unwrap().len(), 3, "two requests and one retry");
 }
 
 #[tokio::test]
@@ -366,7 +370,7 @@ async fn rejected_credentials_are_refreshed_only_once() {
         let error = pods(&connection.write).get("web-0").await.unwrap_err();
         assert_eq!(explain(&error), "the API server does not accept the credentials (Unauthorized)");
     }
-    assert_eq!(server.received_requests().await.unwrap().len(), 4);
+    assert_eq!(server.received_requests().await.unwrap().len(), 4, "three requests and one retry");
 }
 
 #[tokio::test]
@@ -412,7 +416,7 @@ async fn a_credential_plugin_reruns_only_after_a_401_or_expiry() {
         pods(&connection.write).get("web-0").await.unwrap();
     }
     assert_eq!(runs(), 3);
-    assert_eq!(server.received_requests().await.unwrap().len(), 4);
+    assert_eq!(server.received_requests().await.unwrap().len(), 4, "three requests and one retry");
     assert_eq!(connection.valid_until(), Some("2999-01-01T00:00:00Z".parse().unwrap()));
 }
 
@@ -433,7 +437,7 @@ async fn a_token_valid_for_under_a_minute_is_used_until_it_expires() {
 }
 
 #[tokio::test]
-async fn a_given_client_is_wrapped_but_not_rebuilt() {
+async fn an_existing_client_gets_the_middleware_but_cannot_reconnect() {
     let server = mock_server(ResponseTemplate::new(200).set_body_json(pod())).await;
     let client = kube::Client::try_from(kube::Config::new(server.uri().parse().unwrap())).unwrap();
     let connection = Connection::from_client(client, "shop");

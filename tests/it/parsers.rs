@@ -7,6 +7,7 @@ use proptest::prelude::*;
 
 /// A valid text with a few random edits.
 fn mutated(texts: &'static [&'static str]) -> impl Strategy<Value = String> {
+    // An edit is a position, the number of characters to remove, and the text to insert.
     let change = (
         any::<prop::sample::Index>(),
         0usize..8,
@@ -88,6 +89,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+        // Any result is fine, as long as no parser panics.
         let text = String::from_utf8_lossy(&bytes);
         let _ = (Millicores::parse(&text), Bytes::parse(&text), set::parse(&text), text.parse::<Steps>());
         let _ = document::read("file.yaml", &text, "shop");

@@ -23,7 +23,7 @@ fn recommendation(name: &str) -> Value {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
+fn a_job_resumes_after_a_pod_deletion_and_rolls_back_the_failing_workload(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "job");
     let Some(image) = std::env::var_os("KAPR_E2E_IMAGE") else {
         panic!("KAPR_E2E_IMAGE is not set: run tests/e2e.sh, which builds the image archive");
@@ -43,20 +43,22 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     ns.try_kubectl(&["apply", "-f", "-"], &printed.stdout).unwrap();
 
     // Delete the Job pod that runs `slow` during its first pause.
-    let worker = wait_for("the first pod of `slow` to be resized", || {
+    let holder = wait_for("the first pod of `slow` to be resized", || {
         (ns.count_at("slow", "requests.cpu", "25m") == 1).then(|| ns.holder("slow"))?
     });
+    // The holder's identity starts with `job@fleet-INDEX:`.
     let index =
-        worker.strip_prefix("job@fleet-").and_then(|rest| rest.split(':').next()).unwrap_or_else(|| panic!("{worker}"));
+        holder.strip_prefix("job@fleet-").and_then(|rest| rest.split(':').next()).unwrap_or_else(|| panic!("{holder}"));
     let selector = format!("job-name=fleet,batch.kubernetes.io/job-completion-index={index}");
     ns.kubectl(&["delete", "pod", "-l", &selector, "--wait=false"]);
 
     let status = wait_for("the end of the Job", || {
         let status = ns.get(&["job", "fleet"])["status"].clone();
-        let is_finished =
-            |condition: &Value| ["Complete", "Failed"].contains(&condition["type"].as_str()?).then_some(());
-        status["conditions"].as_array()?.iter().find_map(is_finished).map(|()| status.clone())
+        let is_terminal = |condition: &Value| condition["type"] == "Complete" || condition["type"] == "Failed";
+        let is_finished = status["conditions"].as_array()?.iter().any(is_terminal);
+        is_finished.then_some(status)
     });
+    // `failedIndexes` is a string such as "0,2", so a length of one means one failed index.
     assert_eq!(
         (&status["succeeded"], status["failedIndexes"].as_str().map(str::len)),
         (&json!(2), Some(1)),
@@ -67,10 +69,8 @@ fn a_fleet_from_inside_the_cluster(#[values(V1_37)] version: Version) {
     ns.assert_all_at("bad", "requests.cpu", CPU);
     // One run each: the replacement pod resumed the existing run.
     let listed: Value = serde_json::from_str(&ns.kapr(&["status", "-o=json"]).expect(0).stdout).unwrap();
-    let runs = listed["items"].as_array().unwrap().iter().map(|item| (&item["run"]["run"], &item["run"]["state"]));
-    let expected = ["RolledBack", "ValidatedWithoutPersistence", "ValidatedWithoutPersistence"];
-    assert!(
-        runs.clone().eq(expected.map(|state| (json!(1), json!(state))).iter().map(|(run, state)| (run, state))),
-        "{listed}"
-    );
+    let statuses = listed["items"].as_array().unwrap().iter();
+    let runs = statuses.map(|item| json!([item["run"]["run"], item["run"]["state"]])).collect::<Vec<_>>();
+    let expected_states = ["RolledBack", "ValidatedWithoutPersistence", "ValidatedWithoutPersistence"];
+    assert_eq!(runs, expected_states.map(|state| json!([1, state])), "{listed}");
 }

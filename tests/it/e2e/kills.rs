@@ -1,4 +1,5 @@
-//! `kill -9` at 16 moments of a run. A new process with an empty home directory must reach the same outcome.
+//! `kill -9` at random moments of a rollout, and at every write of an adoption. A new process with an empty home
+//! directory must reach the same outcome.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,15 +16,16 @@ use super::{Pod, TestNamespace, wait_for};
 use kapr::sandbox::SeededRng;
 
 const KILL_COUNT: u64 = 16;
-/// Pods per workload. Kept low because all workloads run concurrently, as each resume waits a minute for the lease.
+/// Pods per workload. Each resume waits a minute for the lease, so all workloads run concurrently and must be small.
 const PODS: usize = 3;
 const SET: &str = "app=requests.cpu=8m";
 
-/// The writes of an adoption: lease, request, plan, three to the workload, end, and lease release.
+/// The writes that adopt a Deployment: acquire the lease, record the request, record the plan, write the workload
+/// three times, record the end, and release the lease.
 /// A StatefulSet or DaemonSet takes one more, which gives up ownership of its update strategy.
 const WRITES: usize = 8;
 
-/// Slightly longer than an uninterrupted run, with all of them running concurrently.
+/// Slightly longer than an uninterrupted run takes while all the others are running too.
 const KILL_WINDOW: Duration = Duration::from_secs(15);
 
 fn small_deployment(name: &str) -> serde_json::Value {
@@ -41,7 +43,7 @@ fn kill_rollout_after(ns: &TestNamespace, name: &str, delay: Duration) -> bool {
 }
 
 /// Finishes the run. Returns whether any work was left.
-fn finish(ns: &TestNamespace, name: &str) -> bool {
+fn finish_rollout(ns: &TestNamespace, name: &str) -> bool {
     let workload = format!("deployment/{name}");
     let resumed = ns.spawn(&["resume", &workload, "--yes", "-o=json"]).wait();
     // The run never started, or has already ended.
@@ -78,6 +80,7 @@ fn killed_at_random_moments_and_resumed(#[values(V1_38)] version: Version) {
     for name in &names {
         drop(ns.ready_pods(name, PODS));
     }
+    // The window is split into equal slots, with one kill at a random moment of each.
     let mut rng = SeededRng(5);
     let slot = KILL_WINDOW / u32::try_from(KILL_COUNT).unwrap();
     let delays = (0..KILL_COUNT)
@@ -86,7 +89,7 @@ fn killed_at_random_moments_and_resumed(#[values(V1_38)] version: Version) {
         let ns = ns.clone();
         std::thread::spawn(move || {
             let killed = kill_rollout_after(&ns, &name, delay);
-            let had_work_left = finish(&ns, &name);
+            let had_work_left = finish_rollout(&ns, &name);
             assert_validated(&ns, &name, had_work_left);
             killed
         })
@@ -149,10 +152,12 @@ fn killed_at_every_write_of_an_adoption(#[values(V1_38)] version: Version) {
             assert_eq!(strategy["rollingUpdate"]["partition"].as_i64().unwrap_or(0), 0, "{workload} {crash_point:?}");
             ns.rolled_out(&workload);
             let after = ns.pods(&name);
-            let restarts =
+            let uids_and_restarts =
                 |pods: &[Pod]| pods.iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect::<Vec<_>>();
-            assert_eq!(restarts(&after), restarts(&before), "{workload} {crash_point:?}");
-            assert_eq!(killed, index / 2 < WRITES + usize::from(kind != "Deployment"), "{workload} {crash_point:?}");
+            assert_eq!(uids_and_restarts(&after), uids_and_restarts(&before), "{workload} {crash_point:?}");
+            let (WriteCrashPoint::Before(crash_write) | WriteCrashPoint::After(crash_write)) = crash_point;
+            let total_writes = WRITES + usize::from(kind != "Deployment");
+            assert_eq!(killed, crash_write <= total_writes, "{workload} {crash_point:?}");
         })
     });
     for thread in threads.collect::<Vec<_>>() {

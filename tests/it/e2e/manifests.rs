@@ -106,13 +106,13 @@ fn autoscaler() -> Value {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_real_autoscaler_is_followed(#[values(V1_37)] version: Version) {
+fn follow_starts_a_new_run_when_the_vpa_recommendation_changes(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "vpa");
     install_vpa_crd(&ns);
     ns.start(&workload("Deployment", "web", 2, vec![container("app")]), 2);
     ns.apply(&autoscaler());
     recommend(&ns, "25m");
-    // The pause exceeds the test's timeout, so only the new recommendation can end it.
+    // The long pause keeps the first run active until the new recommendation supersedes it.
     let flags = ["--steps=1,100%", "--min-ready=0s", "--pause=2m", "--follow", "--yes", "-o", "json"];
     let mut run = ns.spawn(&[&["rollout", "--from", "vpa/web"], &flags[..]].concat());
     run.wait_at_target(0);

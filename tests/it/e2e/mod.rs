@@ -4,6 +4,9 @@
 //! Each test declares its versions with `#[values(V1_38, …)]`, which adds them to its name. The newest is enough unless
 //! the API server, kubelet or a controller differs between versions; then add the oldest. 1.37 runs the contract suite,
 //! one rollout of each kind, and the tests that need its add-ons or its lack of eviction controllers.
+//!
+//! `expect(N)` asserts an exit code from docs/reference/exit-codes.md. A pod's `metadata.generation` is 1 until its
+//! first resize, and grows by one with each.
 
 mod adopt;
 mod adopt_gitops;

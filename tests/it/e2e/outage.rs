@@ -23,7 +23,7 @@ fn wait_until_elapsed(since: Instant, seconds: u64) {
 fn run_until_second_step(ns: &TestNamespace, extra_args: &[&str]) -> Running {
     ns.start(&deployment("web", 6), 6);
     let mut running = ns.spawn_rollout("web", SET, &[&["--steps=1,100%", "--min-ready=5s"], extra_args].concat());
-    running.wait_event("step 1", |event| event["kind"] == "StepStarted" && event["step"] == 1);
+    running.wait_event("the second step", |event| event["kind"] == "StepStarted" && event["step"] == 1);
     running
 }
 
@@ -31,7 +31,7 @@ fn is_api_server_wait(event: &Value) -> bool {
     event["kind"] == "Waiting" && event["on"]["reason"] == "Cluster"
 }
 
-/// Expects a validated run with no rollback and one patch per pod.
+/// Expects a validated run with no rollback, one patch per pod, and no flood of outage reports.
 fn assert_validated(ns: &TestNamespace, running: Running) {
     let output = running.wait().expect(0);
     assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
@@ -39,25 +39,25 @@ fn assert_validated(ns: &TestNamespace, running: Running) {
     ns.assert_all_at("web", "requests.cpu", "25m");
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 2));
     assert_eq!(ns.holder("web"), None);
-    let reported = output.events().into_iter().filter(is_api_server_wait).count();
-    assert!(reported <= 20, "the outage was reported {reported} times:\n{}", output.stdout);
+    let report_count = output.events().into_iter().filter(is_api_server_wait).count();
+    assert!(report_count <= 20, "the outage was reported {report_count} times:\n{}", output.stdout);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_run_waits_out_an_api_server_or_etcd_outage(
-    #[values("kube-apiserver", "etcd")] process: &str,
+    #[values("kube-apiserver", "etcd")] component: &str,
     #[values(V1_38)] version: Version,
 ) {
     let ns = TestNamespace::open_exclusive(version, "outage");
     let mut running = run_until_second_step(&ns, &[]);
-    ns.cluster(&["stop", process, "--kill"]);
+    ns.cluster(&["stop", component, "--kill"]);
     let since = Instant::now();
     let reported = running.wait_event("the outage to be reported", is_api_server_wait);
     assert!(since.elapsed() <= Duration::from_secs(5), "the outage was reported after {:?}", since.elapsed());
     assert!(!reported["on"]["message"].as_str().unwrap().is_empty(), "{reported}");
     wait_until_elapsed(since, 20);
-    ns.cluster(&["start", process]);
+    ns.cluster(&["start", component]);
     assert_validated(&ns, running);
     // Restart the controller manager: its watches back off for up to a minute, which would delay the next test.
     ns.cluster(&["stop", "kube-controller-manager"]);
@@ -94,9 +94,10 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
     let url = format!("--prometheus-url={}", ns.prometheus());
     let flags = ["--steps=1", "--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s", &url];
     let set = "app=limits.memory=28Mi";
+    // Until Prometheus has scraped the pods, the rollout exits before its analysis starts, so it is retried.
     let mut running = wait_for("Prometheus to have series for the pods", || {
         let mut running = ns.spawn_rollout("web", set, &flags);
-        running.has_event(|event| event["kind"] == "AnalysisStarted").then_some(running)
+        running.try_wait_event(|event| event["kind"] == "AnalysisStarted").then_some(running)
     });
     running.wait_event("the settle gate", |event| event["on"]["reason"] == "Settling");
     ns.cluster(&["stop", "prometheus"]);
@@ -116,7 +117,8 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
     let resumed = ns.spawn(&["resume", "deploy/web", "--yes", "-o=json"]).wait().expect(0);
     assert_eq!(resumed.result()["outcome"], "ValidatedWithoutPersistence");
     let pods = ns.pods("web");
-    assert_eq!(pods.iter().filter(|pod| pod.json["metadata"]["generation"] == 2).count(), 1);
+    let patched_once = pods.iter().filter(|pod| pod.json["metadata"]["generation"] == 2).count();
+    assert_eq!(patched_once, 1);
 }
 
 /// Uncordons the node on drop, even if the test fails.
@@ -153,7 +155,7 @@ fn the_run_continues_if_a_drained_node_is_uncordoned_in_time(#[values(V1_38, V1_
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_run_ends_if_a_drained_node_stays_cordoned(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open_exclusive(version, "away");
+    let ns = TestNamespace::open_exclusive(version, "cordoned");
     ns.start(&deployment("web", 3), 3);
     let flags = ["--steps=1,100%", "--pause=60s", "--resize-timeout=8s"];
     let mut running = ns.spawn_rollout("web", SET, &flags);

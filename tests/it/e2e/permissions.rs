@@ -11,20 +11,24 @@ use super::workloads::{CPU, deployment};
 
 const SET: &str = "app=requests.cpu=25m";
 
-/// The rules of `kapr-rollout` in docs/rbac.yaml, without this resource.
-fn rules(without: &str) -> Value {
+/// The rules of `kapr-rollout` in docs/rbac.yaml.
+fn rollout_rules() -> Vec<Value> {
     let documents: Vec<Value> = serde_saphyr::from_multiple(include_str!("../../../docs/rbac.yaml")).unwrap();
     let role = documents.into_iter().find(|role| role["metadata"]["name"] == "kapr-rollout").unwrap();
-    let mut rules = role["rules"].as_array().unwrap().clone();
+    role["rules"].as_array().unwrap().clone()
+}
+
+fn rollout_rules_without(revoked: &str) -> Vec<Value> {
+    let mut rules = rollout_rules();
     for rule in &mut rules {
-        rule["resources"].as_array_mut().unwrap().retain(|resource| resource != without);
+        rule["resources"].as_array_mut().unwrap().retain(|resource| resource != revoked);
     }
     rules.retain(|rule| !rule["resources"].as_array().unwrap().is_empty());
-    rules.into()
+    rules
 }
 
 /// Applies the rules as a Role in the test namespace.
-fn grant(ns: &TestNamespace, rules: &Value) {
+fn grant(ns: &TestNamespace, rules: &[Value]) {
     ns.apply(&json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "kapr"}, "rules": rules,
     }));
@@ -32,24 +36,25 @@ fn grant(ns: &TestNamespace, rules: &Value) {
 
 fn bind(ns: &TestNamespace, user: &str) {
     ns.kubectl(&["create", "rolebinding", user, "--role=kapr", &format!("--user={user}")]);
-    wait_allowed(ns, user, true, &["list", "pods"]);
+    wait_allowed(ns, user, &["list", "pods"]);
 }
 
-/// Waits for an RBAC change to reach the authorizer.
-fn wait_allowed(ns: &TestNamespace, user: &str, allowed: bool, can_i_args: &[&str]) {
+fn is_allowed(ns: &TestNamespace, user: &str, can_i_args: &[&str]) -> bool {
     let user = format!("--as={user}");
-    super::wait_for("the RBAC change to take effect", || {
-        let response = ns.try_kubectl(&[&["auth", "can-i"], can_i_args, &[user.as_str()]].concat(), "");
-        (response.is_ok() == allowed).then_some(())
-    });
+    ns.try_kubectl(&[&["auth", "can-i"], can_i_args, &[user.as_str()]].concat(), "").is_ok()
+}
+
+/// Waits for a grant to reach the authorizer.
+fn wait_allowed(ns: &TestNamespace, user: &str, can_i_args: &[&str]) {
+    super::wait_for("the grant to take effect", || is_allowed(ns, user, can_i_args).then_some(()));
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "document");
+    let ns = TestNamespace::open(version, "rbac-doc");
     ns.start(&deployment("web", 3), 3);
-    grant(&ns, &rules(""));
+    grant(&ns, &rollout_rules());
     bind(&ns, "mia");
     let mia = "--as=mia";
     let checked = ns.kapr(&["check", mia]).expect(0);
@@ -70,6 +75,7 @@ fn rbac_yaml_suffices_for_every_run_command(#[values(V1_38)] version: Version) {
     ns.kapr(&["rollback", "deploy/web", "--yes", mia]).expect(0);
     ns.assert_all_at("web", "requests.cpu", CPU);
 
+    // 500 CPUs are infeasible, so the revision is denied, which `denied` and `allow` need.
     ns.rollout("web", "app=requests.cpu=500", &["--steps=1,100%", mia]).expect(3);
     let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=500", "--exit-code", mia]).expect(7);
     assert!(planned.stdout.contains("kubectl kapr --as mia allow deployment/web"), "{}", planned.stdout);
@@ -90,19 +96,19 @@ fn check_prints_the_grant_that_the_built_in_roles_lack(
     let ns = TestNamespace::open(version, role);
     ns.start(&deployment("web", 2), 2);
     ns.kubectl(&["create", "rolebinding", "built-in", &format!("--clusterrole={role}"), "--user=grantee"]);
-    wait_allowed(&ns, "grantee", true, &["list", "pods"]);
+    wait_allowed(&ns, "grantee", &["list", "pods"]);
     let checked = ns.kapr(&["check", "--as=grantee"]).expect(7);
     assert!(checked.stdout.contains("✖ no permission to patch pods/resize"), "{}", checked.stdout);
     assert_eq!(checked.stdout.matches('✖').count(), 1, "{}", checked.stdout);
-    let grant = ns.kapr(&["check", "--as=grantee", "--grant"]).stdout;
-    assert!(checked.stdout.contains(&grant), "{}", checked.stdout);
+    let grant_yaml = ns.kapr(&["check", "--as=grantee", "--grant"]).stdout;
+    assert!(checked.stdout.contains(&grant_yaml), "{}", checked.stdout);
     let refused = ns.rollout("web", SET, &["--as=grantee"]).expect(7);
     assert!(refused.stderr.contains("no permission to patch pods/resize"), "{}", refused.stderr);
     assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
     // The manifests that `check` prints are sufficient.
-    ns.try_kubectl(&["apply", "-f", "-"], &grant).unwrap();
-    wait_allowed(&ns, "grantee", true, &["patch", "pods", "--subresource=resize"]);
+    ns.try_kubectl(&["apply", "-f", "-"], &grant_yaml).unwrap();
+    wait_allowed(&ns, "grantee", &["patch", "pods", "--subresource=resize"]);
     ns.kapr(&["check", "--as=grantee"]).expect(0);
     ns.rollout("web", SET, &["--as=grantee", "--steps=100%"]).expect(0);
     ns.assert_all_at("web", "requests.cpu", "25m");
@@ -122,14 +128,16 @@ fn a_revoked_permission_stops_the_run(
 ) {
     let ns = TestNamespace::open(version, &format!("lost-{}", resource.replace('/', "-")));
     ns.start(&deployment("web", 3), 3);
-    grant(&ns, &rules(""));
+    grant(&ns, &rollout_rules());
     bind(&ns, "mia");
     let mut running = ns.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=25s", "--as=mia"]);
     running.wait_at_target(0);
-    if resource.is_empty() {
+    // The case without a resource revokes every permission.
+    let deletes_binding = resource.is_empty();
+    if deletes_binding {
         ns.kubectl(&["delete", "rolebinding", "mia"]);
     } else {
-        grant(&ns, &rules(resource));
+        grant(&ns, &rollout_rules_without(resource));
     }
     let stopped = running.wait().expect(i32::from(Exit::Refused.code()));
     let result = stopped.result();
@@ -141,19 +149,19 @@ fn a_revoked_permission_stops_the_run(
     let record = ns.record("deployment-web");
     assert!(record.compacted.denied.is_empty());
     let run = record.active().unwrap();
-    // The stop is recorded if the record is still writable.
-    if resource != "configmaps" && !resource.is_empty() {
+    let is_record_writable = resource != "configmaps" && !deletes_binding;
+    if is_record_writable {
         assert!(matches!(run.stopped, Some(StopReason::Refused { .. })), "{:?}", run.stopped);
     }
 
-    wait_allowed(&ns, "mia", false, can_i_args);
+    super::wait_for("the revocation to take effect", || (!is_allowed(&ns, "mia", can_i_args)).then_some(()));
     let premature = ns.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(7);
     assert!(premature.stderr.contains(can_i_args[0]), "{}", premature.stderr);
-    grant(&ns, &rules(""));
-    if resource.is_empty() {
+    grant(&ns, &rollout_rules());
+    if deletes_binding {
         bind(&ns, "mia");
     }
-    wait_allowed(&ns, "mia", true, can_i_args);
+    wait_allowed(&ns, "mia", can_i_args);
     ns.kapr(&["resume", "deploy/web", "--yes", "--as=mia"]).expect(0);
     ns.assert_all_at("web", "requests.cpu", "25m");
 }

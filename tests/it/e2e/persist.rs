@@ -1,5 +1,5 @@
-//! Persistence policies on a real API server: the effect of each kind of write on the template. The policy comes from a
-//! run. Most steps check only the template and need no pods.
+//! The admission policies that `rollout --persist` installs, on a real API server: their effect on each kind of write
+//! to the template and on new pods, and what later runs and rollbacks do to them.
 
 use std::cell::RefCell;
 
@@ -7,6 +7,7 @@ use kapr::core::rollout::types::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::{Value, json};
 
+use self::TemplateChange::{Changed, Unchanged};
 use super::TestNamespace;
 use super::Version::{self, V1_34, V1_38};
 use super::workloads::{container, deployment, workload};
@@ -14,12 +15,31 @@ use super::workloads::{container, deployment, workload};
 const PERSIST_ON_TEMPLATE_CHANGE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 
+/// What a template must contain after a write.
+#[derive(Clone, Copy)]
+struct ExpectedTemplate {
+    /// The CPU requests of the containers `app`, `side` and `proxy`.
+    cpu: [&'static str; 3],
+    /// Whether it has the annotation `kapr.dev/revision`.
+    has_revision: bool,
+}
+
+const ORIGINAL: ExpectedTemplate = ExpectedTemplate { cpu: ["20m", "10m", "10m"], has_revision: false };
+const PERSISTED: ExpectedTemplate = ExpectedTemplate { cpu: ["25m", "15m", "15m"], has_revision: true };
+
+/// Whether a write changes the template.
+#[derive(Clone, Copy, PartialEq)]
+enum TemplateChange {
+    Changed,
+    Unchanged,
+}
+
 /// A workload whose template receives a sequence of writes.
 struct PersistFixture<'a> {
     ns: &'a TestNamespace,
     name: String,
     manifest: Value,
-    /// The template after the previous step.
+    /// The template after the previous write.
     last: RefCell<Value>,
 }
 
@@ -28,7 +48,7 @@ impl PersistFixture<'_> {
         self.ns.get(&[&self.name])["spec"]["template"].clone()
     }
 
-    fn requests(template: &Value, container: &str) -> Value {
+    fn cpu_request(template: &Value, container: &str) -> Value {
         let lists = [&template["spec"]["containers"], &template["spec"]["initContainers"]];
         let mut containers = lists.into_iter().filter_map(Value::as_array).flatten();
         containers
@@ -39,18 +59,15 @@ impl PersistFixture<'_> {
 
     /// Performs a write, then checks the CPU requests, the revision annotation, and whether the template changed.
     #[track_caller]
-    fn expect(&self, label: &str, write: impl FnOnce(), cpu: [&str; 3], has_revision: bool, changes: bool) {
+    fn expect(&self, label: &str, write: impl FnOnce(), expected: ExpectedTemplate, change: TemplateChange) {
         write();
         let after = self.template();
         let before = self.last.replace(after.clone());
-        let actual = ["app", "side", "proxy"].map(|name| Self::requests(&after, name));
-        assert_eq!(actual, cpu.map(Value::from), "{label}");
-        assert_eq!(
-            after["metadata"]["annotations"]["kapr.dev/revision"].is_string(),
-            has_revision,
-            "{label}: annotation"
-        );
-        assert_eq!(before != after, changes, "{label}: whether the template changed");
+        let actual = ["app", "side", "proxy"].map(|name| Self::cpu_request(&after, name));
+        assert_eq!(actual, expected.cpu.map(Value::from), "{label}");
+        let has_revision = after["metadata"]["annotations"]["kapr.dev/revision"].is_string();
+        assert_eq!(has_revision, expected.has_revision, "{label}: annotation");
+        assert_eq!(before != after, change == Changed, "{label}: whether the template changed");
     }
 
     fn kubectl(&self, verb: &[&str], rest: &[&str]) {
@@ -65,9 +82,6 @@ impl PersistFixture<'_> {
     }
 }
 
-// The CPU requests of the containers `app`, `side` and `proxy`.
-const PERSISTED_CPU: [&str; 3] = ["25m", "15m", "15m"];
-const ORIGINAL_CPU: [&str; 3] = ["20m", "10m", "10m"];
 const SERVER_SIDE: [&str; 4] = ["apply", "--server-side", "--force-conflicts", "--field-manager=flux"];
 
 fn set_image(version: u8) -> impl Fn(&mut Value) {
@@ -113,15 +127,16 @@ fn what_each_write_does_to_the_template(
 
     // Writes that do not change the template do not apply the values.
     if kind != "DaemonSet" {
-        fixture.expect("scale", || fixture.kubectl(&["scale"], &["--replicas=2"]), ORIGINAL_CPU, false, false);
+        fixture.expect("scale", || fixture.kubectl(&["scale"], &["--replicas=2"]), ORIGINAL, Unchanged);
     }
-    fixture.expect("label", || fixture.kubectl(&["label"], &["team=a"]), ORIGINAL_CPU, false, false);
-    fixture.expect("annotate", || fixture.kubectl(&["annotate"], &["team=a"]), ORIGINAL_CPU, false, false);
-    fixture.expect("the same manifest", || fixture.send(&["apply"], |_| {}), ORIGINAL_CPU, false, false);
+    fixture.expect("label", || fixture.kubectl(&["label"], &["team=a"]), ORIGINAL, Unchanged);
+    fixture.expect("annotate", || fixture.kubectl(&["annotate"], &["team=a"]), ORIGINAL, Unchanged);
+    fixture.expect("the same manifest", || fixture.send(&["apply"], |_| {}), ORIGINAL, Unchanged);
+    // Panics if `kubectl diff` finds a difference.
     fixture.send(&["diff"], |_| {});
 
     // After an image change, new pods have the values.
-    fixture.expect("a new image", || fixture.send(&["apply"], set_image(2)), PERSISTED_CPU, true, true);
+    fixture.expect("a new image", || fixture.send(&["apply"], set_image(2)), PERSISTED, Changed);
     ns.rolled_out(&name);
     let pods = super::wait_for("the old pods to go", || {
         let pods = ns.pods("web");
@@ -134,7 +149,7 @@ fn what_each_write_does_to_the_template(
     let record = ns.record(&format!("{}-web", kind.to_lowercase()));
     assert!(record.compacted.persistence.unwrap().persisted.is_some());
     if kind != "DaemonSet" {
-        fixture.expect("scale to zero", || fixture.kubectl(&["scale"], &["--replicas=0"]), PERSISTED_CPU, true, false);
+        fixture.expect("scale to zero", || fixture.kubectl(&["scale"], &["--replicas=0"]), PERSISTED, Unchanged);
     }
 
     check_old_manifest_is_overridden(&fixture);
@@ -142,29 +157,26 @@ fn what_each_write_does_to_the_template(
     check_opt_out_and_recreation(&fixture);
 }
 
-/// Reapplying the old manifest by any method changes nothing.
+/// The persisted values survive every way of writing the old ones back.
 fn check_old_manifest_is_overridden(fixture: &PersistFixture<'_>) {
     for verb in [&["apply"][..], &["replace"], &SERVER_SIDE] {
         let label = format!("the old manifest by kubectl {verb:?}");
         // `replace` resets the replica count, which is not part of the template.
-        fixture.expect(&label, || fixture.send(verb, set_image(2)), PERSISTED_CPU, true, false);
+        fixture.expect(&label, || fixture.send(verb, set_image(2)), PERSISTED, Unchanged);
     }
     if fixture.manifest["kind"] != "DaemonSet" {
         fixture.kubectl(&["scale"], &["--replicas=0"]);
     }
-    fixture.expect(
-        "the old resources by hand",
-        || {
-            fixture
-                .kubectl(&["set", "resources"], &["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"]);
-        },
-        PERSISTED_CPU,
-        true,
-        false,
-    );
-    fixture.expect("restart", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED_CPU, true, true);
-    fixture.expect("undo", || fixture.kubectl(&["rollout", "undo"], &["--to-revision=1"]), PERSISTED_CPU, true, true);
+    let old_values = ["-c=app", "--requests=cpu=20m,memory=16Mi", "--limits=memory=16Mi"];
+    fixture.expect("set resources", || fixture.kubectl(&["set", "resources"], &old_values), PERSISTED, Unchanged);
+    fixture.expect("restart", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED, Changed);
+    fixture.expect("undo", || fixture.kubectl(&["rollout", "undo"], &["--to-revision=1"]), PERSISTED, Changed);
     assert_eq!(fixture.template()["spec"]["containers"][0]["image"], "kapr.test/busybox:1", "undo restores the image");
+}
+
+/// The template when the user has set the CPU request of `app`.
+fn app_overridden(cpu: &'static str) -> ExpectedTemplate {
+    ExpectedTemplate { cpu: [cpu, PERSISTED.cpu[1], PERSISTED.cpu[2]], has_revision: false }
 }
 
 /// User-set values win; the other containers keep the persisted ones.
@@ -172,35 +184,25 @@ fn check_user_values_win(fixture: &PersistFixture<'_>) {
     let set_values = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = json!("30m");
     };
-    fixture.expect(
-        "user-set values",
-        || fixture.send(&["apply"], set_values),
-        ["30m", PERSISTED_CPU[1], PERSISTED_CPU[2]],
-        false,
-        true,
-    );
-    fixture.expect("the old values again", || fixture.send(&["apply"], |_| {}), PERSISTED_CPU, true, true);
+    fixture.expect("user-set values", || fixture.send(&["apply"], set_values), app_overridden("30m"), Changed);
+    fixture.expect("the old values again", || fixture.send(&["apply"], |_| {}), PERSISTED, Changed);
     let reordered = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap().reverse();
     };
-    fixture.expect("reordered containers", || fixture.send(&["replace"], reordered), PERSISTED_CPU, true, true);
+    fixture.expect("reordered containers", || fixture.send(&["replace"], reordered), PERSISTED, Changed);
     assert_eq!(fixture.template()["spec"]["containers"][0]["name"], "side", "the order is the user's");
     let storage = |manifest: &mut Value| {
         manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["ephemeral-storage"] =
             json!("1Mi");
     };
-    fixture.expect(
-        "an additional resource key",
-        || fixture.send(&["replace"], storage),
-        [ORIGINAL_CPU[0], PERSISTED_CPU[1], PERSISTED_CPU[2]],
-        false,
-        true,
-    );
+    // With another key, the resources of `app` no longer equal the original ones, so they count as user-set.
+    let expected = app_overridden(ORIGINAL.cpu[0]);
+    fixture.expect("an additional resource key", || fixture.send(&["replace"], storage), expected, Changed);
     let duplicate_env = |manifest: &mut Value| {
         let env = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
         manifest["spec"]["template"]["spec"]["containers"][0]["env"] = env;
     };
-    fixture.expect("a name twice in env", || fixture.send(&["replace"], duplicate_env), PERSISTED_CPU, true, true);
+    fixture.expect("a name twice in env", || fixture.send(&["replace"], duplicate_env), PERSISTED, Changed);
     assert_eq!(fixture.template()["spec"]["containers"][0]["env"].as_array().unwrap().len(), 2);
 }
 
@@ -208,21 +210,18 @@ fn check_user_values_win(fixture: &PersistFixture<'_>) {
 fn check_opt_out_and_recreation(fixture: &PersistFixture<'_>) {
     let ns = fixture.ns;
     fixture.kubectl(&["annotate"], &["kapr.dev/persist=off"]);
-    fixture.expect("opted out", || fixture.send(&["apply"], |_| {}), ORIGINAL_CPU, true, true);
+    let stale_annotation = ExpectedTemplate { has_revision: true, ..ORIGINAL };
+    fixture.expect("opted out", || fixture.send(&["apply"], |_| {}), stale_annotation, Changed);
     fixture.kubectl(&["annotate"], &["kapr.dev/persist-"]);
-    fixture.expect("opted back in", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED_CPU, true, true);
-    fixture.expect(
-        "recreated",
-        || fixture.send(&["replace", "--force", "--grace-period=0"], |_| {}),
-        ORIGINAL_CPU,
-        false,
-        true,
-    );
-    fixture.expect("recreated, new image", || fixture.send(&["apply"], set_image(2)), ORIGINAL_CPU, false, true);
+    fixture.expect("opted back in", || fixture.kubectl(&["rollout", "restart"], &[]), PERSISTED, Changed);
+    let recreate = || fixture.send(&["replace", "--force", "--grace-period=0"], |_| {});
+    fixture.expect("recreated", recreate, ORIGINAL, Changed);
+    fixture.expect("recreated, new image", || fixture.send(&["apply"], set_image(2)), ORIGINAL, Changed);
 
     let listed = ns.kapr(&["persist", "status", "-o=json"]).expect(0);
     let listed = serde_json::from_str::<Value>(&listed.stdout).unwrap();
     let roles = listed["items"].as_array().unwrap().iter().map(|item| item["role"].clone()).collect::<Vec<_>>();
+    // The template policy has lost its workload, which makes the warning policy pointless.
     assert_eq!(roles, ["Orphaned", "Pointless"]);
     ns.kapr(&["persist", "prune", "--yes"]).expect(0);
     assert_eq!(policies(ns), [""; 0]);
@@ -241,7 +240,7 @@ fn new_pods_get_the_values_before_the_template_has_them(
     #[values("Deployment", "StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_38)] version: Version,
 ) {
-    let ns = TestNamespace::open(version, &format!("newborn-{}", kind.to_lowercase()));
+    let ns = TestNamespace::open(version, &format!("new-pod-{}", kind.to_lowercase()));
     let name = format!("{}/web", kind.to_lowercase());
     let manifest = workload(kind, "web", 1, vec![sized_container("app", "20m", "16Mi")]);
     let old = ns.start(&manifest, 1).remove(0);
@@ -273,8 +272,8 @@ fn new_pods_get_the_values_before_the_template_has_them(
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "again");
+fn a_new_run_clears_the_pending_policy_and_rollback_restores_pod_values(#[values(V1_38)] version: Version) {
+    let ns = TestNamespace::open(version, "rerun");
     ns.start(&deployment("web", 2), 2);
     let cpu_after_image_change = || {
         let sent = ns.try_kubectl(
@@ -300,7 +299,7 @@ fn a_new_run_clears_the_pending_policy_and_rollback_restores_its_values(#[values
     ns.kapr(&["rollback", "deploy/web", "--yes"]).expect(0);
     ns.assert_all_at("web", "requests.cpu", "25m");
 
-    // Rolling back a later revision leaves the first one in the template.
+    // Once the first revision is in the template, rolling back a later one keeps it persisted.
     ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &[PERSIST_ON_TEMPLATE_CHANGE]].concat()).expect(0);
     ns.kubectl(&["scale", "deployment/web", "--replicas=1"]);
     ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
@@ -326,7 +325,7 @@ fn persist_is_refused_without_mutating_admission_policies(#[values(V1_34)] versi
     for part in ["v1.34.4", "1.36", "kubectl kapr export deployment/web"] {
         assert!(refused.stderr.contains(part), "no {part:?} in {}", refused.stderr);
     }
-    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 }
 
 /// A run removes a pending policy, and its rollback restores it unchanged.
@@ -357,5 +356,5 @@ fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.kubectl(&["set", "image", "deployment/web", "app=kapr.test/busybox:2"]);
     ns.rolled_out("deployment/web");
-    assert_eq!(PersistFixture::requests(&ns.get(&["deployment/web"])["spec"]["template"], "app"), "25m");
+    assert_eq!(PersistFixture::cpu_request(&ns.get(&["deployment/web"])["spec"]["template"], "app"), "25m");
 }

@@ -20,7 +20,7 @@ const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "author");
+    let ns = TestNamespace::open(version, "admin");
     ns.start(&deployment("web", 1), 1);
     ns.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
     ns.kubectl(&["create", "role", "resize", "--verb=patch", "--resource=pods/resize"]);
@@ -36,7 +36,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
     ] {
         assert!(refused.stderr.contains(part), "no {part:?} in {}", refused.stderr);
     }
-    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 
     let output = ns.rollout("web", "app=requests.cpu=25m", &[&AT_ONCE[..], &["--as=eve"]].concat()).expect(0);
     assert_eq!(output.result()["outcome"], "ValidatedWithoutPersistence");
@@ -75,10 +75,11 @@ fn values_whose_surge_pod_exceeds_the_quota_are_refused(#[values(V1_38)] version
     // The quota fits the resized pod, but not a surge pod as well.
     let refused = ns.rollout("web", "app=requests.cpu=40m", &[PERSIST_ON_TEMPLATE_CHANGE]).expect(7);
     assert!(refused.stderr.contains("new pods would be rejected"), "{}", refused.stderr);
-    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 }
 
-/// The API server limits CEL cost, and an expression over the limit has no effect.
+/// The API server limits the cost of CEL expressions, and a policy over the limit silently has no effect. The template
+/// here has 32 containers with 1,000 environment variables each.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Version) {
@@ -112,18 +113,18 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     // Surface evaluation errors instead of ignoring them.
     let text = drafts[0].text.replace("failurePolicy: Ignore", "failurePolicy: Fail");
     ns.try_kubectl(&["apply", "-f", "-"], &text).unwrap();
-    let cpu = |template: &Value| template["spec"]["containers"][31]["resources"]["requests"]["cpu"].clone();
+    let last_cpu = |template: &Value| template["spec"]["containers"][31]["resources"]["requests"]["cpu"].clone();
     let patch =
         json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "kapr.test/busybox:2"}]);
     let change = ["patch", "deployment/web", "--type=json", "--patch", &patch.to_string(), "-o=json"];
     super::wait_for("the policy to act", || {
         let response = ns.kubectl(&[&change[..], &["--dry-run=server"]].concat());
         let response = serde_json::from_str::<Value>(&response).unwrap();
-        (cpu(&response["spec"]["template"]) == "30m").then_some(())
+        (last_cpu(&response["spec"]["template"]) == "30m").then_some(())
     });
     let changed = serde_json::from_str::<Value>(&ns.kubectl(&change)).unwrap()["spec"]["template"].clone();
-    assert_eq!(cpu(&changed), "30m");
-    // Reapplying the old manifest compares every field and changes nothing.
+    assert_eq!(last_cpu(&changed), "30m");
+    // The old manifest with the new image makes the policy compare every field. The template must not change.
     let mut stale = manifest;
     stale["spec"]["template"]["spec"]["containers"][0]["image"] = json!("kapr.test/busybox:2");
     let reapplied = ns.send(&["replace", "-o=json"], &stale);

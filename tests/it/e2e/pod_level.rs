@@ -26,8 +26,9 @@ fn assert_pod_level(ns: &TestNamespace, expected: &Value) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn defaulted_values_follow_a_resize_and_its_rollback(#[values(V1_37, V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "own");
+    let ns = TestNamespace::open(version, "pod");
     start(&ns, json!({"limits": {"memory": "64Mi"}}));
+    // The pod-level requests default to the sum of both containers' requests.
     let with_cpu = |cpu: &str| json!({"requests": {"cpu": cpu, "memory": "32Mi"}, "limits": {"memory": "64Mi"}});
     assert_pod_level(&ns, &with_cpu("40m"));
     for (cpu, pod_cpu) in [("30m", "50m"), ("10m", "30m")] {
@@ -43,7 +44,7 @@ fn defaulted_values_follow_a_resize_and_its_rollback(#[values(V1_37, V1_38)] ver
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "hold");
+    let ns = TestNamespace::open(version, "pod");
     let pod_level = json!({"requests": {"cpu": "50m", "memory": "40Mi"}, "limits": {"cpu": "100m", "memory": "64Mi"}});
     start(&ns, pod_level.clone());
     let cases = [
@@ -67,7 +68,7 @@ fn exceeding_pod_level_resources_is_refused(#[values(V1_37, V1_38)] version: Ver
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn pod_level_resources_are_refused_on_1_34(#[values(V1_34)] version: Version) {
-    let ns = TestNamespace::open(version, "own");
+    let ns = TestNamespace::open(version, "pod");
     start(&ns, json!({"limits": {"memory": "64Mi"}}));
     let refused = ns.rollout("web", "app=requests.cpu=30m", &[]).expect(7);
     assert!(refused.stderr.contains("resizing it requires Kubernetes 1.36"), "{}", refused.stderr);

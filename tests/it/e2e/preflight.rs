@@ -87,7 +87,7 @@ spec: {{policyName: {name}}}
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_policy_that_changes_a_resize_is_named(#[values(V1_37)] version: Version) {
-    let ns = TestNamespace::open(version, "floor");
+    let ns = TestNamespace::open(version, "alter");
     ns.start(&deployment("web", 3), 3);
     ns.try_kubectl(&["apply", "-f", "-"], &cpu_override_policy(&ns)).unwrap();
     let change = "container app requests.cpu would become 50m, not 30m: ";
@@ -147,27 +147,22 @@ fn predicted_victims_match_the_scheduler(#[values(V1_38)] version: Version) {
     let exists = |pod: &super::Pod| {
         ns.pods(pod.json["metadata"]["labels"]["app"].as_str().unwrap()).iter().any(|now| now.uid == pod.uid)
     };
-    for (set, expected_victims) in [("app=requests.cpu=800m", [false, true]), ("app=requests.cpu=1500m", [true, true])]
-    {
-        let before = others.each_ref().map(exists);
+    // Each array of booleans is for the pods of `guarded` and `spare`, in that order.
+    for (set, expected_gone) in [("app=requests.cpu=800m", [false, true]), ("app=requests.cpu=1500m", [true, true])] {
+        let existed = others.each_ref().map(exists);
         let refused = ns.rollout("web", set, &[]).expect(7);
         assert!(refused.stderr.contains("--allow-preemption"), "{}", refused.stderr);
-        let is_named = others.each_ref().map(|pod| refused.stderr.contains(&pod.name));
-        assert_eq!(others.each_ref().map(exists), before, "nothing was changed");
+        let is_predicted = others.each_ref().map(|pod| refused.stderr.contains(&pod.name));
+        assert_eq!(others.each_ref().map(exists), existed, "nothing was changed");
         let output = ns.rollout("web", set, &["--allow-preemption", "--steps=100%"]).expect(0);
         let is_gone = others.each_ref().map(|pod| !exists(pod));
-        assert_eq!(is_gone, expected_victims);
+        assert_eq!(is_gone, expected_gone);
         let result: Value = serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap();
         let reported = result["preempted"].to_string();
-        assert!(
-            (0..2).all(|index| reported.contains(&others[index].name) == (before[index] && is_gone[index])),
-            "{reported}"
-        );
-        assert!(
-            (0..2).all(|index| is_named[index] == (before[index] && is_gone[index])),
-            "{is_named:?}: {}",
-            refused.stderr
-        );
+        let is_reported = others.each_ref().map(|pod| reported.contains(&pod.name));
+        let is_victim: [bool; 2] = std::array::from_fn(|index| existed[index] && is_gone[index]);
+        assert_eq!(is_reported, is_victim, "{reported}");
+        assert_eq!(is_predicted, is_victim, "{}", refused.stderr);
     }
     // Frees the node for the tests that start next.
     ns.kubectl(&["delete", "deployment/web", "--cascade=foreground"]);

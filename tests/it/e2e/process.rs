@@ -33,7 +33,8 @@ impl TestNamespace {
         self.spawn(args).wait()
     }
 
-    /// Runs `rollout deployment/NAME --set SET` to completion, with short pauses and JSON output.
+    /// Runs `rollout deployment/NAME --set SET` to completion, with short pauses and JSON output. For another kind,
+    /// `name` is `KIND/NAME`.
     pub fn rollout(&self, name: &str, set: &str, extra_args: &[&str]) -> ProcessOutput {
         self.spawn_rollout(name, set, extra_args).wait()
     }
@@ -103,9 +104,9 @@ impl Running {
         })
     }
 
-    /// Whether a matching event occurs before the process exits.
-    pub fn has_event(&mut self, predicate: impl Fn(&Value) -> bool) -> bool {
-        wait_for("an event or the end", || {
+    /// Waits for a matching event. Returns `false` if the process exits first.
+    pub fn try_wait_event(&mut self, predicate: impl Fn(&Value) -> bool) -> bool {
+        wait_for("an event or the process to exit", || {
             let ended = self.child.try_wait().unwrap().is_some();
             let has_event = self.events().iter().any(&predicate);
             (has_event || ended).then_some(has_event)
@@ -169,6 +170,7 @@ impl Drop for Running {
 }
 
 impl ProcessOutput {
+    /// Asserts the exit code.
     #[track_caller]
     pub fn expect(self, code: i32) -> Self {
         assert_eq!(self.code, Some(code), "\n{}{}", self.stdout, self.stderr);

@@ -1,4 +1,5 @@
-//! Recommender output on clusters with a `LimitRange`, an HPA, a sidecar injector or Flux.
+//! VPA and KRR recommendations on clusters with a `LimitRange`, an HPA or a sidecar injector, and `persist clear` on a
+//! workload that Flux manages.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -11,8 +12,8 @@ use super::workloads::{container, deployment, workload};
 const AT_ONCE: [&str; 4] = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
 
 /// A `VerticalPodAutoscaler` of the Deployment `web`, as `kubectl get -o json` prints it.
-fn autoscaler(cpu: &[(&str, &str)]) -> String {
-    let targets = cpu.iter().map(|(name, cpu)| json!({"containerName": name, "target": {"cpu": cpu}}));
+fn vpa_json(cpu_by_container: &[(&str, &str)]) -> String {
+    let targets = cpu_by_container.iter().map(|(name, cpu)| json!({"containerName": name, "target": {"cpu": cpu}}));
     json!({
         "apiVersion": "autoscaling.k8s.io/v1",
         "kind": "VerticalPodAutoscaler",
@@ -23,6 +24,7 @@ fn autoscaler(cpu: &[(&str, &str)]) -> String {
     .to_string()
 }
 
+/// A KRR scan that recommends this CPU request, in cores, and a CPU limit of 80m.
 fn krr_scan(ns: &TestNamespace, name: &str, request: f64) -> Value {
     json!({
         "object": {"kind": "Deployment", "namespace": ns.namespace, "name": name, "container": "app"},
@@ -33,7 +35,7 @@ fn krr_scan(ns: &TestNamespace, name: &str, request: f64) -> Value {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "advice");
+    let ns = TestNamespace::open(version, "limits");
     let limits = json!([{"type": "Container", "default": {"cpu": "200m"}, "max": {"cpu": "1"}}]);
     ns.apply(&json!({
         "apiVersion": "v1", "kind": "LimitRange", "metadata": {"name": "most"}, "spec": {"limits": limits},
@@ -51,8 +53,9 @@ fn recommendations_are_fitted_to_the_limit_range(#[values(V1_38)] version: Versi
     let skipped = "1 entry: deployment/api (container \"app\": requests.cpu 120m is above";
     assert!(planned.stderr.contains(skipped), "{}", planned.stderr);
 
-    // The default limit is ten times the request, so the request is capped at a tenth of the maximum.
-    let file = write_file("vpa.json", autoscaler(&[("app", "300m")]));
+    // The pods' defaulted limit (200m) is ten times their request. That ratio is kept, so the LimitRange's maximum of
+    // 1 CPU caps the request at 100m.
+    let file = write_file("vpa.json", vpa_json(&[("app", "300m")]));
     let output = ns.kapr(&[&["rollout", "-f", &file], &AT_ONCE[..]].concat()).expect(0);
     assert!(output.stderr.contains("app requests.cpu 100m instead of 300m"), "{}", output.stderr);
     ns.assert_all_at("web", "requests.cpu", "100m");
@@ -75,7 +78,7 @@ fn a_request_that_an_hpa_scales_on_is_skipped(#[values(V1_38)] version: Version)
     }));
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("vpa.json");
-    std::fs::write(&path, autoscaler(&[("app", "60m")])).unwrap();
+    std::fs::write(&path, vpa_json(&[("app", "60m")])).unwrap();
     let refused = ns.kapr(&["plan", "-f", path.to_str().unwrap()]).expect(7);
     assert!(refused.stderr.contains("scales deployment/web on every value that"), "{}", refused.stderr);
     let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=60m"]).expect(0);
@@ -126,7 +129,7 @@ fn an_injected_sidecar_is_resized_and_reported(#[values(V1_37)] version: Version
     ns.start(&workload("Deployment", "web", 1, vec![container("app")]), 1);
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("vpa.json");
-    std::fs::write(&file, autoscaler(&[("app", "25m"), ("mesh-proxy", "40m")])).unwrap();
+    std::fs::write(&file, vpa_json(&[("app", "25m"), ("mesh-proxy", "40m")])).unwrap();
     let output = ns.kapr(&[&["rollout", "-f", file.to_str().unwrap()], &AT_ONCE[..]].concat()).expect(0);
     assert!(output.stderr.contains("mesh-proxy is injected into the pods of deployment/web"), "{}", output.stderr);
     let pods = ns.pods("web");
@@ -142,7 +145,7 @@ fn an_injected_sidecar_is_resized_and_reported(#[values(V1_37)] version: Version
     }
 }
 
-/// Applies the manifest with Flux's field manager.
+/// Flux is simulated by a server-side apply with its field manager.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn persist_clear_warns_about_the_next_flux_sync(#[values(V1_37)] version: Version) {

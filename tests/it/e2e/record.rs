@@ -17,6 +17,7 @@ impl TestNamespace {
         let config_map = self.get(&["configmap", &format!("kapr-{workload}")]);
         let data = config_map["binaryData"].as_object().unwrap();
         let compacted = data.get("folded").map(decode::<CompactedHistory>).unwrap_or_default();
+        // Each append is stored under `e` and its zero-padded sequence number.
         let mut keys = data.keys().filter(|key| key.starts_with('e')).collect::<Vec<_>>();
         keys.sort();
         Record::replay(compacted, keys.into_iter().map(|key| decode::<Append>(&data[key]))).unwrap()

@@ -1,4 +1,4 @@
-//! Resizes that the node, validation, admission or RBAC rejects.
+//! Resizes that the node, validation, admission or RBAC rejects, and resizes that cannot be rolled back.
 
 use kapr::core::rollout::types::cause::Cause;
 use kapr::core::rollout::types::outcome::RunOutcome;
@@ -19,7 +19,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
     ns.start(&deployment("web", 3), 3);
     let output = ns.rollout("web", HUGE, &["--steps=1,100%"]).expect(3);
 
-    // On 1.37 the API server rejects the patch; on 1.34 the kubelet reports Infeasible. The result is the same.
+    // Since 1.36 the API server rejects the patch. kapr reports that like the kubelet's Infeasible condition.
     let message = output.pod_messages("Infeasible").pop().unwrap();
     assert!(message.to_lowercase().contains("node didn't have enough"), "{message}");
     let result = output.result();
@@ -34,7 +34,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
 
     // The denial persists: a retry is refused with the original evidence.
     let rerun = ns.rollout("web", HUGE, &[]).expect(7);
-    // The quantities are formatted for reading.
+    // "500 requested" checks that the CPU is shown in cores, not millicores.
     for evidence in ["denied", "infeasible", "500 requested", &revision.to_string(), "kubectl kapr allow"] {
         assert!(rerun.stderr.to_lowercase().contains(evidence), "no {evidence:?} in {}", rerun.stderr);
     }
@@ -49,7 +49,7 @@ fn larger_than_the_node_is_infeasible_rolled_back_and_denied(#[values(V1_38)] ve
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_infeasible_superseding_run_restores_every_pod(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "mixed");
+    let ns = TestNamespace::open(version, "second");
     ns.start(&deployment("web", 4), 4);
     let mut running = ns.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=50%,100%", "--pause=60s"]);
     running.wait_at_target(0);
@@ -67,7 +67,7 @@ fn an_infeasible_superseding_run_restores_every_pod(#[values(V1_38)] version: Ve
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn an_added_limit_is_one_way(#[values(V1_38)] version: Version) {
+fn an_added_limit_needs_allow_one_way_and_cannot_be_rolled_back(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "oneway");
     ns.start(&deployment("web", 2), 2);
     let refused = ns.rollout("web", "app=limits.cpu=100m", &[]).expect(7);
@@ -99,7 +99,7 @@ fn a_qos_class_change_is_refused(#[values(V1_38)] version: Version) {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_limit_range_fails_preflight(#[values(V1_38)] version: Version) {
+fn a_request_below_the_limit_range_minimum_is_refused(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "ranges");
     ns.start(&deployment("web", 2), 2);
     ns.apply(&json!({
@@ -108,7 +108,7 @@ fn a_limit_range_fails_preflight(#[values(V1_38)] version: Version) {
     }));
     let refused = ns.rollout("web", "app=requests.cpu=10m", &[]).expect(7);
     assert!(refused.stderr.contains("minimum cpu usage per Container is 15m"), "{}", refused.stderr);
-    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 }
 
 #[rstest]
@@ -123,13 +123,13 @@ fn a_limit_added_by_admission_is_refused(#[values(V1_38)] version: Version) {
     }));
     let refused = ns.rollout("web", "app=requests.cpu=25m", &[]).expect(7);
     assert!(refused.stderr.contains("a LimitRange would add limits.cpu=200m"), "{}", refused.stderr);
-    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_edit_role_lacks_the_resize_permission(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "rights");
+    let ns = TestNamespace::open(version, "rbac");
     ns.start(&deployment("web", 2), 2);
     ns.kubectl(&["create", "rolebinding", "edit", "--clusterrole=edit", "--user=eve"]);
     let refused = ns.rollout("web", "app=requests.cpu=25m", &["--as=eve"]).expect(7);

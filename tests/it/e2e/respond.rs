@@ -22,7 +22,7 @@ fn start_web(ns: &TestNamespace, replicas: usize) {
     );
 }
 
-fn respond(ns: &TestNamespace, name: &str, command: &str) -> Running {
+fn start_responder(ns: &TestNamespace, name: &str, command: &str) -> Running {
     let mut running = ns.spawn(&["respond", "--name", name, "--exec", command, "-o=json"]);
     running.wait_event("the responder to listen", |event| event["kind"] == "Listening");
     running
@@ -51,8 +51,9 @@ fn responder_activations(events: &[Value]) -> Vec<(String, String)> {
 fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "respond");
     start_web(&ns, 3);
-    let first = respond(&ns, FIRST, "echo half; sleep 0.5; test -n \"$KAPR_POD_UID\"");
-    let second = respond(&ns, SECOND, "exit 3");
+    // The first hook succeeds if it gets the pod's UID. The second declines, which does not stop the eviction.
+    let first = start_responder(&ns, FIRST, "echo working; sleep 0.5; test -n \"$KAPR_POD_UID\"");
+    let second = start_responder(&ns, SECOND, "exit 3");
     let evicted = ns.kapr(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]).expect(0);
     assert_eq!(evicted.result()["pods"].as_array().unwrap().len(), 3, "{}", evicted.stdout);
     for running in [&first, &second] {
@@ -75,14 +76,14 @@ fn pods_are_evicted_in_turn_after_both_responders(#[values(V1_38)] version: Vers
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_new_process_continues_after_a_killed_responder(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "followed");
+    let ns = TestNamespace::open(version, "takeover");
     start_web(&ns, 1);
-    let mut killed = respond(&ns, FIRST, "sleep 1000");
-    let second = respond(&ns, SECOND, "true");
+    let mut killed = start_responder(&ns, FIRST, "sleep 1000");
+    let second = start_responder(&ns, SECOND, "true");
     let evicting = ns.spawn(&["evict", "deployment/web", "--mode=drive", "--yes", "-o=json"]);
     killed.wait_event("the responder to start its task", |event| event["state"] == "Begun");
     killed.kill();
-    let successor = respond(&ns, FIRST, "true");
+    let successor = start_responder(&ns, FIRST, "true");
     evicting.wait().expect(0);
     for running in [&successor, &second] {
         running.signal("INT");

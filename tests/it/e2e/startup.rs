@@ -13,13 +13,15 @@ fn a_trial_pod_detects_a_limit_that_breaks_startup(#[values(V1_38)] version: Ver
     assert_startup_check("Deployment", "pod", version);
 }
 
-/// On 1.34, a resize cannot restore the crash-looping replacement.
+/// Runs on 1.34 because a resize cannot raise the memory limit of a crash-looping pod there. The rollback succeeds only
+/// if kapr deletes the failed replacement pod.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_replacement_detects_a_limit_that_breaks_startup(#[values(V1_34)] version: Version) {
     assert_startup_check("StatefulSet", "replace", version);
 }
 
+/// Rolls out a memory limit that is too low for startup, then a sufficient one. `mode` is that of `--verify-startup`.
 fn assert_startup_check(kind: &str, mode: &str, version: Version) {
     let ns = TestNamespace::open(version, "startup");
     let mut app = script("app", "set -e; dd if=/dev/zero of=/dev/null bs=70M count=1; exec httpd -f");
@@ -37,6 +39,6 @@ fn assert_startup_check(kind: &str, mode: &str, version: Version) {
         );
         ns.assert_all_at("web", "limits.memory", final_limit);
         let same_pods = ns.ready_pods("web", 2).iter().map(|pod| &pod.uid).eq(before.iter().map(|pod| &pod.uid));
-        assert_eq!(same_pods, mode == "pod");
+        assert_eq!(same_pods, mode == "pod", "only a trial pod leaves the workload's pods in place");
     }
 }

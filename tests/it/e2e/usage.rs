@@ -21,6 +21,7 @@ const MINUTE: i64 = 60;
 const DAY: i64 = 24 * 60 * MINUTE;
 const MIB: i64 = 1 << 20;
 
+/// A Prometheus process, killed on drop.
 struct Server(Child);
 
 impl Drop for Server {
@@ -30,7 +31,8 @@ impl Drop for Server {
     }
 }
 
-/// One pod's lifetime in seconds of the week, with its CPU in millicores, memory and restarts over time.
+/// One pod's lifetime, and its CPU (millicores), memory (bytes) and restart count as functions of time. All times are
+/// seconds since the start of the week.
 struct PodHistory {
     pod: &'static str,
     created: i64,
@@ -40,8 +42,8 @@ struct PodHistory {
     restarts: fn(i64) -> i64,
 }
 
-const PEAK: i64 = 4 * DAY + 37 * MINUTE;
-const BURST: std::ops::Range<i64> = 2 * DAY..2 * DAY + 60 * MINUTE;
+const MEMORY_PEAK: i64 = 4 * DAY + 37 * MINUTE;
+const CPU_BURST: std::ops::Range<i64> = 2 * DAY..2 * DAY + 60 * MINUTE;
 /// There are no samples for the sixth day.
 const GAP: std::ops::Range<i64> = 5 * DAY..6 * DAY;
 
@@ -50,7 +52,7 @@ const PODS: [PodHistory; 2] = [
         pod: "web-5d5f9d9f6c-ccccc",
         created: 0,
         deleted: 3 * DAY,
-        cpu: |at| if BURST.contains(&at) { 400 } else { 100 },
+        cpu: |at| if CPU_BURST.contains(&at) { 400 } else { 100 },
         memory: |_| 50 * MIB,
         restarts: |_| 3,
     },
@@ -59,13 +61,14 @@ const PODS: [PodHistory; 2] = [
         created: 3 * DAY,
         deleted: 7 * DAY,
         cpu: |_| 100,
-        memory: |at| if at == PEAK { 200 * MIB } else { 60 * MIB },
-        restarts: |at| i64::from(at > PEAK),
+        memory: |at| if at == MEMORY_PEAK { 200 * MIB } else { 60 * MIB },
+        restarts: |at| i64::from(at > MEMORY_PEAK),
     },
 ];
 
 fn openmetrics_text(week_start: i64) -> String {
     let mut out = String::new();
+    // Writes one sample a minute, under two jobs. `value` gets the pod, the time and the series' running sum.
     let mut family = |name: &str, kind: &str, value: &dyn Fn(&PodHistory, i64, &mut f64) -> f64| {
         let _ = writeln!(out, "# TYPE {name} {kind}");
         let suffix = if kind == "counter" { "_total" } else { "" };
@@ -88,7 +91,9 @@ fn openmetrics_text(week_start: i64) -> String {
     });
     family("container_memory_working_set_bytes", "gauge", &|history, at, _| float((history.memory)(at)));
     family("kube_pod_container_status_restarts", "counter", &|history, at, _| float((history.restarts)(at)));
+    // Nonzero from each pod's first sample. Only the second pod's series starts during the week.
     family("container_oom_events", "counter", &|history, _, _| float(1 + history.created / DAY));
+    // Half of the periods are throttled on the first day, and none after it.
     family("container_cpu_cfs_periods", "counter", &|_, at, _| float(at * 10));
     family("container_cpu_cfs_throttled_periods", "counter", &|_, at, _| float(at.min(DAY) * 5));
     let limits = "kube_pod_container_resource_limits";
@@ -104,10 +109,9 @@ fn openmetrics_text(week_start: i64) -> String {
     }
     let termination_reason = "kube_pod_container_status_last_terminated_reason";
     let _ = writeln!(out, "# TYPE {termination_reason} gauge");
-    // The first pod was OOM-killed before the week.
-    for (job, history, since) in
-        [("one", &PODS[0], 0), ("one", &PODS[1], PEAK + MINUTE), ("two", &PODS[1], PEAK + MINUTE)]
-    {
+    // The first pod was OOM-killed before the week, and the second just after its memory peak.
+    let oom_kill = MEMORY_PEAK + MINUTE;
+    for (job, history, since) in [("one", &PODS[0], 0), ("one", &PODS[1], oom_kill), ("two", &PODS[1], oom_kill)] {
         let labels = format!("namespace=\"shop\",pod=\"{}\",container=\"app\",job=\"{job}\"", history.pod);
         for at in (since..history.deleted).step_by(60).filter(|at| !GAP.contains(at)) {
             let _ = writeln!(out, "{termination_reason}{{{labels},reason=\"OOMKilled\"}} 1 {}", week_start + at);
@@ -158,17 +162,17 @@ async fn usage_history_matches_the_known_week() {
     let mut targets = [UsageTarget::for_history(workload)];
     targets[0].queries.extend([UsageQuery::CpuPercentile, UsageQuery::CpuPeak, UsageQuery::Throttling]);
     targets[0].queries.push(UsageQuery::CpuCoverage);
-    // The end is not a multiple of the interval.
+    // The extra 30 s test a period whose end is not a multiple of the query interval.
     let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
     let reader = UsageReader::new(&targets, &source, period);
     let usage = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
     let report = usage.history("app", &target);
 
     let memory = report.memory.clone().unwrap();
-    let peak = Timestamp::from_second(week_start + PEAK).unwrap();
+    let peak = Timestamp::from_second(week_start + MEMORY_PEAK).unwrap();
     assert_eq!((memory.value, &*memory.pod, memory.at), (200 << 20, "web-5d5f9d9f6c-bbbbb", Some(peak)));
     assert_eq!(report.risk(), UsageRisk::Memory);
-    // An hour has twelve samples; the averages at its edges are partial.
+    // The one-hour burst spans twelve samples, and the averages at its edges are partial.
     assert!(matches!(report.above_limit, Some(11..=13)), "{report:?}");
     assert!(matches!(report.above_request, Some(12..=14)), "{report:?}");
     assert!(matches!(report.samples, Some(1700..=1760)), "six days of samples, without duplicates: {report:?}");
@@ -184,11 +188,12 @@ async fn usage_history_matches_the_known_week() {
         (Some(50), Some(500), Some(300_000_000))
     );
 
-    assert!((143..=145).contains(&(usage.cpu_covered("app").as_secs() / 3600)), "{usage:?}");
+    let covered_hours = usage.cpu_covered("app").as_secs() / 3600;
+    assert!((143..=145).contains(&covered_hours), "six days: {usage:?}");
     targets[0].queries = vec![UsageQuery::ChildOomKills];
     let reader = UsageReader::new(&targets, &source, period);
-    let children = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
-    assert_eq!(children.summary("app").oom_kills, Some(1), "the first pod's kill was before the week");
+    let child_kills = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
+    assert_eq!(child_kills.summary("app").oom_kills, Some(1), "the first pod's kill was before the week");
 
     let (is_warning, message) = usage.history("other", &target).findings().remove(0);
     assert!(is_warning && message.contains("usage is unknown"), "{message}");

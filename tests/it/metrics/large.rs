@@ -30,10 +30,11 @@ const METRICS: [&str; 3] = [
     "container_cpu_cfs_throttled_periods_total",
     "container_cpu_usage_seconds_total",
 ];
+const SERIES_PER_POD: usize = CONTAINERS * METRICS.len();
 
 /// A transport that generates series on demand.
 struct LargeTransport {
-    /// The points shared by every series.
+    /// The points shared by every series, as JSON: a counter that grows by 150 every 15 s.
     points: Arc<str>,
 }
 
@@ -47,7 +48,7 @@ impl LargeTransport {
 
 impl Transport for LargeTransport {
     fn send(&self, _call: QueryRequest) -> BoxFuture<'_, Result<QueryResponse, MetricsErrorKind>> {
-        let total = PODS * CONTAINERS * METRICS.len();
+        let total = PODS * SERIES_PER_POD;
         let head = r#"{"status":"success","data":{"resultType":"matrix","result":["#.to_owned();
         let points = Arc::clone(&self.points);
         let series = (0..total).map(move |i| series(i, &points) + if i + 1 < total { "," } else { "" });
@@ -60,7 +61,7 @@ impl Transport for LargeTransport {
 }
 
 fn series(i: usize, points: &str) -> String {
-    let (pod, container, metric) = (i / 6, i / 3 % CONTAINERS, METRICS[i % 3]);
+    let (pod, container, metric) = (i / SERIES_PER_POD, i / METRICS.len() % CONTAINERS, METRICS[i % METRICS.len()]);
     let id = format!(
         "/kubepods.slice/kubepods-burstable.slice/kubepods-burstable-pod{pod:08}_1111_2222_3333_444455556666.slice/cri-containerd-{pod:064}.scope"
     );
@@ -69,10 +70,10 @@ fn series(i: usize, points: &str) -> String {
     )
 }
 
-/// A field of `/proc/self/status`, in kilobytes.
-fn memory(field: &str) -> Option<u64> {
+/// The peak resident memory of this process. `None` without `/proc`.
+fn peak_memory_kb() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    status.lines().find(|line| line.starts_with(field))?.split_whitespace().nth(1)?.parse().ok()
+    status.lines().find(|line| line.starts_with("VmHWM:"))?.split_whitespace().nth(1)?.parse().ok()
 }
 
 /// Peak memory is per process, so this test reruns itself in a process of its own.
@@ -93,15 +94,16 @@ fn five_thousand_pods_within_sixty_megabytes() {
 
 async fn check_memory_and_time() {
     let large = LargeTransport::new();
-    let response_bytes = (0..6).map(|i| series(i, &large.points).len()).sum::<usize>() * PODS;
+    let response_bytes = (0..SERIES_PER_POD).map(|i| series(i, &large.points).len()).sum::<usize>() * PODS;
     let prometheus = Prometheus::new("large".to_owned(), Box::new(large));
     assert!(response_bytes > 60 << 20, "the response must exceed the memory limit: {response_bytes} bytes");
-    let (before, start) = (memory("VmHWM:"), Instant::now());
+    let (before, start) = (peak_memory_kb(), Instant::now());
     let result = prometheus.instant_query("…", Timestamp::UNIX_EPOCH).await.unwrap();
-    assert_eq!(result.series.len(), PODS * CONTAINERS * METRICS.len());
+    assert_eq!(result.series.len(), PODS * SERIES_PER_POD);
+    // Every series has the same points, so any one will do.
     assert_eq!((result.series[7].summary.samples, result.series[7].summary.count()), (75, 74 * 150));
     eprintln!("{} MB of text in {:?}", response_bytes >> 20, start.elapsed());
-    if let (Some(before), Some(after)) = (before, memory("VmHWM:")) {
+    if let (Some(before), Some(after)) = (before, peak_memory_kb()) {
         eprintln!("peak memory grew by {} KB", after - before);
         assert!(after - before < 60 << 10, "{} KB", after - before);
     }
@@ -113,8 +115,8 @@ fn container() -> ExpectedContainer {
     ExpectedContainer { cpu_limit, memory_limit: None, started, running: true, restarts: 0 }
 }
 
-/// Uses the response as both current data and baseline. Both counters are equal, so every pod is and was fully
-/// throttled.
+/// Uses the response as both current data and baseline. The period and throttled-period counters are equal, so every
+/// pod is fully throttled in both, and the measurement passes.
 fn check_measurement_time(result: &QueryResult) {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
     let pods = (0..PODS).map(|i| ExpectedPod {

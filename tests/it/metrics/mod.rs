@@ -1,5 +1,5 @@
-//! The Prometheus client: its transports, error responses from mock servers, the sandbox's Prometheus through the API
-//! server proxy, and a response for 5,000 pods.
+//! The Prometheus client: its transports, error responses, mocks of Prometheus-compatible servers, and a response for
+//! 5,000 pods.
 
 mod large;
 mod responses;

@@ -1,4 +1,4 @@
-//! Classification of error and malformed responses.
+//! Handling of error, malformed and empty responses, and of warnings.
 
 use jiff::Timestamp;
 use kapr::metrics::{Metrics as _, MetricsErrorKind};
@@ -10,6 +10,7 @@ use super::by_url;
 
 const EMPTY: &str = r#"{"status":"success","data":{"resultType":"matrix","result":[]}}"#;
 
+/// Queries a server that sends this response, and returns the number of series.
 async fn query_with_response(status: u16, content_type: &str, body: &str) -> Result<usize, MetricsErrorKind> {
     let server = MockServer::start().await;
     let template = ResponseTemplate::new(status).set_body_raw(body.to_owned(), content_type);

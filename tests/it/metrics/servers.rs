@@ -15,14 +15,14 @@ use wiremock::{Mock, MockServer, Request, ResponseTemplate};
 
 use super::by_url;
 
-/// A server's rejection of a request; `None` if it accepts it.
+/// Returns the status and body with which a server rejects a query, or `None` if it accepts the query.
 type RejectionRule = fn(&ReceivedQuery) -> Option<(u16, &'static str)>;
 
 struct ReceivedQuery {
     method: String,
     path: String,
     header: Box<dyn Fn(&str) -> String + Send>,
-    url: BTreeMap<String, String>,
+    url_params: BTreeMap<String, String>,
     /// URL and form parameters together.
     params: BTreeMap<String, String>,
 }
@@ -33,15 +33,16 @@ impl ReceivedQuery {
             let url = reqwest::Url::parse(&format!("http://x/?{text}")).unwrap();
             url.query_pairs().map(|(name, value)| (name.into_owned(), value.into_owned())).collect::<BTreeMap<_, _>>()
         };
-        let url = pairs(request.url.query().unwrap_or_default());
-        let mut params = url.clone();
+        let url_params = pairs(request.url.query().unwrap_or_default());
+        let mut params = url_params.clone();
         params.extend(pairs(&String::from_utf8_lossy(&request.body)));
         let headers = request.headers.clone();
         let header = move |name: &str| headers.get(name).map_or("", |value| value.to_str().unwrap()).to_owned();
         let (method, path) = (request.method.to_string(), request.url.path().to_owned());
-        Self { method, path, header: Box::new(header), url, params }
+        Self { method, path, header: Box::new(header), url_params, params }
     }
 
+    /// The metric or function name that the query starts with. Empty for a bare selector such as `{__name__=~"a|b"}`.
     fn metric(&self) -> &str {
         self.params["query"].split(['{', '(']).next().unwrap()
     }
@@ -73,8 +74,8 @@ fn azure(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
 }
 
 fn grafana(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
-    // 881234:glc
     let message = r#"{"status":"error","error":"authentication error: invalid token"}"#;
+    // The base64 encoding of `881234:glc`.
     ((query.header)("authorization") != "Basic ODgxMjM0OmdsYw==").then_some((401, message))
 }
 
@@ -84,7 +85,7 @@ fn mimir(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
 
 /// `OpenShift`'s tenancy port: requires the namespace in the URL and rejects POST.
 fn tenancy(query: &ReceivedQuery) -> Option<(u16, &'static str)> {
-    if query.url.get("namespace").map(String::as_str) != Some("shop") {
+    if query.url_params.get("namespace").map(String::as_str) != Some("shop") {
         return Some((400, "Bad Request. The \"namespace\" query parameter must be provided.\n"));
     }
     (query.method != "GET").then_some((403, "Forbidden"))
@@ -99,6 +100,7 @@ pub async fn victoria() -> MockServer {
     server(accept_all, r#""isPartial":true,"#).await
 }
 
+/// Starts a mock that returns one series per accepted query, with `extra_fields` spliced into the response's JSON.
 async fn server(rejects: RejectionRule, extra_fields: &'static str) -> MockServer {
     let server = MockServer::start().await;
     let respond = move |request: &Request| {
@@ -155,6 +157,7 @@ async fn each_server_accepts_the_queries(#[case] rejects: RejectionRule, #[case]
         Some(folder.path().join(name).to_string_lossy().into_owned())
     };
     let url = format!("{}{path}", server.uri());
+    // The path tells which credentials the server needs: Azure's token, Grafana Cloud's password or Mimir's tenant.
     let metrics = query_throttling(&url, |source| match path {
         "" => source.bearer_token_file = file("token", "entra\n"),
         "/api/prom" => {
@@ -179,7 +182,7 @@ async fn each_server_accepts_the_queries(#[case] rejects: RejectionRule, #[case]
 )]
 #[case::victoria(accept_all, "", "returned a partial result (isPartial): a storage node is unavailable")]
 #[tokio::test]
-async fn a_rejection_includes_the_server_message(
+async fn a_rejection_or_partial_result_is_explained(
     #[case] rejects: RejectionRule,
     #[case] path: &str,
     #[case] expected: &str,
@@ -195,7 +198,8 @@ async fn a_rejection_includes_the_server_message(
 async fn secrets_are_sent_and_redacted_in_errors() {
     let echo_secrets: RejectionRule = |query| {
         assert_eq!((query.header)("authorization"), "Basic YW5hOmh1bnRlcjI=");
-        assert_eq!((query.url["token"].as_str(), (query.header)("x-api-key").as_str()), ("hunter2b", "hunter2c"));
+        assert_eq!(query.url_params["token"], "hunter2b");
+        assert_eq!((query.header)("x-api-key"), "hunter2c");
         Some((403, "access denied for hunter2, hunter2b, hunter2c"))
     };
     let server = server(echo_secrets, "").await;

@@ -18,7 +18,7 @@ const SCALAR: &str =
     r#"{"status":"success","data":{"resultType":"scalar","result":[1796006790.781,"1796006790.781"]}}"#;
 
 #[tokio::test]
-async fn a_url_with_a_prefix_a_token_and_a_tenant() {
+async fn the_path_prefix_tenant_and_current_token_are_sent() {
     let server = MockServer::start().await;
     let response = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
     let tokens = tempfile::tempdir().unwrap();
@@ -87,6 +87,7 @@ async fn basic_authentication_and_the_evaluation_time_are_sent() {
     assert_eq!(prometheus.instant_query("up", at).await.unwrap().series.len(), 1);
 }
 
+/// A sandbox with the Services `prom`, which is its Prometheus, and `web`, which has no endpoints.
 async fn sandbox() -> (Sandbox, Connection) {
     let sandbox = Sandbox::start(SandboxConfig::default()).await;
     for (name, label) in [("prom", "prometheus"), ("web", "web")] {
@@ -104,7 +105,7 @@ fn service(text: &str) -> PrometheusSource {
 }
 
 #[tokio::test(start_paused = true)]
-async fn through_the_api_server() {
+async fn a_service_is_queried_through_the_api_server() {
     let (sandbox, connection) = sandbox().await;
     let prometheus = connect(&service("default/prom:http-web"), &connection, "default").unwrap();
     assert_eq!(prometheus.time().await.unwrap().as_second(), sandbox.now().as_second());
@@ -120,10 +121,10 @@ async fn through_the_api_server() {
     assert!(error.to_string().starts_with(expected), "{error}");
     assert!(!error.is_permanent());
 
-    let other = connect(&service("default/web:http-web"), &connection, "default").unwrap();
-    assert!(other.time().await.unwrap_err().to_string().contains("no endpoints available"));
-    let none = connect(&service("default/nothing"), &connection, "default").unwrap();
-    assert!(none.time().await.unwrap_err().to_string().contains("not found"));
+    let web = connect(&service("default/web:http-web"), &connection, "default").unwrap();
+    assert!(web.time().await.unwrap_err().to_string().contains("no endpoints available"));
+    let missing = connect(&service("default/nothing"), &connection, "default").unwrap();
+    assert!(missing.time().await.unwrap_err().to_string().contains("not found"));
     assert!(connect(&PrometheusSource::default(), &connection, "default").is_err());
 }
 

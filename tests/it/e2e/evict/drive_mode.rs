@@ -1,4 +1,5 @@
-//! Drive mode on a cluster that has the lifecycle API but no controllers.
+//! `evict --mode=drive`, in which kapr acts as the eviction controllers, on a cluster that has the lifecycle API but
+//! no such controllers.
 
 use rstest::rstest;
 use serde_json::Value;
@@ -8,9 +9,10 @@ use crate::e2e::Version::{self, V1_37};
 use crate::e2e::workloads::{container, workload};
 use crate::e2e::{TestNamespace, wait_for};
 
+/// `-v=6` logs each request to stderr as `METHOD URL STATUS`.
 const DRIVE: [&str; 4] = ["--mode=drive", "--yes", "-o=json", "-v=6"];
 
-/// The writes that the API server rejected. Conflicts (409) are expected and retried, so they are excluded.
+/// The writes in a `-v=6` log that got a 4xx status. Conflicts (409) are expected and retried, so they are excluded.
 pub fn rejected_writes(log: &str) -> Vec<String> {
     let is_rejected = |line: &&str| line.split(' ').nth(2).is_some_and(|code| code.starts_with('4') && code != "409");
     let is_write = |line: &&str| line.contains("https://") && !line.starts_with("GET ");
@@ -19,7 +21,7 @@ pub fn rejected_writes(log: &str) -> Vec<String> {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
+fn responders_run_in_order_before_the_evictor(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "driven");
     ns.start_pod(&pod("web", &[A, B]));
     let mut running = ns.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
@@ -34,6 +36,7 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
     };
     let mut observed = output.of_kind("Pod").iter().map(states).filter(|states| !states.is_empty()).collect::<Vec<_>>();
     observed.dedup();
+    // Each item has the states of A, B and the evictor.
     assert_eq!(
         observed,
         [
@@ -51,15 +54,16 @@ fn responders_first_then_the_evictor(#[values(V1_37)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
-    let ns = TestNamespace::open(version, "silence");
+    let ns = TestNamespace::open(version, "auto");
     ns.start_pod(&pod("web", &[]));
     let output = ns.kapr(&["evict", "pod/web", "--yes", "-o=json"]).expect(0);
-    assert_eq!((output.of_kind("Mode").len(), &output.result()["mode"]), (0, &Value::from("drive")));
+    assert_eq!(output.result()["mode"], "drive");
+    assert!(output.of_kind("Mode").is_empty(), "the mode must not change during the run");
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn an_interrupt_withdraws(#[values(V1_37)] version: Version) {
+fn an_interrupt_withdraws_the_eviction_request(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "withdrawn");
     ns.start_pod(&pod("web", &[A]));
     let mut running = ns.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());

@@ -5,10 +5,11 @@ use serde_json::{Value, json};
 use crate::e2e::workloads::container;
 use crate::e2e::{TestNamespace, wait_for};
 
+// Responder names.
 pub const A: &str = "a.example.com/x";
 pub const B: &str = "b.example.com/x";
 
-/// A bare pod with these responders, in activation order, that terminates quickly.
+/// A bare pod that terminates quickly. Its responders are activated in the given order.
 pub fn pod(name: &str, responders: &[&str]) -> Value {
     let responder = |(index, name): (usize, &&str)| json!({"name": name, "priority": 9000 - index});
     let responders = responders.iter().enumerate().map(responder);
@@ -36,6 +37,7 @@ impl TestNamespace {
         self.get(&["evictions", "--show-managed-fields"])["items"].as_array().unwrap().clone()
     }
 
+    /// The `EvictionRequest` objects of the namespace.
     pub fn requests(&self) -> Vec<Value> {
         self.get(&["evictionrequests", "--show-managed-fields"])["items"].as_array().unwrap().clone()
     }
@@ -79,7 +81,8 @@ const MANAGERS: [(&str, &str); 2] = [
     ("kapr-imperative-evictor", "imperative-eviction-responder-controller"),
 ];
 
-/// Normalizes an object for comparison: removes UIDs, versions and timestamps.
+/// Normalizes an object for comparison: removes UIDs, versions, timestamps and timing-dependent text, and gives
+/// kapr's field managers the names of the controllers.
 pub fn comparable(object: &Value) -> Value {
     let mut object = object.clone();
     let metadata = object["metadata"].as_object_mut().unwrap();
@@ -104,9 +107,9 @@ pub fn comparable(object: &Value) -> Value {
     object
 }
 
-/// Text that depends on watch timing, and its replacement. It varies with whether the terminal phase was seen before
-/// the deletion, and whether the evictor's first message was read before the second was written.
-const RACES: [(&str, &str); 4] = [
+/// Pairs of timing-dependent text and its replacement. The text depends on whether the pod's terminal phase was seen
+/// before its deletion, and on whether the evictor's first message was read before the second was written.
+const TIMING_DEPENDENT_TEXT: [(&str, &str); 4] = [
     ("PodDeleted", "PodTerminal"),
     ("Target pod has been deleted.", "Pod has reached terminal state."),
     (" (pod phase=\"Failed\")", ""),
@@ -116,7 +119,7 @@ const RACES: [(&str, &str); 4] = [
 fn normalize(value: &mut Value) {
     match value {
         Value::Object(map) => {
-            // managedFields keys owners by UID.
+            // In `managedFields`, the key of an owner reference contains its UID.
             let keys = map.keys().filter(|key| key.starts_with("k:{\"uid\"")).cloned().collect::<Vec<_>>();
             for key in keys {
                 let fields = map.remove(&key).unwrap();
@@ -134,7 +137,7 @@ fn normalize(value: &mut Value) {
             if text.parse::<jiff::Timestamp>().is_ok() {
                 *text = "a time".to_owned();
             }
-            for (variant, canonical) in RACES {
+            for (variant, canonical) in TIMING_DEPENDENT_TEXT {
                 *text = text.replace(variant, canonical);
             }
         }

@@ -17,7 +17,7 @@ use kapr::sandbox::SeededRng;
 const SET: &str = "app=requests.cpu=25m";
 const FLAGS: [&str; 2] = ["--steps=1,50%,100%", "--pause=3s"];
 
-/// Injects a network or API server fault into one request in ten.
+/// A proxy hook that injects a network or API server fault into one request in ten, and its count of injected faults.
 fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Sync + 'static, Arc<Mutex<u32>>) {
     let (rng, count) = (Mutex::new(SeededRng(seed)), Arc::new(Mutex::new(0)));
     let counter = count.clone();
@@ -46,8 +46,9 @@ fn one_in_ten(seed: u64) -> (impl Fn(&ProxiedRequest) -> ProxyFault + Send + Syn
     (hook, count)
 }
 
-/// Runs a rollout through the proxy and returns its duration. Like a user, it retries a run that failed to start.
-fn run(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
+/// Runs a rollout through the proxy and returns its duration. Like a user, it retries a run that failed to start
+/// (exit code 1).
+fn timed_rollout(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("config");
     std::fs::write(&config, proxy.kubeconfig(&json!({"token": "admin-token"}))).unwrap();
@@ -60,19 +61,19 @@ fn run(ns: &TestNamespace, name: &str, proxy: &Proxy) -> Duration {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn one_request_in_ten_fails(#[values(V1_38)] version: Version) {
+fn a_rollout_succeeds_when_one_request_in_ten_fails(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "faults");
-    for name in ["calm", "one", "two", "three"] {
+    for name in ["baseline", "one", "two", "three"] {
         ns.apply(&deployment(name, 4));
     }
     let proxy = Proxy::for_kubeconfig(&ns.kubeconfig);
-    ns.ready_pods("calm", 4);
-    let baseline = run(&ns, "calm", &proxy);
+    ns.ready_pods("baseline", 4);
+    let baseline = timed_rollout(&ns, "baseline", &proxy);
     for (seed, name) in [(1, "one"), (2, "two"), (3, "three")] {
         ns.ready_pods(name, 4);
         let (hook, count) = one_in_ten(seed);
         proxy.set(hook);
-        let took = run(&ns, name, &proxy);
+        let took = timed_rollout(&ns, name, &proxy);
         proxy.set(|_| ProxyFault::Pass);
         let faults = *count.lock().unwrap();
         assert!(faults > 0 && took <= baseline * 3, "{name}: {faults} faults, {took:?} against {baseline:?}");
@@ -104,6 +105,7 @@ fn create_service_account(ns: &TestNamespace) {
     ns.kubectl(&["create", "rolebinding", "a", "--clusterrole=cluster-admin", "--serviceaccount", &account]);
 }
 
+/// Writes a kubeconfig that authenticates with the file `token` in `folder`, and returns its path.
 fn write_kubeconfig(ns: &TestNamespace, folder: &std::path::Path) -> String {
     let text = std::fs::read_to_string(&ns.kubeconfig).unwrap();
     let mut config: Value = serde_saphyr::from_str(&text).unwrap();
@@ -122,17 +124,17 @@ fn a_token_is_revoked_during_a_run(#[case] is_rotated: bool, #[values(V1_38)] ve
     ns.start(&deployment("web", 3), 3);
     create_service_account(&ns);
     let folder = tempfile::tempdir().unwrap();
-    let write = |token: &str| std::fs::write(folder.path().join("token"), token).unwrap();
+    let write_token = |token: &str| std::fs::write(folder.path().join("token"), token).unwrap();
     let (first, second) = (create_token(&ns, "first"), create_token(&ns, "second"));
-    write(&first);
+    write_token(&first);
     let config = write_kubeconfig(&ns, folder.path());
     let flags = ["--steps=1,100%", "--pause=13s", "--kubeconfig", &config];
     let mut running = ns.spawn_rollout("web", SET, &flags);
     running.wait_at_target(0);
     if is_rotated {
-        write(&second);
+        write_token(&second);
     }
-    // This also affects the watch, which authenticates again when it reconnects.
+    // Revokes the first token, also for the watch, which authenticates again when it reconnects.
     ns.kubectl(&["delete", "secret", "first"]);
     if is_rotated {
         running.wait().expect(0);

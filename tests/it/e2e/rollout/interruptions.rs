@@ -12,7 +12,8 @@ use crate::e2e::workloads::{CPU, container, deployment, restarting, workload};
 const SET: &str = "app=requests.cpu=25m";
 const STEPS: [&str; 2] = ["--steps=1,2,100%", "--pause=3s"];
 
-/// The parts of a run that must not depend on interruptions.
+/// The parts of a run that must not depend on interruptions: its stage without the end time, the cumulative pod count
+/// of each step, and the number of recorded pods.
 fn run_summary(run: &Run) -> (Stage, Vec<usize>, usize) {
     let mut stage = run.stage.clone();
     if let Stage::Ended { at, .. } = &mut stage {
@@ -77,7 +78,7 @@ fn killed_in_a_step_and_resumed(#[case] step: usize, #[case] kill_point: KillPoi
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn killed_in_the_rollback_and_resumed(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "undone");
+    let ns = TestNamespace::open(version, "rollback");
     // Restarting pods are restored one at a time, which leaves time for the kill.
     ns.start(&workload("Deployment", "web", 3, vec![restarting(container("app"), "cpu")]), 3);
     ns.rollout("web", SET, &["--steps=100%"]).expect(0);
@@ -111,9 +112,9 @@ fn interrupted_and_resumed(#[case] signal: &str, #[case] code: i32, #[values(V1_
         stopped.result()["next"][0].as_str().unwrap().contains("kubectl kapr resume deployment/web"),
         "{stopped:?}"
     );
-    let number = if signal == "INT" { 2 } else { 15 };
+    let signal_number = if signal == "INT" { 2 } else { 15 };
     let run = ns.last_run("web");
-    assert_eq!(run.stopped, Some(StopReason::Interrupted { signal: number }));
+    assert_eq!(run.stopped, Some(StopReason::Interrupted { signal: signal_number }));
     assert_eq!(ns.holder("web"), None, "the lease was released");
     assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
 

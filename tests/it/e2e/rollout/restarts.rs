@@ -34,19 +34,19 @@ impl Watch {
         self.log.flush().unwrap();
         let text = std::fs::read_to_string(self.log.path()).unwrap();
         let mut ready = BTreeMap::new();
-        let mut max_down = 0;
+        let mut max_unready = 0;
         for json in serde_json::Deserializer::from_str(&text).into_iter::<Value>().map_while(Result::ok) {
             let pod = Pod::new(&json);
             ready.insert(pod.uid, pod.ready);
-            max_down = max_down.max(ready.values().filter(|ready| !**ready).count());
+            max_unready = max_unready.max(ready.values().filter(|ready| !**ready).count());
         }
-        max_down
+        max_unready
     }
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn one_restart_each_and_one_at_a_time(#[values(V1_38, V1_34)] version: Version) {
+fn pods_restart_once_each_and_one_at_a_time(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "restart");
     let mut app = restarting(container("app"), "cpu");
     // Stay unready long enough for the watch to see it.
@@ -76,7 +76,7 @@ fn fragile() -> Value {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
+fn a_crash_after_the_resize_restart_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
     let ns = TestNamespace::open(version, "crash");
     ns.start(&workload("Deployment", "web", 2, vec![restarting(fragile(), "cpu")]), 2);
     let output = ns.rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]).expect(3);
@@ -90,14 +90,15 @@ fn a_crash_after_the_resize_fails_the_step(#[values(V1_38, V1_34)] version: Vers
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_crash_without_a_restart_policy_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
-    let ns = TestNamespace::open(version, "dies");
+fn a_crash_without_a_resize_policy_fails_the_step(#[values(V1_38, V1_34)] version: Version) {
+    let ns = TestNamespace::open(version, "crash");
     // Crashes when a trigger file appears. It removes the file, which outlives the container, so it crashes only once.
     let app = script("app", "until [ -e /dev/shm/go ]; do sleep 0.2; done; rm /dev/shm/go; exit 4");
     ns.start(&workload("Deployment", "web", 2, vec![app]), 2);
     let mut running = ns.spawn_rollout("web", "app=requests.cpu=25m", &["--steps=1,100%", "--pause=60s"]);
     let selected = running.wait_event("step", |event| event["kind"] == "StepStarted")["pods"][0].clone();
     running.wait_at_target(0);
+    // The exec can fail, because the trigger ends the container that it runs in.
     let _ = ns.try_kubectl(&["exec", selected.as_str().unwrap(), "--", "touch", "/dev/shm/go"], "");
     let output = running.wait().expect(3);
     let cause = output.result()["cause"].clone();

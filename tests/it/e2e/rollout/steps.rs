@@ -1,4 +1,4 @@
-//! Basic rollouts: a recommendation is applied in steps, always to the same pods.
+//! Basic rollouts: a recommendation is applied in steps, always to the same pods, and a dry run changes nothing.
 
 use std::collections::BTreeSet;
 
@@ -25,9 +25,9 @@ fn eleven_pods_are_resized_in_steps_of_2_3_and_11(#[values(V1_38)] version: Vers
     let output = running.wait().expect(0);
 
     // Each step adds the next pods in StableHash order.
-    let uid = ns.get(&["deployment", "web"])["metadata"]["uid"].as_str().unwrap().to_owned();
+    let workload_uid = ns.get(&["deployment", "web"])["metadata"]["uid"].as_str().unwrap().to_owned();
     let uids = pods.iter().map(|pod| PodUid::new(&pod.uid)).collect::<Vec<_>>();
-    let order = stable_order(&uid, &uids);
+    let order = stable_order(&workload_uid, &uids);
     let names = |uids: &[PodUid]| {
         let name = |uid: &PodUid| pods.iter().find(|pod| pod.uid == *uid.0).unwrap().name.clone();
         uids.iter().map(name).collect::<BTreeSet<_>>()
@@ -48,7 +48,7 @@ fn eleven_pods_are_resized_in_steps_of_2_3_and_11(#[values(V1_38)] version: Vers
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn pod_selection_is_stable_and_a_repeat_changes_nothing(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "machines");
+    let ns = TestNamespace::open(version, "selection");
     ns.start(&deployment("web", 5), 5);
     let first = ns.rollout("web", "app=requests.cpu=25m", &["--steps=25%"]).expect(0);
     assert_eq!(ns.count_at("web", "requests.cpu", "25m"), 2);
@@ -85,6 +85,6 @@ fn plan_and_dry_run_change_nothing(#[values(V1_38)] version: Version) {
     // Without a terminal or --yes, confirmation is impossible.
     ns.kapr(&["rollout", "deploy/web", set]).expect(2);
     ns.assert_all_at("web", "requests.cpu", CPU);
-    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1));
+    assert!(ns.pods("web").iter().all(|pod| pod.json["metadata"]["generation"] == 1), "nothing was changed");
     ns.kapr(&["rollout", "deploy/nothing", set, "--yes"]).expect(7);
 }

@@ -1,4 +1,4 @@
-//! Two processes on one workload, and superseding runs.
+//! Two processes on one workload: the second is locked out by the lease, supersedes the run, or aborts it.
 
 use kapr::core::rollout::types::outcome::{RunOutcome, StopReason};
 use rstest::rstest;
@@ -22,6 +22,7 @@ fn a_second_process_is_refused_until_the_lease_expires(#[values(V1_38)] version:
     let second = ns.spawn(&rollout).wait().expect(6);
     let operator = first.events()[0]["operator"].as_str().unwrap().to_owned();
     assert!(operator.contains('@'), "{operator}");
+    // "20" is the start of the year in a timestamp.
     let reported = format!("deployment/web is locked by {operator} (pid {}) since 20", first.id());
     assert!(second.stderr.contains(&reported), "{}", second.stderr);
     assert!(second.elapsed.as_secs() < 40, "took {:?}", second.elapsed);
