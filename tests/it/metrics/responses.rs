@@ -91,6 +91,7 @@ async fn an_unreachable_server_is_named_once() {
     let error = by_url("http://127.0.0.1:1/x", |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap_err();
     let output = error.to_string();
     assert!(output.starts_with("http://127.0.0.1:1/x: cannot be reached: Connection refused"), "{output}");
+    assert_eq!(output.matches("127.0.0.1").count(), 1, "{output}");
     assert!(!error.is_permanent());
 }
 
