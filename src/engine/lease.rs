@@ -279,7 +279,7 @@ mod tests {
         fn set_holder(&self, precondition: Option<&str>, holder: Option<&str>) -> Result<String, StoreError> {
             let mut lease = self.0.lock().unwrap();
             if precondition.is_some_and(|version| version != lease.1.to_string()) {
-                return Err(StoreError::Conflict { what: "the lease".to_owned() });
+                return Err(StoreError::Conflict { reason: "the lease was modified concurrently".to_owned() });
             }
             *lease = (holder.map(str::to_owned), lease.1 + 1);
             Ok(lease.1.to_string())

@@ -73,7 +73,7 @@ pub(super) async fn acquire(
         kube::Error::Api(status)
             if claim == LeaseClaim::Free && ApiErrorClass::of(status) == ApiErrorClass::Invalid =>
         {
-            StoreError::Conflict { what: "the lease".to_owned() }
+            StoreError::Conflict { reason: "the lease was modified concurrently".to_owned() }
         }
         _ => write_error("cannot acquire the lease", &error),
     })?;

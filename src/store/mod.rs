@@ -65,9 +65,9 @@ impl RecordOwner {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StoreError {
-    /// A concurrent write.
-    #[error("{what} was modified concurrently")]
-    Conflict { what: String },
+    /// Another client modified or deleted the object.
+    #[error("{reason}")]
+    Conflict { reason: String },
     /// A permission is missing.
     #[error("{operation}: {reason}")]
     Forbidden { operation: String, reason: String },

@@ -42,7 +42,7 @@ impl Store for FakeRecordStore {
         let mut stored = self.0.lock().unwrap();
         let (record, writes) = stored.clone();
         if *version != Self::version(writes) {
-            return Err(StoreError::Conflict { what: "the record".to_owned() });
+            return Err(StoreError::Conflict { reason: "the record was modified concurrently".to_owned() });
         }
         let base = compacted.map_or(record, |history| Record::replay(history.clone(), []).unwrap());
         *stored = (base.append(append.clone()).unwrap(), writes + 1);
