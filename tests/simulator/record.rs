@@ -50,6 +50,8 @@ pub struct Run {
     /// The startup check's mode, if it was requested before the template got the values.
     pub startup_mode: Option<String>,
     pub startup_passed: bool,
+    /// The startup check has begun to replace a pod.
+    pub replaces_pod: bool,
     pub evictions: usize,
     /// `adopt` has reopened the run.
     pub has_adopt_command: bool,
@@ -94,6 +96,7 @@ impl Run {
             baselines,
             other_baselines,
             template_before: previous.template_before,
+            replaces_pod: previous.replaces_pod,
             ..run
         }
     }
@@ -123,6 +126,7 @@ impl Run {
                 }
             }
             "adopting" => self.adopting = (entry["undoes"] != true).then(|| entry["want"]["app"].clone()),
+            "replacing" => self.replaces_pod = true,
             "startupPassed" => self.startup_passed = true,
             "ended" => {
                 self.ended = true;

@@ -88,11 +88,10 @@ impl Checker {
     /// Without an eviction policy, kapr may evict one pod per run, in `replace` mode.
     pub fn check_eviction(&mut self, name: &str) {
         let is_first_request = self.workload.expected_terminations.insert(name.to_owned());
-        let is_replacing = self.first_entries.contains_key("replacing");
         let is_counted = is_first_request && !self.scenario.policy.evicts();
         let Some(run) = self.run.as_mut().filter(|_| is_counted) else { return };
         run.evictions += 1;
-        if !is_replacing || run.evictions > 1 {
+        if !run.replaces_pod || run.evictions > 1 {
             self.violate(Invariant::NoPodReplaced, format!("kapr evicted {name}"));
         }
     }
