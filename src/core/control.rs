@@ -167,7 +167,7 @@ pub(crate) fn resized_pods(run: &Run) -> usize {
 }
 
 /// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
-pub(crate) fn check_preemption(
+pub fn check_preemption(
     capacity: &RollbackCapacity,
     run: &Run,
     allow_preemption: bool,

@@ -11,8 +11,10 @@ use kapr::cluster::discovery::ServerVersion;
 use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
 use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::adopt::preflight;
-use kapr::core::control::ControlAction;
+use kapr::core::control::{ControlAction, check_preemption};
 use kapr::core::exit::Exit;
+use kapr::core::journal::Run;
+use kapr::core::model::workload::WorkloadView;
 use kapr::core::model::workload::WorkloadRef;
 use kapr::core::preflight::{RunSpec, first_entries};
 use kapr::core::rollout::types::event::Event;
@@ -184,7 +186,10 @@ impl Actor {
             Invocation::Control(action) => {
                 let skip_analysis = false;
                 let selected = action.select(&stored.record, skip_analysis);
-                let (_, intent) = selected.map_err(|error| RunError::Declined(format!("{error:?}")))?;
+                let (run, intent) = selected.map_err(|error| RunError::Declined(format!("{error:?}")))?;
+                if action == ControlAction::RollBack {
+                    self.preflight_rollback(&workload, run).await?;
+                }
                 let by = &self.holder.operator;
                 initial_command = action.command(by);
                 Box::new(move |record, _| intent.first_entries(record, by).map_err(|error| format!("{error:?}")))
@@ -256,6 +261,13 @@ impl Actor {
         let (reason, kapr_version) = (None, "test");
         let (start, reference) = (facts.start(&spec, reason, kapr_version), reference.clone());
         Ok(Box::new(move |record, _| first_entries(record, &reference, &start).map_err(|error| error.to_string())))
+    }
+
+    async fn preflight_rollback(&self, workload: &WorkloadView, run: &Run) -> Result<(), RunError<String>> {
+        let capacity = self.preflight().check_rollback(workload, run).await;
+        let capacity = capacity.map_err(|error| RunError::Engine(error.into()))?;
+        let allow_preemption = false;
+        check_preemption(&capacity, run, allow_preemption).map_err(|error| RunError::Declined(format!("{error:?}")))
     }
 
     async fn preflight_adopt(&self, flags: AdoptFlags) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {

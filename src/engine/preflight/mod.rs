@@ -200,7 +200,7 @@ impl PreflightRunner<'_> {
     }
 
     /// Checks node capacity for a rollback of the run.
-    pub(crate) async fn check_rollback(
+    pub async fn check_rollback(
         &self,
         workload: &WorkloadView,
         run: &Run,
