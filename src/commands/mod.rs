@@ -9,7 +9,7 @@ pub(crate) mod commit;
 pub(crate) mod completion;
 pub(crate) mod control;
 pub(crate) mod demo;
-pub(crate) mod evict;
+pub(crate) mod eviction;
 pub(crate) mod export;
 pub(crate) mod fleet;
 pub mod help;
@@ -77,7 +77,7 @@ pub enum Command {
     Report(report::ReportArgs),
     Denied(allow::DeniedArgs),
     Allow(allow::AllowArgs),
-    Evict(evict::EvictArgs),
+    Evict(eviction::EvictArgs),
     Respond(respond::RespondArgs),
     Persist(persist::PersistArgs),
     Revision(revision::RevisionArgs),
@@ -200,7 +200,7 @@ pub async fn run(cli: Cli) -> CommandResult {
         }
         Command::Abort(args) => ControlRequest::new(ControlAction::Abort, &args.common).run(&kube, &output).await,
         Command::Adopt(args) => Box::pin(adopt::run(&args, &kube, &output)).await,
-        Command::Evict(args) => Box::pin(evict::run(&args, &open("evict").await?)).await,
+        Command::Evict(args) => Box::pin(eviction::run(&args, &open("evict").await?)).await,
         Command::Respond(args) => Box::pin(respond::run(&args, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,
         Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?).await,

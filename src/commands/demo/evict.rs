@@ -8,7 +8,7 @@ use super::{DemoCluster, finish_demo};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::assignments::KubeAssignments;
 use crate::commands::args::global::OutputFlags;
-use crate::commands::evict::{self, EvictArgs, ModeFlag};
+use crate::commands::eviction::{self, EvictArgs, ModeFlag};
 use crate::commands::session::{Session, write_stderr};
 use crate::core::exit::Exit;
 use crate::core::respond::task::HookOutcome;
@@ -92,7 +92,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
             yes: true,
             ..EvictArgs::default()
         };
-        let exit = Box::pin(evict::run(&args, &session)).await;
+        let exit = Box::pin(eviction::run(&args, &session)).await;
         let _ = shutdown_sender.send(ShutdownPhase::Stopping);
         exit
     };
