@@ -5,11 +5,12 @@ use std::time::Duration;
 use clap::Args;
 
 use super::args::analysis::PrometheusFlags;
+use super::args::fleet::FleetArgs;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
 use super::args::workload::{parse, parse_all};
-use super::fleet::{self, FleetArgs};
+use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::execute::RunTask;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};

@@ -33,7 +33,9 @@ use std::ffi::OsString;
 
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
+use self::args::fleet::FleetArgs;
 use self::args::global::{KubeFlags, OutputFlags};
+use self::args::rollout::{DryRun, RolloutArgs};
 use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
 use self::session::Session;
 use crate::core::control::ControlAction;
@@ -65,7 +67,7 @@ pub struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub enum Command {
-    Rollout(rollout::RolloutArgs),
+    Rollout(RolloutArgs),
     Plan(plan::PlanArgs),
     Recommend(recommend::RecommendArgs),
     Status(status::StatusArgs),
@@ -100,7 +102,7 @@ impl Cli {
     /// The flags to repeat in output that does not identify its cluster, such as an error. With several contexts, the
     /// context is a placeholder.
     fn connection_flags(&self) -> ConnectionFlags {
-        let of_fleet = |fleet: &fleet::FleetArgs| fleet.contexts().into_iter().flatten().collect();
+        let of_fleet = |fleet: &FleetArgs| fleet.contexts().into_iter().flatten().collect();
         let contexts: Vec<String> = match &self.command {
             Command::Rollout(args) => of_fleet(&args.fleet),
             Command::Plan(args) => of_fleet(&args.fleet),
@@ -142,8 +144,8 @@ impl Command {
     fn is_read_only(&self) -> bool {
         match self {
             Self::Plan(_) | Self::Recommend(_) | Self::Job(_) | Self::Export(_) | Self::Inject(_) => true,
-            Self::Rollout(args) => args.dry_run != rollout::DryRun::None,
-            Self::Evict(args) => args.dry_run != rollout::DryRun::None,
+            Self::Rollout(args) => args.dry_run != DryRun::None,
+            Self::Evict(args) => args.dry_run != DryRun::None,
             Self::Commit(args) => args.dry_run,
             _ => false,
         }

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 
+use super::args::fleet::FleetArgs;
 use super::args::formats;
 use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
 use super::args::recommendation::RecommendationArgs;
-use super::fleet::{self, FleetArgs};
+use super::args::rollout::{DryRun, RolloutArgs};
+use super::fleet;
 use super::pipeline::{Clusters, Operation, Target};
-use super::rollout::{DryRun, RolloutArgs};
 use super::session::{Session, inform, print};
 use super::ui::printer::show;
 use super::ui::progress;

@@ -12,12 +12,12 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::sync::{Semaphore, watch};
 
 use self::deploy_command::{DeployCommand, Unchanged};
+use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::policy::startup_mode;
 use super::args::recommendation::SourceArgs;
 use super::args::workload::{full_name, parse_all};
-use super::fleet::ContextsArg;
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
 use super::session::{Session, print_wrapped, stderr_columns, warn};

@@ -1,9 +1,11 @@
 //! Flags and arguments that several commands share.
 
 pub(crate) mod analysis;
+pub(crate) mod fleet;
 pub(crate) mod formats;
 pub mod global;
 pub(crate) mod policy;
 pub(crate) mod recommendation;
 pub(crate) mod resources;
+pub(crate) mod rollout;
 pub(crate) mod workload;

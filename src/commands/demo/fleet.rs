@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::{DemoCluster, finish_demo, roll_out_file};
+use crate::commands::args::fleet::FleetArgs;
 use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
-use crate::commands::fleet::FleetArgs;
 use crate::commands::session::write_stderr;
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};

@@ -13,13 +13,14 @@ use clap::{Args, ValueEnum};
 
 use self::scenarios::{BATCH, Scenario, Script, WEB};
 use super::args::analysis::AnalysisFlags;
+use super::args::fleet::FleetArgs;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::policy::PolicyFlags;
 use super::args::recommendation::{RecommendationArgs, SourceArgs};
+use super::args::rollout::RolloutArgs;
 use super::args::workload::OptionalWorkloadArg;
-use super::fleet::FleetArgs;
 use super::pipeline::Clusters;
-use super::rollout::{self, RolloutArgs};
+use super::rollout;
 use super::sandbox::{SCRAPE_INTERVAL, embedded_error};
 use super::session::{Session, write_stderr};
 use super::status::{self, StatusArgs};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{DemoCluster, analysis, finish_demo, roll_out_file};
+use crate::commands::args::fleet::FleetArgs;
 use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
-use crate::commands::fleet::FleetArgs;
 use crate::commands::recommend::{self, RecommendArgs};
 use crate::commands::sandbox::{SHOP, SHOP_PODS};
 use crate::commands::session::write_stderr;

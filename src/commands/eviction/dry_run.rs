@@ -5,7 +5,7 @@ use serde_json::json;
 use super::selection::SelectedPods;
 use crate::cluster::resources::pdbs::PdbList;
 use crate::cluster::{KubeLifecycle, WriteMode};
-use crate::commands::rollout::DryRun;
+use crate::commands::args::rollout::DryRun;
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::printer::show;
 use crate::core::eviction::budget::BudgetView;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use self::selection::SelectedPods;
 use super::args::formats;
-use super::rollout::DryRun;
+use super::args::rollout::DryRun;
 use super::session::{ServerClock, Session, warn, write_stderr};
 use super::ui::confirm::confirm;
 use super::ui::signals;

@@ -7,14 +7,13 @@ mod survey;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use clap::Args;
-
 use self::execute::execute;
 use self::survey::{Surveyed, survey};
+use super::args::fleet::FleetArgs;
+use super::args::rollout::{DryRun, RolloutArgs};
 use super::control::ControlRequest;
 use super::pipeline::{Clusters, Operation, Target};
 use super::plan::PlanSummary;
-use super::rollout::{DryRun, RolloutArgs};
 use super::ui::confirm::confirm;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
@@ -28,50 +27,6 @@ use crate::render::term::text::plural;
 
 /// The number of refused workloads that the prompt names.
 const MAX_LISTED_REFUSALS: usize = 3;
-
-#[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Many workloads at once")]
-pub struct FleetArgs {
-    /// The number of workloads to process concurrently; auto is a tenth of them
-    #[arg(long, value_name = "N|auto")]
-    pub parallel: Option<Parallel>,
-    /// Start no further workload once more than this many have failed
-    #[arg(long, value_name = "N|P%")]
-    pub max_failed: Option<MaxFailed>,
-    #[command(flatten)]
-    pub clusters: ContextsArg,
-    /// Finish each wave before the next: contexts such as staging,eu, or shares of the workloads such as 10%,100%
-    #[arg(long, value_name = "WAVES")]
-    pub waves: Option<Waves>,
-}
-
-#[derive(Args, Clone, Debug, Default)]
-pub struct ContextsArg {
-    /// The kubeconfig contexts to use
-    #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with = "context")]
-    pub contexts: Vec<String>,
-}
-
-impl ContextsArg {
-    pub(crate) const fn is_set(&self) -> bool {
-        !self.contexts.is_empty()
-    }
-}
-
-impl FleetArgs {
-    pub(crate) const fn is_set(&self) -> bool {
-        self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_set()
-    }
-
-    /// The contexts to connect to; `None` is the current context.
-    pub fn contexts(&self) -> Vec<Option<String>> {
-        match (&self.clusters.contexts[..], &self.waves) {
-            ([], Some(Waves::Contexts(names))) => names.iter().cloned().map(Some).collect(),
-            ([], _) => vec![None],
-            (names, _) => names.iter().cloned().map(Some).collect(),
-        }
-    }
-}
 
 /// The fleet flags with the defaults of the command.
 #[derive(Clone, Copy)]

@@ -2,10 +2,10 @@
 
 use futures::stream::{StreamExt as _, iter};
 
+use crate::commands::args::rollout::RolloutArgs;
 use crate::commands::control::{ControlRequest, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
-use crate::commands::rollout::RolloutArgs;
 use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;

@@ -9,11 +9,12 @@ pub(crate) mod execute;
 use futures::future::join_all;
 
 use self::execute::{BackgroundTask, RunTask, execute_run};
+use super::args::fleet::FleetArgs;
 use super::args::global::{KubeFlags, OutputFlags};
+use super::args::rollout::RolloutArgs;
 use super::args::workload::full_name;
 use super::control::{ControlArgs, ControlRequest, ControlTarget};
-use super::fleet::FleetArgs;
-use super::rollout::{self, RolloutArgs};
+use super::rollout;
 use super::session::{Session, command_line_flags, is_env_set, print_wrapped, warn, write_stderr};
 use super::ui::confirm::{can_prompt, confirm_takeover};
 use super::ui::progress;

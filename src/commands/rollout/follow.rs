@@ -3,7 +3,7 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use super::RolloutArgs;
+use crate::commands::args::rollout::RolloutArgs;
 use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
 use crate::commands::session::Session;
 use crate::core::exit::Exit;

@@ -2,8 +2,8 @@
 
 use super::StatusArgs;
 use super::history::{self, HistoryArgs};
+use crate::commands::args::fleet::ContextsArg;
 use crate::commands::args::global::{KubeFlags, OutputFlags};
-use crate::commands::fleet::ContextsArg;
 use crate::commands::pipeline::Clusters;
 use crate::commands::session::{Session, print};
 use crate::core::exit::Exit;

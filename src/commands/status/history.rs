@@ -7,9 +7,9 @@ use clap::Args;
 
 use super::{list_records, none_recorded, not_found};
 use crate::clock::Clock;
+use crate::commands::args::fleet::ContextsArg;
 use crate::commands::args::formats;
 use crate::commands::args::workload::OptionalWorkloadArg;
-use crate::commands::fleet::ContextsArg;
 use crate::commands::session::{Session, warn, write_stderr};
 use crate::commands::ui::printer::show;
 use crate::core::journal::Record;

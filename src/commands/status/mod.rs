@@ -9,10 +9,10 @@ use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
 
 use self::contexts::{combined_exit, warn_failed};
+use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::OutputFormat;
 use super::args::workload::{OptionalWorkloadArg, full_name};
-use super::fleet::ContextsArg;
 use super::session::{CONCURRENT_READS, Session, write_stderr};
 use super::ui::printer::{columns, show};
 use crate::clock::Clock;

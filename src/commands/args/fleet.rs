@@ -1,0 +1,49 @@
+//! The flags that run a command on many workloads or in several contexts.
+
+use clap::Args;
+
+use crate::core::fleet::{MaxFailed, Parallel, Waves};
+
+#[derive(Args, Clone, Debug, Default)]
+#[command(next_help_heading = "Many workloads at once")]
+pub struct FleetArgs {
+    /// The number of workloads to process concurrently; auto is a tenth of them
+    #[arg(long, value_name = "N|auto")]
+    pub parallel: Option<Parallel>,
+    /// Start no further workload once more than this many have failed
+    #[arg(long, value_name = "N|P%")]
+    pub max_failed: Option<MaxFailed>,
+    #[command(flatten)]
+    pub clusters: ContextsArg,
+    /// Finish each wave before the next: contexts such as staging,eu, or shares of the workloads such as 10%,100%
+    #[arg(long, value_name = "WAVES")]
+    pub waves: Option<Waves>,
+}
+
+#[derive(Args, Clone, Debug, Default)]
+pub struct ContextsArg {
+    /// The kubeconfig contexts to use
+    #[arg(long, value_name = "NAME,…", value_delimiter = ',', conflicts_with = "context")]
+    pub contexts: Vec<String>,
+}
+
+impl ContextsArg {
+    pub(crate) const fn is_set(&self) -> bool {
+        !self.contexts.is_empty()
+    }
+}
+
+impl FleetArgs {
+    pub(crate) const fn is_set(&self) -> bool {
+        self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_set()
+    }
+
+    /// The contexts to connect to; `None` is the current context.
+    pub fn contexts(&self) -> Vec<Option<String>> {
+        match (&self.clusters.contexts[..], &self.waves) {
+            ([], Some(Waves::Contexts(names))) => names.iter().cloned().map(Some).collect(),
+            ([], _) => vec![None],
+            (names, _) => names.iter().cloned().map(Some).collect(),
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The arguments of `rollout`, which `plan`, `job` and `demo` also build.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+
+use super::fleet::FleetArgs;
+use super::global::DEFAULT_HEADING;
+use super::recommendation::RecommendationArgs;
+
+/// Roll out a recommendation to the running pods of a workload as a canary
+///
+/// Resizes a few pods in place, waits until pod status shows the new values, checks readiness, pauses, and continues with
+/// more pods. Any failure rolls back every resized pod. If the values caused the failure, the revision is denied. Running
+/// the command again with the same recommendation resumes the run, from any machine.
+#[derive(Args, Clone, Debug, Default)]
+#[command(after_help = crate::commands::help::examples::ROLLOUT)]
+pub struct RolloutArgs {
+    #[command(flatten)]
+    pub recommendation: RecommendationArgs,
+    /// Take over from another process that holds the workload's lease
+    #[arg(long, help_heading = DEFAULT_HEADING)]
+    pub supersede: bool,
+    /// Poll the source during the run, and restart when its recommendation changes
+    #[arg(long, help_heading = DEFAULT_HEADING)]
+    pub follow: bool,
+    /// A reason to store with the run
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "TEXT")]
+    pub reason: Option<String>,
+    /// Stop after this long; the run can be resumed
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
+    pub timeout: Option<Duration>,
+    /// Skip the confirmation prompt
+    #[arg(short, long, help_heading = DEFAULT_HEADING)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub fleet: FleetArgs,
+    /// Only print the plan: client or server
+    ///
+    /// With server, the resize also passes through the API server's admission control.
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "MODE", value_enum, default_value_t, hide_default_value = true, hide_possible_values = true)]
+    pub dry_run: DryRun,
+    /// The period of usage history to check. Only `plan --history` sets it.
+    #[arg(skip)]
+    pub history: Option<Duration>,
+}
+
+#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum DryRun {
+    #[default]
+    None,
+    Client,
+    Server,
+}
+
+impl RolloutArgs {
+    /// The fleet flags, if any was given.
+    pub fn fleet(&self) -> Option<&FleetArgs> {
+        self.fleet.is_set().then_some(&self.fleet)
+    }
+}
