@@ -7,6 +7,7 @@ use clap::{Args, ValueEnum};
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
 use super::args::workload::parse;
+use super::manifest_input::{diagnostic, read_input};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::status::history::read_workload_record;
@@ -19,7 +20,6 @@ use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::{Export, TemplateLayout, UnchangedContainers, component, yaml};
 use crate::manifest::inject::{Injection, fit_to_manifest};
 use crate::source::SourceScope;
-use crate::source::diagnostic::InputError;
 
 /// Print a recommendation as a patch or as values for your manifests
 ///
@@ -145,7 +145,7 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
 
 /// Also fits the recommendation of `item` to the manifest.
 fn layout_from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
-    let text = super::inject::read_input(file)?;
+    let text = read_input(file)?;
     let injection = Injection {
         recommendation: &item.recommendation,
         any_namespace,
@@ -173,10 +173,6 @@ async fn layout_from_cluster(session: &Session, recommendation: &Recommendation)
     layout.ok_or_else(|| {
         CommandError::from_message(Exit::Unexpected, format!("the API server did not return {workload}"))
     })
-}
-
-pub(crate) fn diagnostic(error: InputError, name: &str, text: &str) -> CommandError {
-    crate::source::SourceError::from(Box::new(error.in_source(name, text))).into()
 }
 
 pub(crate) fn parse_values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::io::{self, Read};
 
 use clap::Args;
 
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
-use super::export::diagnostic;
+use super::manifest_input::{diagnostic, read_input};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::validated_values::{validated_values, warn_if_unhealthy};
@@ -17,7 +16,6 @@ use crate::core::model::policy::PolicyPatch;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
-use crate::source::text::decode;
 use crate::source::{LoadedRecommendation, Origin, SourceError, document};
 use crate::store::Store as _;
 
@@ -49,9 +47,6 @@ pub struct InjectArgs {
     #[arg(long)]
     pub strict: bool,
 }
-
-/// The input size limit, well above any realistic render.
-const MAX_BYTES: u64 = 256 << 20;
 
 pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
@@ -172,23 +167,6 @@ fn from_function_config(name: &str, text: &str, namespace: &str) -> CommandResul
     }
     Err(CommandError::usage("no recommendation was given: name a file with --recommendation, or values with --set")
         .hint("kustomize build . | kubectl kapr inject --recommendation web.yaml | kubectl apply -f -"))
-}
-
-/// The text of a file, or of standard input.
-pub(crate) fn read_input(file: &str) -> CommandResult<String> {
-    let mut bytes = Vec::new();
-    let failed = |error: io::Error| {
-        CommandError::new(Exit::Usage, anyhow::Error::new(error).context(format!("cannot read {file}")))
-    };
-    let size = if file == "-" {
-        io::stdin().lock().take(MAX_BYTES).read_to_end(&mut bytes)
-    } else {
-        std::fs::File::open(file).and_then(|opened| opened.take(MAX_BYTES).read_to_end(&mut bytes))
-    };
-    if size.map_err(failed)? as u64 >= MAX_BYTES {
-        return Err(CommandError::usage(format!("{file} is larger than 256 MiB")));
-    }
-    decode(bytes).map_err(|line| SourceError::NotText { name: file.to_owned(), line }.into())
 }
 
 /// The summary for stderr.

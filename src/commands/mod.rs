@@ -15,6 +15,7 @@ pub(crate) mod fleet;
 pub mod help;
 pub(crate) mod inject;
 pub(crate) mod job;
+mod manifest_input;
 pub(crate) mod persist;
 pub(crate) mod pipeline;
 mod plan;

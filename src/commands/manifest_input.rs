@@ -1,0 +1,34 @@
+//! The manifests that `export` and `inject` read from a file or standard input, and the errors in them.
+
+use std::io::{self, Read};
+
+use crate::core::exit::Exit;
+use crate::error::{CommandError, CommandResult};
+use crate::source::SourceError;
+use crate::source::diagnostic::InputError;
+use crate::source::text::decode;
+
+/// The input size limit, well above any realistic render.
+const MAX_BYTES: u64 = 256 << 20;
+
+/// The text of a file, or of standard input.
+pub(crate) fn read_input(file: &str) -> CommandResult<String> {
+    let mut bytes = Vec::new();
+    let failed = |error: io::Error| {
+        CommandError::new(Exit::Usage, anyhow::Error::new(error).context(format!("cannot read {file}")))
+    };
+    let size = if file == "-" {
+        io::stdin().lock().take(MAX_BYTES).read_to_end(&mut bytes)
+    } else {
+        std::fs::File::open(file).and_then(|opened| opened.take(MAX_BYTES).read_to_end(&mut bytes))
+    };
+    if size.map_err(failed)? as u64 >= MAX_BYTES {
+        return Err(CommandError::usage(format!("{file} is larger than 256 MiB")));
+    }
+    decode(bytes).map_err(|line| SourceError::NotText { name: file.to_owned(), line }.into())
+}
+
+/// The error with its location in `text`, the content of the file `name`.
+pub(crate) fn diagnostic(error: InputError, name: &str, text: &str) -> CommandError {
+    SourceError::from(Box::new(error.in_source(name, text))).into()
+}
