@@ -11,6 +11,7 @@ use super::budget::BudgetView;
 use super::mode::Mode;
 use super::objects::{ResponderState, ResponderView};
 use super::outcome::EvictResult;
+use super::pod_state::PodState;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::types::event::Level;
 
@@ -67,29 +68,6 @@ impl PodEvent {
     pub(crate) fn active_responder(&self) -> Option<&ResponderView> {
         self.responders.iter().find(|responder| responder.state == ResponderState::Active)
     }
-}
-
-/// The state of a pod's eviction.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-pub enum PodState {
-    /// Waiting for other pods to be evicted first.
-    Queued,
-    /// Requested, with no active responder yet.
-    Requested,
-    /// One of the pod's own responders is active.
-    Responding,
-    /// The evictor is active.
-    Evicting,
-    /// The API server rejects the eviction for now.
-    Blocked,
-    /// The pod is being deleted.
-    Terminating,
-    /// Withdrawn; waiting for the active responder to be canceled.
-    Withdrawing,
-    /// The pod has terminated.
-    Evicted,
-    /// The eviction was withdrawn or refused.
-    Stays,
 }
 
 /// Details of a blocked eviction.

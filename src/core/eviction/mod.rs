@@ -17,6 +17,7 @@ pub mod mode;
 pub mod objects;
 pub(crate) mod order;
 pub mod outcome;
+pub mod pod_state;
 pub(crate) mod replacements;
 pub(crate) mod requester;
 pub(crate) mod selection;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::event::PodState;
 use super::mode::Mode;
+use super::pod_state::PodState;
 use crate::core::exit::Exit;
 use crate::core::model::pod::PodUid;
 

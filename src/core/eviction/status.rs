@@ -5,10 +5,11 @@ use jiff::Timestamp;
 use super::budget::BudgetView;
 use super::cache::EvictionObservation;
 use super::controller;
-use super::event::{Blocked, PodEvent, PodState};
+use super::event::{Blocked, PodEvent};
 use super::evictor::{attempts, backoff_after};
 use super::objects::{EvictionView, ResponderView, TargetPod};
 use super::order::EVICTOR;
+use super::pod_state::PodState;
 use super::requester::{DesiredEviction, PodEviction};
 use crate::core::time::after;
 

@@ -6,9 +6,10 @@ use std::io;
 use jiff::{SignedDuration, Timestamp};
 
 use super::wording;
-use crate::core::eviction::event::{Event, PodEvent, PodState};
+use crate::core::eviction::event::{Event, PodEvent};
 use crate::core::eviction::objects::ResponderView;
 use crate::core::eviction::outcome::EvictStopReason;
+use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::types::event::Level;
 use crate::render::Reporter;

@@ -7,8 +7,9 @@ use std::io;
 use jiff::Timestamp;
 
 use super::wording;
-use crate::core::eviction::event::{Event, PodEvent, PodState};
+use crate::core::eviction::event::{Event, PodEvent};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
+use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
 use crate::render::Reporter;
 use crate::render::rollout::state_style::{BAD, GOOD, WARNING};

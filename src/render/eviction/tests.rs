@@ -4,11 +4,12 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{Plain, Summary, Tree};
 use crate::core::eviction::budget::BudgetView;
-use crate::core::eviction::event::{Blocked, Event, PodEvent, PodState, Started};
+use crate::core::eviction::event::{Blocked, Event, PodEvent, Started};
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::{EVICTOR, EVICTOR_PRIORITY, Responder};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
+use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
 use crate::render::Reporter;
 use crate::render::event_fixtures::SharedBuffer;

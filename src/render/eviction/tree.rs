@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use jiff::Timestamp;
 
 use super::wording;
-use crate::core::eviction::event::{Event, PodEvent, PodState, Started};
+use crate::core::eviction::event::{Event, PodEvent, Started};
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
+use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::live::LiveView;

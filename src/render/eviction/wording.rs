@@ -6,10 +6,11 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::controller::HEARTBEAT_DEADLINE;
-use crate::core::eviction::event::{Blocked, PodEvent, PodState};
+use crate::core::eviction::event::{Blocked, PodEvent};
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::order::EVICTOR;
+use crate::core::eviction::pod_state::PodState;
 use crate::core::time::{after, elapsed};
 use crate::render::rollout::state_style::{BAD, CLOCK, GOOD, IN_FLIGHT};
 use crate::render::term::style::TextStyle;

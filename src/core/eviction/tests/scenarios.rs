@@ -3,10 +3,10 @@
 
 use super::harness::{A, B, EvictionHarness, pod, target};
 use crate::core::eviction::cache::EvictionCache;
-use crate::core::eviction::event::PodState;
 use crate::core::eviction::objects::{Driver, Intent};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::outcome::PodEvictionOutcome;
+use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::{CONTROLLER_MANAGER, DesiredEviction};
 use crate::core::eviction::status::pod_event;
 

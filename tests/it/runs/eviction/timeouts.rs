@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use kapr::cluster::KubeLifecycle;
 use kapr::cluster::client::connection::Connection;
-use kapr::core::eviction::event::{Event, PodEvent, PodState};
+use kapr::core::eviction::event::{Event, PodEvent};
 use kapr::core::eviction::mode::Mode;
 use kapr::core::eviction::objects::Target;
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome};
 use kapr::core::exit::Exit;
+use kapr::core::eviction::pod_state::PodState;
 use kapr::core::model::pod::PodUid;
 use kapr::sandbox::{DenyRule, SandboxConfig};
 use rstest::rstest;

@@ -1,0 +1,26 @@
+//! The states that a pod passes through during its eviction.
+
+use serde::Serialize;
+
+/// The state of a pod's eviction.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
+pub enum PodState {
+    /// Waiting for other pods to be evicted first.
+    Queued,
+    /// Requested, with no active responder yet.
+    Requested,
+    /// One of the pod's own responders is active.
+    Responding,
+    /// The evictor is active.
+    Evicting,
+    /// The API server rejects the eviction for now.
+    Blocked,
+    /// The pod is being deleted.
+    Terminating,
+    /// Withdrawn; waiting for the active responder to be canceled.
+    Withdrawing,
+    /// The pod has terminated.
+    Evicted,
+    /// The eviction was withdrawn or refused.
+    Stays,
+}
