@@ -10,12 +10,10 @@ use crate::commands::args::workload;
 use crate::commands::session::Session;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
-use crate::core::eviction::replacements;
+use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
-use crate::core::model::resources::contains_values;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::preflight::stale_template_error;
-use crate::core::status::{LeaseHolder, command, persist_verb};
+use crate::core::status::{LeaseHolder, command};
 use crate::error::{CommandError, CommandResult};
 use crate::store::{RecordOwner, Store as _};
 
@@ -146,33 +144,34 @@ async fn by_workload(
         return Ok(SelectedPods::new(targets, pods, reference.to_string(), warnings));
     }
     let record = session.journal(&workload).await?.record;
-    let run = replacements::effective_run(&record).ok_or_else(|| {
-        let message = format!("--off-target requires an active or validated run, and {reference} has neither");
-        CommandError::refused(message).hint(command("history", reference))
-    })?;
+    let refused = |error| off_target_error(error, reference);
+    let run = replacements::off_target_run(&record).map_err(refused)?;
     let views = session.cluster.pods(&workload).await?.pods;
     let off_target = views.iter().filter(|pod| selection::is_off_target(pod, &run.target));
     let off_target = off_target.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
     targets.retain(|target| off_target.contains(&target.uid));
-    if let Some(values) =
-        replacements::replacement_differences(&workload, &record, &run.target).filter(|_| !targets.is_empty())
-    {
-        let message = format!("the template of {reference} has {values}: replacement pods would also be off target");
-        let next = if record.active().is_some() { "status" } else { persist_verb(reference, workload.managed_by) };
-        return Err(CommandError::refused(message)
-            .hint("put the values into the template first")
-            .hint(command(next, reference)));
-    }
-    // Values that an admission policy sets on new pods do not depend on the template.
-    let is_set_by_policy = record.new_pod_overrides().is_some_and(|overrides| contains_values(overrides, &run.target));
-    if !targets.is_empty()
-        && !is_set_by_policy
-        && let Some(error) = stale_template_error(&workload)
-    {
-        return Err(error.into());
+    if !targets.is_empty() {
+        replacements::require_on_target(&workload, &record, &run.target).map_err(refused)?;
     }
     let description = format!("{reference} that are not at revision {}", run.revision);
     Ok(SelectedPods::new(targets, pods, description, Vec::new()))
+}
+
+fn off_target_error(error: OffTargetError, reference: &WorkloadRef) -> CommandError {
+    match error {
+        OffTargetError::NoRun => {
+            let message = format!("--off-target requires an active or validated run, and {reference} has neither");
+            CommandError::refused(message).hint(command("history", reference))
+        }
+        OffTargetError::TemplateLacksValues { differences, next_verb } => {
+            let message =
+                format!("the template of {reference} has {differences}: replacement pods would also be off target");
+            CommandError::refused(message)
+                .hint("put the values into the template first")
+                .hint(command(next_verb, reference))
+        }
+        OffTargetError::StaleTemplate(error) => (*error).into(),
+    }
 }
 
 /// [`replacement_warnings`] for the workloads that own the selected pods.

@@ -1,4 +1,4 @@
-//! Warnings for evictions whose replacement pods would lose a run's values.
+//! Warnings and `--off-target` refusals for evictions whose replacement pods would lack a run's values.
 
 use super::selection::is_off_target;
 use crate::core::journal::{Record, RunStarted, Stage};
@@ -6,10 +6,46 @@ use crate::core::lease::operator_of;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, Resources, contains_values};
 use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::stale_template_error;
 use crate::core::status::{LeaseHolder, command, persist_verb};
 
+/// Why `--off-target` cannot bring pods to the values of a run.
+#[derive(PartialEq, Debug)]
+pub(crate) enum OffTargetError {
+    /// The workload has neither an active nor a validated run.
+    NoRun,
+    /// Replacement pods would get `differences` instead of the values. `next_verb` is the subcommand to suggest.
+    TemplateLacksValues { differences: String, next_verb: &'static str },
+    /// Replacement pods could be created from an older template.
+    StaleTemplate(Box<PreflightError>),
+}
+
+/// The run that `--off-target` compares the pods with.
+pub(crate) fn off_target_run(record: &Record) -> Result<&RunStarted, OffTargetError> {
+    effective_run(record).ok_or(OffTargetError::NoRun)
+}
+
+/// Fails unless the replacement of an evicted pod is certain to get `target`.
+pub(crate) fn require_on_target(
+    workload: &WorkloadView,
+    record: &Record,
+    target: &ContainerResources,
+) -> Result<(), OffTargetError> {
+    if let Some(differences) = replacement_differences(workload, record, target) {
+        let next_verb =
+            if record.active().is_some() { "status" } else { persist_verb(&workload.reference, workload.managed_by) };
+        return Err(OffTargetError::TemplateLacksValues { differences, next_verb });
+    }
+    // Values that an admission policy sets on new pods do not depend on the template.
+    if record.new_pod_overrides().is_some_and(|overrides| contains_values(overrides, target)) {
+        return Ok(());
+    }
+    stale_template_error(workload).map_or(Ok(()), |error| Err(OffTargetError::StaleTemplate(Box::new(error))))
+}
+
 /// The run whose values the pods should have: the active run unless it is rolling back, or else the last validated one.
-pub(crate) fn effective_run(record: &Record) -> Option<&RunStarted> {
+fn effective_run(record: &Record) -> Option<&RunStarted> {
     let unfinished = record.run.as_ref().filter(|run| match run.stage {
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => true,
         Stage::RollingBack { .. } | Stage::Ended { .. } => false,
@@ -19,11 +55,7 @@ pub(crate) fn effective_run(record: &Record) -> Option<&RunStarted> {
 
 /// Describes the values that replacement pods get instead of the target, such as `app: requests.memory 32Mi, no
 /// limits.cpu`. `None` if they get the target.
-pub(crate) fn replacement_differences(
-    workload: &WorkloadView,
-    record: &Record,
-    target: &ContainerResources,
-) -> Option<String> {
+fn replacement_differences(workload: &WorkloadView, record: &Record, target: &ContainerResources) -> Option<String> {
     let mut new_pod = workload.template.clone();
     for (name, overrides) in record.new_pod_overrides().into_iter().flatten() {
         new_pod.entry(name.clone()).and_modify(|resources| *resources = resources.overlaid(overrides));

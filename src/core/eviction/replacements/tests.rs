@@ -1,4 +1,4 @@
-//! Tests of the warnings about replacement pods that lose a run's values.
+//! Tests of the warnings and refusals about replacement pods that lack a run's values.
 
 use std::time::Duration;
 
@@ -119,4 +119,35 @@ fn pods_without_the_values_of_the_run_lose_nothing() {
         [warning_count(&[]), warning_count(std::slice::from_ref(&newer)), warning_count(&[newer, validated])],
         [0, 0, 1]
     );
+}
+
+#[test]
+fn off_target_requires_an_active_or_validated_run() {
+    let record = record(vec![started(1, "requests.cpu=1", Persist::None), ended(rolled_back())]);
+    assert_eq!(off_target_run(&record).map(|run| run.run), Err(OffTargetError::NoRun));
+}
+
+#[rstest]
+#[case::active(None, "status")]
+#[case::validated(Some(VALIDATED), "adopt")]
+fn off_target_requires_the_values_in_the_template(#[case] ending: Option<RunOutcome>, #[case] next_verb: &'static str) {
+    let record =
+        record([started(1, "requests.memory=64Mi", Persist::None)].into_iter().chain(ending.map(ended)).collect());
+    let target = &off_target_run(&record).unwrap().target;
+    assert_eq!(require_on_target(&workload("requests.memory=64Mi"), &record, target), Ok(()));
+    assert_eq!(
+        require_on_target(&workload("requests.memory=32Mi"), &record, target),
+        Err(OffTargetError::TemplateLacksValues { differences: "app: requests.memory 32Mi".to_owned(), next_verb })
+    );
+}
+
+#[test]
+fn off_target_refuses_a_paused_workload_unless_a_policy_sets_the_values() {
+    let paused = WorkloadView { is_paused: true, ..workload("requests.cpu=1") };
+    let check = |persist, ending| {
+        let record = record(vec![started(1, "requests.cpu=1", persist), ended(ending)]);
+        require_on_target(&paused, &record, &paused.template)
+    };
+    assert!(matches!(check(Persist::None, VALIDATED), Err(OffTargetError::StaleTemplate(_))));
+    assert_eq!(check(Persist::Pods, RunOutcome::ValidatedAwaitingPersistence), Ok(()));
 }
