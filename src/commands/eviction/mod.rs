@@ -24,7 +24,7 @@ use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::missing_permissions;
 use crate::core::eviction::event::Event;
-use crate::core::eviction::mode::Mode;
+use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::request_name;
 use crate::core::exit::Exit;
@@ -140,40 +140,26 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     execute(args, session, &lifecycle, resolved, selected).await
 }
 
-/// The initial mode. `fallback` is `Ok` if drive mode is available as a fallback, and otherwise says why it is not.
-struct ResolvedMode {
-    mode: Mode,
-    fallback: Result<(), String>,
-}
-
 async fn resolve_mode(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> CommandResult<ResolvedMode> {
-    let is_served = flag != ModeFlag::Api && lifecycle.is_served().await?;
-    let mode = match flag {
-        ModeFlag::Auto if !is_served => Mode::Api,
-        ModeFlag::Request | ModeFlag::Drive if !is_served => {
-            return Err(CommandError::refused("the cluster does not serve lifecycle.k8s.io/v1alpha1")
-                .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled")
-                .hint("--mode api evicts without responders"));
-        }
-        ModeFlag::Auto | ModeFlag::Request => Mode::Request,
-        ModeFlag::Drive => Mode::Drive,
-        ModeFlag::Api => Mode::Api,
+    let requested = match flag {
+        ModeFlag::Auto => None,
+        ModeFlag::Request => Some(Mode::Request),
+        ModeFlag::Drive => Some(Mode::Drive),
+        ModeFlag::Api => Some(Mode::Api),
     };
+    let is_served = flag != ModeFlag::Api && lifecycle.is_served().await?;
+    let mode = Mode::select(requested, is_served).ok_or_else(|| {
+        CommandError::refused("the cluster does not serve lifecycle.k8s.io/v1alpha1")
+            .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled")
+            .hint("--mode api evicts without responders")
+    })?;
     let namespace = &session.connection.namespace;
     session.preflight().require_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
-    if mode != Mode::Request {
-        return Ok(ResolvedMode { mode, fallback: Ok(()) });
-    }
-    if flag == ModeFlag::Request {
-        return Ok(ResolvedMode { mode, fallback: Err("--mode request does not fall back to drive mode".to_owned()) });
+    if requested.is_some() || !is_served {
+        return Ok(ResolvedMode::fixed(mode));
     }
     let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
-    if missing.is_empty() {
-        return Ok(ResolvedMode { mode: Mode::for_version(session.version.minor), fallback: Ok(()) });
-    }
-    let names = missing.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let reason = format!("drive mode lacks permissions ({names}); --mode api evicts without responders");
-    Ok(ResolvedMode { mode, fallback: Err(reason) })
+    Ok(ResolvedMode::automatic(session.version.minor, &missing.iter().map(ToString::to_string).collect::<Vec<_>>()))
 }
 
 fn confirmation_prompt(args: &EvictArgs, session: &Session, selected: &SelectedPods) -> Prompt {

@@ -52,7 +52,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
             let spec = EvictionSpec {
                 targets: vec![target],
                 // The permissions for drive mode are needed only if no controller responds.
-                mode: if is_served { Mode::Request } else { Mode::Api },
+                mode: Mode::detect(is_served),
                 fallback: Ok(()),
                 max_unavailable: None,
                 deadline: None,

@@ -353,7 +353,7 @@ impl PreflightRunner<'_> {
         let namespace = &preflight.workload.reference.namespace;
         if spec.policy.evicts() {
             let has_lifecycle_api = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
-            let mode = if has_lifecycle_api { Mode::Request } else { Mode::Api };
+            let mode = Mode::detect(has_lifecycle_api);
             let missing =
                 self.check_permissions(namespace, &permissions_to_evict(mode), PermissionPurpose::Run).await?;
             preflight.missing_permissions.extend(missing);

@@ -44,7 +44,7 @@ impl PreflightRunner<'_> {
             let has_lifecycle_api = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
             // This mode evicts a pod instead of creating a trial pod, and deletes a replacement that does not start.
             permissions.retain(|permission| permission.verb == "delete");
-            permissions.extend(permissions_to_evict(if has_lifecycle_api { Mode::Request } else { Mode::Api }));
+            permissions.extend(permissions_to_evict(Mode::detect(has_lifecycle_api)));
         }
         self.require_permissions(namespace, &permissions, PermissionPurpose::Run).await
     }
