@@ -14,17 +14,16 @@ use crate::cluster::resources::names;
 use crate::commands::session::{Session, write_stderr};
 use crate::core::exit::Exit;
 use crate::core::model::policy::Policy;
-use crate::core::model::recommendation::{Recommendation, is_valid_name};
-use crate::core::model::resources::{ContainerResources, format_values, set_flags};
+use crate::core::model::recommendation::is_valid_name;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::RunSpec;
-use crate::core::preflight::hpa::{AutoscaledValues, exclude_autoscaled};
-use crate::core::preflight::recommender;
-use crate::core::status::command;
+use crate::core::preflight::limit_range::LimitRange;
+use crate::core::preflight::recommender::{self, FitError, FitInputs};
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::sanitize;
 use crate::source::set::names_no_container;
-use crate::source::{LoadedRecommendation, Origin, SourceScope, Sources, document, from_set, load};
+use crate::source::{LoadedRecommendation, SourceScope, Sources, document, from_set, load};
 
 /// The source of the recommendations.
 #[derive(Args, Clone, Debug, Default)]
@@ -256,70 +255,31 @@ async fn from_cluster(
     }
 }
 
-/// Fits a recommender's output to the workload's containers and the namespace's `LimitRange`s.
+/// Fits a recommender's output to the workload's containers and HPAs, and to the namespace's `LimitRange`s.
 pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
     let Some(options) = loaded.recommender_options.take() else { return Ok(()) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
-    let (origin, reference) = (&loaded.origin, &workload.reference);
+    let (origin, reference) = (loaded.origin.to_string(), &workload.reference);
     let recommended = loaded.recommendation.containers();
-    let mut current = workload.template.clone();
-    if recommended.keys().any(|name| !current.contains_key(name)) {
-        current.extend(injected(session, &workload).await?);
-    }
-    let outside_template = recommended.keys().filter(|name| !workload.template.contains_key(*name));
-    let (injected_names, missing): (Vec<_>, Vec<_>) =
-        outside_template.cloned().partition(|name| current.contains_key(name));
-    if !missing.is_empty() {
-        notify(&format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
-    }
-    if !injected_names.is_empty() {
-        let injected_names = injected_names.join(", ");
-        notify(&format!(
-            "{injected_names} is injected into the pods of {reference}: new pods get its values from the injector, not the template"
-        ));
-    }
-    let mut recommended = recommended.clone();
-    if options.caps_to_limit_range {
+    let is_in_template = recommended.keys().all(|name| workload.template.contains_key(name));
+    let injected = if is_in_template { ContainerResources::new() } else { injected(session, &workload).await? };
+    let limit_range = if options.caps_to_limit_range {
         // If the range is unreadable, the server dry run reports violations instead.
-        let range = session.cluster.limit_ranges(&reference.namespace).await.unwrap_or_default().container;
-        current = range.with_defaults(&current);
-        let (fitted, changed) = range.cap(&recommended, &current, &options.proportional_limits);
-        if !changed.is_empty() {
-            let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let namespace = &reference.namespace;
-            notify(&format!(
-                "{origin} adjusted to the LimitRange of namespace {namespace}, as the VPA does: {changed}"
-            ));
-        }
-        recommended = fitted;
+        session.cluster.limit_ranges(&reference.namespace).await.unwrap_or_default().container
+    } else {
+        LimitRange::default()
+    };
+    let hpas = list_hpas(&session.connection.read, reference).await.map_err(|error| error.to_string());
+    let inputs = FitInputs { origin: &origin, workload: &workload, injected, limit_range, hpas };
+    let mut notices = Vec::new();
+    let fitted = inputs.fit(recommended, &options, &mut notices);
+    for notice in &notices {
+        notify(notice);
     }
-    let mut recommended = options.adapt(&recommended, &current);
-    skip_hpa_requests(session, origin, reference, &mut recommended, notify).await?;
-    loaded.recommendation = Recommendation::new(workload.reference.clone(), recommended)
-        .map_err(|error| CommandError::refused(format!("{}: {error}", loaded.origin)))?;
-    Ok(())
-}
-
-/// Drops and reports the requests that an HPA scales on. Fails if nothing remains.
-async fn skip_hpa_requests(
-    session: &Session,
-    origin: &Origin,
-    reference: &WorkloadRef,
-    recommended: &mut ContainerResources,
-    notify: fn(&str),
-) -> CommandResult<()> {
-    let hpas = list_hpas(&session.connection.read, reference).await.unwrap_or_else(|error| {
-        notify(&format!("cannot check {origin} for conflicts with an HPA of {reference}: {error}"));
-        Vec::new()
-    });
-    let Some(AutoscaledValues { values, by }) = exclude_autoscaled(&hpas, recommended) else { return Ok(()) };
-    let override_hint = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
-    let values = format_values(&values);
-    if recommended.is_empty() {
-        let message = format!("{by} scales {reference} on every value that {origin} recommends: {values}");
-        return Err(CommandError::refused(message).hint(override_hint));
-    }
-    notify(&format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {override_hint}"));
+    loaded.recommendation = fitted.map_err(|FitError { message, hint }| CommandError {
+        hints: Vec::from_iter(hint),
+        ..CommandError::refused(message)
+    })?;
     Ok(())
 }
 

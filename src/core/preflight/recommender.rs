@@ -1,10 +1,15 @@
-//! Adaptation of a recommender's output to the pod template. Recommenders may name containers that no longer exist, and
-//! often give only requests.
+//! Adaptation of a recommender's output to a workload's containers, LimitRange and HPAs. Recommenders may name
+//! containers that no longer exist, and often give only requests.
 
 use std::collections::BTreeSet;
 
+use super::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
+use super::limit_range::LimitRange;
 use crate::core::model::pod::{ContainerRole, PodView};
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values, set_flags};
+use crate::core::model::workload::WorkloadView;
+use crate::core::status::command;
 
 /// How to adapt a recommender's output.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -29,6 +34,97 @@ impl RecommenderOptions {
             (name.clone(), limits.overlaid(values))
         });
         adapted.collect()
+    }
+}
+
+/// The cluster state that a recommender's output is fitted to.
+pub(crate) struct FitInputs<'a> {
+    /// The source of the recommendation, for messages.
+    pub origin: &'a str,
+    pub workload: &'a WorkloadView,
+    /// The result of [`injected`]. Needed only for recommended containers that the template lacks.
+    pub injected: ContainerResources,
+    /// Needed only with [`RecommenderOptions::caps_to_limit_range`].
+    pub limit_range: LimitRange,
+    /// The workload's HPAs, or the error from listing them.
+    pub hpas: Result<Vec<Hpa>, String>,
+}
+
+/// Why no valid recommendation remains after fitting.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct FitError {
+    pub message: String,
+    pub hint: Option<String>,
+}
+
+impl FitInputs<'_> {
+    /// Caps the requests to the LimitRange, scales the limits with the capped requests, then drops the values that an
+    /// HPA scales on. Describes each adjustment in `notices`, also if it fails.
+    pub(crate) fn fit(
+        &self,
+        recommended: &ContainerResources,
+        options: &RecommenderOptions,
+        notices: &mut Vec<String>,
+    ) -> Result<Recommendation, FitError> {
+        let (origin, reference) = (self.origin, &self.workload.reference);
+        self.note_containers_outside_template(recommended, notices);
+        let mut current = self.workload.template.clone();
+        current.extend(self.injected.clone());
+        let mut recommended = recommended.clone();
+        if options.caps_to_limit_range {
+            current = self.limit_range.with_defaults(&current);
+            let (capped, changed) = self.limit_range.cap(&recommended, &current, &options.proportional_limits);
+            if !changed.is_empty() {
+                let changed = changed.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+                let namespace = &reference.namespace;
+                notices.push(format!(
+                    "{origin} adjusted to the LimitRange of namespace {namespace}, as the VPA does: {changed}"
+                ));
+            }
+            recommended = capped;
+        }
+        let mut recommended = options.adapt(&recommended, &current);
+        self.skip_hpa_requests(&mut recommended, notices)?;
+        Recommendation::new(reference.clone(), recommended)
+            .map_err(|error| FitError { message: format!("{origin}: {error}"), hint: None })
+    }
+
+    fn note_containers_outside_template(&self, recommended: &ContainerResources, notices: &mut Vec<String>) {
+        let (origin, reference) = (self.origin, &self.workload.reference);
+        let outside_template = recommended.keys().filter(|name| !self.workload.template.contains_key(*name));
+        let (injected_names, missing): (Vec<_>, Vec<_>) =
+            outside_template.cloned().partition(|name| self.injected.contains_key(name));
+        if !missing.is_empty() {
+            notices.push(format!("skipped from {origin}: containers not found in {reference}: {}", missing.join(", ")));
+        }
+        if !injected_names.is_empty() {
+            let injected_names = injected_names.join(", ");
+            notices.push(format!(
+                "{injected_names} is injected into the pods of {reference}: new pods get its values from the injector, not the template"
+            ));
+        }
+    }
+
+    /// Drops and reports the requests that an HPA scales on. Fails if nothing remains.
+    fn skip_hpa_requests(
+        &self,
+        recommended: &mut ContainerResources,
+        notices: &mut Vec<String>,
+    ) -> Result<(), FitError> {
+        let (origin, reference) = (self.origin, &self.workload.reference);
+        if let Err(error) = &self.hpas {
+            notices.push(format!("cannot check {origin} for conflicts with an HPA of {reference}: {error}"));
+        }
+        let hpas = self.hpas.as_deref().unwrap_or_default();
+        let Some(AutoscaledValues { values, by }) = exclude_autoscaled(hpas, recommended) else { return Ok(()) };
+        let hint = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
+        let values = format_values(&values);
+        if recommended.is_empty() {
+            let message = format!("{by} scales {reference} on every value that {origin} recommends: {values}");
+            return Err(FitError { message, hint: Some(hint) });
+        }
+        notices.push(format!("skipped from {origin}: {values}, because {by} scales {reference} on it; {hint}"));
+        Ok(())
     }
 }
 
@@ -67,7 +163,68 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::testing::{containers, parse_resources, pod};
+    use crate::core::preflight::hpa::UtilizationTarget;
+    use crate::core::testing::{containers, parse_resources, pod, workload};
+
+    fn inputs(workload: &WorkloadView) -> FitInputs<'_> {
+        let (injected, limit_range) = (ContainerResources::new(), LimitRange::default());
+        FitInputs { origin: "vpa.yaml", workload, injected, limit_range, hpas: Ok(Vec::new()) }
+    }
+
+    fn cpu_hpa() -> Hpa {
+        let key = ResourceKey::RequestsCpu;
+        let target = UtilizationTarget { key, container: None, percent: 80, current_percent: None };
+        Hpa { name: "api".to_owned(), targets: vec![target], ..Hpa::default() }
+    }
+
+    #[test]
+    fn missing_containers_are_skipped_and_injected_ones_kept() {
+        let (workload, mut notices) = (workload("requests.cpu=100m"), Vec::new());
+        let injected = containers(&[("mesh", "requests.cpu=15m")]);
+        let inputs = FitInputs { injected, hpas: Err("forbidden".to_owned()), ..inputs(&workload) };
+        let recommended = containers(&[("gone", "requests.cpu=1"), ("mesh", "requests.cpu=20m")]);
+        let fitted = inputs.fit(&recommended, &RecommenderOptions::default(), &mut notices).unwrap();
+        assert_eq!(fitted.containers(), &containers(&[("mesh", "requests.cpu=20m")]));
+        assert_eq!(
+            notices,
+            [
+                "skipped from vpa.yaml: containers not found in deployment/api: gone",
+                "mesh is injected into the pods of deployment/api: new pods get its values from the injector, not the template",
+                "cannot check vpa.yaml for conflicts with an HPA of deployment/api: forbidden",
+            ]
+        );
+    }
+
+    #[test]
+    fn requests_are_capped_before_limits_are_scaled_and_autoscaled_values_dropped() {
+        let workload = workload("requests.cpu=100m,limits.cpu=200m,requests.memory=64Mi,limits.memory=128Mi");
+        let limit_range = LimitRange { max: parse_resources("limits.memory=512Mi").limits, ..LimitRange::default() };
+        let inputs = FitInputs { limit_range, hpas: Ok(vec![cpu_hpa()]), ..inputs(&workload) };
+        let options = RecommenderOptions { proportional_limits: ["app".to_owned()].into(), caps_to_limit_range: true };
+        let (recommended, mut notices) = (containers(&[("app", "requests.cpu=250m,requests.memory=1Gi")]), Vec::new());
+        let fitted = inputs.fit(&recommended, &options, &mut notices).unwrap();
+        assert_eq!(fitted.containers(), &containers(&[("app", "requests.memory=256Mi,limits.memory=512Mi")]));
+        assert_eq!(notices.len(), 2, "{notices:?}");
+        assert!(notices[0].starts_with("vpa.yaml adjusted to the LimitRange of namespace shop"), "{notices:?}");
+        assert!(
+            notices[1].starts_with("skipped from vpa.yaml: app: requests.cpu 250m, limits.cpu 500m"),
+            "{notices:?}"
+        );
+    }
+
+    #[test]
+    fn a_recommendation_of_only_autoscaled_values_is_refused() {
+        let workload = workload("requests.cpu=100m");
+        let inputs = FitInputs { hpas: Ok(vec![cpu_hpa()]), ..inputs(&workload) };
+        let recommended = containers(&[("app", "requests.cpu=250m")]);
+        let error = inputs.fit(&recommended, &RecommenderOptions::default(), &mut Vec::new()).unwrap_err();
+        assert_eq!(
+            error.message,
+            "HorizontalPodAutoscaler \"api\" scales deployment/api on every value that vpa.yaml recommends: app: requests.cpu 250m"
+        );
+        let hint = "to change it anyway: kubectl kapr plan deployment/api -n shop --set app=requests.cpu=250m";
+        assert_eq!(error.hint.as_deref(), Some(hint));
+    }
 
     #[test]
     fn injected_containers_are_read_from_the_pods() {
