@@ -86,3 +86,22 @@ pub(crate) fn suspend(print: impl FnOnce()) {
         None => print(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+    use crate::render::term::mode::OutputFlag;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_dropped_wait_clears_its_bar() {
+        let mode =
+            Mode { progress: Progress::Live, output: OutputFlag::Text, color_stdout: false, color_stderr: false };
+        let mut wait = Box::pin(during(mode, "waiting", None, std::future::pending::<()>()));
+        assert!(wait.as_mut().now_or_never().is_none());
+        assert!(current().is_some());
+        drop(wait);
+        assert!(current().is_none());
+    }
+}
