@@ -1,4 +1,4 @@
-//! A spinner or progress bar on stderr for waits that have no live view: connecting, planning and history queries.
+//! A spinner or progress bar on stderr for every wait that has no live view, such as connecting or planning.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -19,7 +19,17 @@ fn current() -> MutexGuard<'static, Option<ProgressBar>> {
     CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Shows `message` on a terminal while `work` runs, with a bar if there is a `total`. Nested calls show nothing.
+/// Removes the bar when a wait completes or is cancelled.
+struct ClearOnDrop;
+
+impl Drop for ClearOnDrop {
+    fn drop(&mut self) {
+        clear();
+    }
+}
+
+/// Shows `message` on a terminal while `work` runs, with a bar if there is a `total`. Nested calls show nothing. `work`
+/// must not write to stdout, and must call [`clear`] before it reads from the terminal.
 pub(crate) async fn during<T>(
     mode: Mode,
     message: &'static str,
@@ -38,13 +48,11 @@ pub(crate) async fn during<T>(
     let style = ProgressStyle::with_template(template).expect("the template is valid");
     let bar = ProgressBar::with_draw_target(total.map(|total| total as u64), ProgressDrawTarget::hidden());
     *current() = Some(bar.with_style(style).with_message(message).with_finish(ProgressFinish::AndClear));
+    let _guard = ClearOnDrop;
     let mut ticks = interval_at(Instant::now() + DELAY, TICK);
     loop {
         tokio::select! {
-            result = &mut work => {
-                clear();
-                return result;
-            }
+            result = &mut work => return result,
             _ = ticks.tick() => draw(),
         }
     }
