@@ -15,6 +15,7 @@ use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::execute::RunTask;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
+use super::ui::progress;
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
 use crate::core::journal::{Record, Run};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -109,7 +110,9 @@ impl ControlArgs {
             checked: true,
             ..SourceArgs::default()
         };
-        let loaded = source.read(&session.source_scope(), None).await?;
+        let scope = session.source_scope();
+        let loaded =
+            progress::during(session.mode(), "reading recommendations", None, source.read(&scope, None)).await?;
         let target = |entry: LoadedRecommendation| ControlTarget {
             workload: entry.recommendation.workload.clone(),
             recommendation: Some(Box::new(entry)),

@@ -11,6 +11,7 @@ use super::manifest_input::{diagnostic, read_input};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::status::history::read_workload_record;
+use super::ui::progress;
 use super::validated_values::{drop_injected_sidecars, validated_values, warn_if_unhealthy};
 use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
@@ -19,6 +20,7 @@ use crate::core::preflight::recommender::RecommenderOptions;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::{Export, TemplateLayout, UnchangedContainers, component, yaml};
 use crate::manifest::inject::{Injection, fit_to_manifest};
+use crate::render::term::mode::Mode;
 use crate::source::SourceScope;
 
 /// Print a recommendation as a patch or as values for your manifests
@@ -73,10 +75,11 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
         || args.source.from.is_some()
         || (args.format == Format::Json6902 && args.manifest.is_none());
     let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
+    let mode = Session::mode_of(output);
     let mut items = match &session {
         Some(session) if args.source.is_empty() => vec![from_validated_run(args, session).await?],
-        Some(session) => from_sources(args, &session.source_scope(), Some(session)).await?,
-        None => from_sources(args, &offline_source_scope(kube)?, None).await?,
+        Some(session) => from_sources(args, &session.source_scope(), Some(session), mode).await?,
+        None => from_sources(args, &offline_source_scope(kube)?, None, mode).await?,
     };
     if items.len() > 1 && !matches!(args.format, Format::Kustomize | Format::Ssa | Format::Recommendation) {
         let message = format!("this format supports one recommendation, but {} were given", items.len());
@@ -111,8 +114,10 @@ async fn from_sources(
     args: &ExportArgs,
     scope: &SourceScope,
     session: Option<&Session>,
+    mode: Mode,
 ) -> CommandResult<Vec<ExportItem>> {
-    let recommendations = args.source.read(scope, session).await?;
+    let recommendations =
+        progress::during(mode, "reading recommendations", None, args.source.read(scope, session)).await?;
     let selected = recommendations.into_iter().map(|item| {
         let revision = Revision::of(&item.recommendation);
         let header_lines = vec![format!("{}: revision {revision} from {}", item.recommendation.workload, item.origin)];

@@ -10,6 +10,7 @@ use super::args::recommendation::SourceArgs;
 use super::manifest_input::{diagnostic, read_input};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
+use super::ui::progress;
 use super::validated_values::{validated_values, warn_if_unhealthy};
 use crate::core::exit::Exit;
 use crate::core::model::policy::PolicyPatch;
@@ -62,7 +63,11 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         checked: true,
         ..SourceArgs::default()
     };
-    let given = if source.is_empty() { Vec::new() } else { source.read(&scope, None).await? };
+    let given = if source.is_empty() {
+        Vec::new()
+    } else {
+        progress::during(Session::mode_of(output), "reading recommendations", None, source.read(&scope, None)).await?
+    };
     let texts = args.filename.iter().map(|file| Ok((file.as_str(), read_input(file)?)));
     let texts = texts.collect::<CommandResult<Vec<_>>>()?;
     let recommendations = match texts.first() {

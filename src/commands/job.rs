@@ -11,6 +11,7 @@ use super::args::rollout::RolloutArgs;
 use super::fleet;
 use super::pipeline::Clusters;
 use super::session::{Session, inform, print, warn, write_stderr};
+use super::ui::progress;
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for};
 use crate::core::digest::hex_digest;
 use crate::core::exit::Exit;
@@ -73,13 +74,9 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     if specs.is_empty() {
         return Err(CommandError::refused("no workload needs a change, so no Job is needed"));
     }
-    // Prometheus is discovered now: the Job cannot list Services, and needs permissions in the server's namespace.
-    let mut notices = Vec::new();
-    let needs_prometheus =
-        |spec: &RunSpec| spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some();
-    for spec in specs.iter_mut().filter(|spec| needs_prometheus(spec)) {
-        *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
-    }
+    let notices =
+        progress::during(session.mode(), "discovering Prometheus", None, discover_prometheus(session, &mut specs))
+            .await?;
     inform(&notices);
     let recommendations = specs.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
@@ -117,6 +114,18 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         write_stderr(&format!("Note: the nodes need the image {}; --image names one in your registry\n", args.image));
     }
     Ok(Exit::Done)
+}
+
+/// Sets the Prometheus of each recommendation that needs one, and returns the notices. The Job cannot list Services to
+/// discover it, and needs permissions in the server's namespace.
+async fn discover_prometheus(session: &Session, specs: &mut [RunSpec]) -> CommandResult<Vec<String>> {
+    let mut notices = Vec::new();
+    let needs_prometheus =
+        |spec: &RunSpec| spec.policy.analysis.needs_prometheus() || spec.policy.require_history.is_some();
+    for spec in specs.iter_mut().filter(|spec| needs_prometheus(spec)) {
+        *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
+    }
+    Ok(notices)
 }
 
 /// A Recommendation document with all of its settings.

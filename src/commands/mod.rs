@@ -206,7 +206,7 @@ pub async fn run(cli: Cli) -> CommandResult {
         Command::Evict(args) => Box::pin(eviction::run(&args, &open("evict").await?)).await,
         Command::Respond(args) => Box::pin(respond::run(&args, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,
-        Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?).await,
+        Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?, Session::mode_of(&output)).await,
         Command::Job(args) => job::run(&args, open("job").await?).await,
         Command::Export(args) => export::run(&args, &kube, &output).await,
         Command::Commit(args) => Box::pin(commit::run(&args, &open("commit").await?)).await,

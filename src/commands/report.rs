@@ -12,6 +12,7 @@ use super::session::{Session, print};
 use super::status::history::{WorkloadRecord, read_workload_record};
 use super::status::{list_records, none_recorded};
 use super::ui::printer::document;
+use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::cluster::{Cluster as _, ClusterError};
 use crate::core::analysis::decimal::Decimal;
@@ -75,10 +76,13 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
         return Err(CommandError::usage("the report is HTML, but stdout is a terminal")
             .hint("write it to a file with `> report.html`, or read it here with `-o markdown`"));
     }
-    let report = match args.workload.resolve(&session.connection.namespace)? {
-        Some(reference) => workload_report(args, session, &reference).await?,
-        None => multi_workload_report(args, session).await?,
+    let read = async {
+        match args.workload.resolve(&session.connection.namespace)? {
+            Some(reference) => workload_report(args, session, &reference).await,
+            None => multi_workload_report(args, session).await,
+        }
     };
+    let report = progress::during(session.mode(), "reading records", None, read).await?;
     let text = match document(format, || report::json(&report))? {
         Some(text) => text,
         None if is_html => report::html(&report).map_err(|error| CommandError::new(Exit::Unexpected, error))?,

@@ -4,9 +4,11 @@ use clap::Args;
 
 use super::args::recommendation::RecommendationArgs;
 use super::session::print;
+use super::ui::progress;
 use crate::core::exit::Exit;
 use crate::core::model::revision::{Revision, canonical};
 use crate::error::CommandResult;
+use crate::render::term::mode::Mode;
 use crate::source::SourceScope;
 
 /// Print the revision of a recommendation
@@ -21,8 +23,8 @@ pub struct RevisionArgs {
     pub canonical: bool,
 }
 
-pub(crate) async fn run(args: &RevisionArgs, scope: &SourceScope) -> CommandResult {
-    for spec in args.recommendation.read(scope, None).await? {
+pub(crate) async fn run(args: &RevisionArgs, scope: &SourceScope, mode: Mode) -> CommandResult {
+    for spec in progress::during(mode, "reading recommendations", None, args.recommendation.read(scope, None)).await? {
         if args.canonical {
             print(&canonical(&spec.recommendation))?;
         } else {

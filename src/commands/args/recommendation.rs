@@ -1,6 +1,6 @@
 //! The recommendation flags `-f`, `--set` and `--from`, shared by `rollout`, `plan` and `revision`.
 
-use std::io::{self, Read};
+use std::io::{self, IsTerminal as _, Read};
 use std::sync::{Mutex, PoisonError};
 
 use clap::{Args, ValueHint};
@@ -12,6 +12,7 @@ use crate::cluster::Cluster as _;
 use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
 use crate::commands::session::{Session, write_stderr};
+use crate::commands::ui::progress;
 use crate::core::exit::Exit;
 use crate::core::model::policy::Policy;
 use crate::core::model::recommendation::is_valid_name;
@@ -213,6 +214,9 @@ impl Read for ReplayedStdin {
         let count = if self.position < buffered.len() {
             (&buffered[self.position..]).read(into)?
         } else {
+            if io::stdin().is_terminal() {
+                progress::clear();
+            }
             let count = io::stdin().read(into)?;
             buffered.extend_from_slice(&into[..count]);
             count

@@ -6,6 +6,7 @@ mod permissions;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use clap::builder::{PossibleValue, TypedValueParser};
@@ -17,16 +18,19 @@ use self::metrics::metrics_group;
 use self::permissions::{AccessReviews, feature_name, namespace_check};
 use super::args::analysis::PrometheusFlags;
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
-use super::session::{command_line_flags, write_stderr};
+use super::session::{Session, command_line_flags, write_stderr};
 use super::ui::printer::document;
+use super::ui::progress;
 use crate::cluster::client::connection::{Connection, Invocation};
 use crate::cluster::client::environment::Environment;
+use crate::cluster::client::middleware::{Hook, Hooks};
 use crate::cluster::discovery::{ServerVersion, server_version, serves_resize};
 use crate::cluster::errors::OperationError;
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, user_name};
 use crate::core::exit::Exit;
 use crate::core::persist::supports_policies;
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::mode::Mode;
 use crate::render::term::text::{sanitize, sanitize_json};
 
 /// Check that the cluster, your permissions and this machine are ready for a rollout
@@ -137,13 +141,19 @@ pub(crate) async fn run(
     output: &OutputFlags,
     out: &mut dyn Write,
 ) -> CommandResult {
-    let invocation = Invocation { command: "kubectl kapr check".to_owned(), ..Invocation::default() };
-    let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
+    let mode = Session::mode_of(output);
+    // A credential plugin may prompt on the terminal.
+    let plugin: Hook<bool> = Arc::new(|_| progress::clear());
+    let hooks = Hooks { plugin: Some(plugin), ..Hooks::default() };
+    let invocation = Invocation { command: "kubectl kapr check".to_owned(), hooks, ..Invocation::default() };
+    let open = Connection::open(kube.connect_options(), Environment::from_process(), invocation);
+    let connection = progress::during(mode, "connecting", None, open).await?;
     if let Some(feature) = args.grant {
-        return print_grant(&connection, feature, out).await;
+        return print_grant(&connection, feature, mode, out).await;
     }
-    let metrics = metrics_group(&connection, &args.prometheus).await;
-    let report = report(&connection, metrics).await;
+    let metrics =
+        progress::during(mode, "checking Prometheus", None, metrics_group(&connection, &args.prometheus)).await;
+    let report = progress::during(mode, "checking the cluster", None, report(&connection, metrics)).await;
     if output.output == OutputFormat::Json {
         let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
         writeln!(out, "{}", sanitize_json(&text))?;
@@ -155,9 +165,21 @@ pub(crate) async fn run(
     Ok(exit(report.success))
 }
 
-/// Prints the RBAC manifests for the permissions that `feature` is missing. The exit code is that of the full report,
-/// in which only the server and permission checks can fail.
-async fn print_grant(connection: &Connection, feature: RbacFeature, out: &mut dyn Write) -> CommandResult {
+async fn print_grant(connection: &Connection, feature: RbacFeature, mode: Mode, out: &mut dyn Write) -> CommandResult {
+    let (manifests, exit) =
+        progress::during(mode, "checking permissions", None, review_feature(connection, feature)).await?;
+    if let Some(manifests) = manifests {
+        out.write_all(manifests.as_bytes())?;
+    } else {
+        let (name, namespace) = (feature_name(feature), sanitize(&connection.namespace));
+        write_stderr(&format!("No permissions are missing for {name} in namespace {namespace}.\n"));
+    }
+    Ok(exit)
+}
+
+/// The RBAC manifests for the permissions that `feature` is missing, and the exit code of the full report, in which
+/// only the server and permission checks can fail.
+async fn review_feature(connection: &Connection, feature: RbacFeature) -> CommandResult<(Option<String>, Exit)> {
     let unknown = |reason: &str| {
         CommandError::refused(format!("cannot determine the missing permissions: {reason}"))
             .hint("run `kubectl kapr check` for details")
@@ -166,13 +188,8 @@ async fn print_grant(connection: &Connection, feature: RbacFeature, out: &mut dy
     let Some(version) = version else { return Err(unknown("the API server is not reachable")) };
     let reviews = AccessReviews::run(connection, supports_policies(version.minor)).await;
     let missing = reviews.missing(feature).map_err(|reason| unknown(&reason))?;
-    if let Some(manifests) = grant_manifests(connection, missing).await {
-        out.write_all(manifests.as_bytes())?;
-    } else {
-        let (name, namespace) = (feature_name(feature), sanitize(&connection.namespace));
-        write_stderr(&format!("No permissions are missing for {name} in namespace {namespace}.\n"));
-    }
-    Ok(exit(Report::new(vec![server, reviews.group(&connection.namespace)], None).success))
+    let manifests = grant_manifests(connection, missing).await;
+    Ok((manifests, exit(Report::new(vec![server, reviews.group(&connection.namespace)], None).success)))
 }
 
 /// Checks the cluster and this machine.

@@ -92,7 +92,8 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = placement_options(args, &git)?;
-    let (mut items, some_refused) = selected_items(args, session).await?;
+    let (mut items, some_refused) =
+        progress::during(session.mode(), "reading records", None, selected_items(args, session)).await?;
     if items.is_empty() && some_refused {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }

@@ -8,6 +8,7 @@ use crate::cluster::{KubeLifecycle, WriteMode};
 use crate::commands::args::rollout::DryRun;
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::printer::show;
+use crate::commands::ui::progress;
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::mode::Mode;
@@ -46,6 +47,27 @@ pub(super) async fn print_plan(
     mode: Mode,
     dry_run: DryRun,
 ) -> CommandResult {
+    let read = read_rows(session, lifecycle, selected, mode, dry_run);
+    let rows = progress::during(session.mode(), "planning", None, read).await;
+    let pods = || rows.iter().map(Row::json).collect::<Vec<_>>();
+    let plan = || json!({"kind": "EvictionPlan", "warnings": selected.warnings, "pods": pods()});
+    let text = |wide, width| {
+        if rows.is_empty() {
+            write_stderr("no pod to evict\n");
+            return String::new();
+        }
+        session.output.list(table(&rows, wide, width))
+    };
+    show(session, plan, text)
+}
+
+async fn read_rows(
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    selected: &SelectedPods,
+    mode: Mode,
+    dry_run: DryRun,
+) -> Vec<Row> {
     let namespace = &session.connection.namespace;
     let pdbs = PdbList::list(&session.connection.read, namespace).await.map_err(|error| error.to_string());
     let mut rows = Vec::new();
@@ -59,16 +81,7 @@ pub(super) async fn print_plan(
         };
         rows.push(Row { pod, responders, budgets, response });
     }
-    let pods = || rows.iter().map(Row::json).collect::<Vec<_>>();
-    let plan = || json!({"kind": "EvictionPlan", "warnings": selected.warnings, "pods": pods()});
-    let text = |wide, width| {
-        if rows.is_empty() {
-            write_stderr("no pod to evict\n");
-            return String::new();
-        }
-        session.output.list(table(&rows, wide, width))
-    };
-    show(session, plan, text)
+    rows
 }
 
 fn table(rows: &[Row], wide: bool, width: usize) -> String {

@@ -18,7 +18,7 @@ use super::args::formats;
 use super::args::rollout::DryRun;
 use super::session::{ServerClock, Session, warn, write_stderr};
 use super::ui::confirm::confirm;
-use super::ui::signals;
+use super::ui::{progress, signals};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
@@ -107,10 +107,8 @@ pub enum ModeFlag {
 pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
-    let resolved = resolve_mode(args.mode, session, &lifecycle).await?;
-    let mut selected = selection::select_pods(args, session, &lifecycle, resolved.mode).await?;
-    selected.warnings.extend(loss_warnings::warnings(session, &selected.pods).await);
-    selected.warnings.extend(budget_warnings::warnings(session, &selected.pods, resolved.mode).await);
+    let (resolved, selected) =
+        progress::during(session.mode(), "planning", None, plan(args, session, &lifecycle)).await?;
     if args.dry_run != DryRun::None {
         warn(&selected.warnings);
         return dry_run::print_plan(session, &lifecycle, &selected, resolved.mode, args.dry_run).await;
@@ -138,6 +136,19 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
         cleanup::delete_orphaned_requests(session, &lifecycle, &selected.targets).await;
     }
     execute(args, session, &lifecycle, resolved, selected).await
+}
+
+/// Resolves the mode and selects the pods, with all warnings. Changes nothing.
+async fn plan(
+    args: &EvictArgs,
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+) -> CommandResult<(ResolvedMode, SelectedPods)> {
+    let resolved = resolve_mode(args.mode, session, lifecycle).await?;
+    let mut selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
+    selected.warnings.extend(loss_warnings::warnings(session, &selected.pods).await);
+    selected.warnings.extend(budget_warnings::warnings(session, &selected.pods, resolved.mode).await);
+    Ok((resolved, selected))
 }
 
 async fn resolve_mode(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecycle) -> CommandResult<ResolvedMode> {

@@ -6,21 +6,27 @@ use super::survey::{Surveyed, failed};
 use crate::commands::args::recommendation::fit;
 use crate::commands::pipeline::{Operation, Target};
 use crate::commands::session::CONCURRENT_READS;
+use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::WorkloadOutcome;
 use crate::core::fleet::approval::{self, Incomplete};
 use crate::error::CommandResult;
 use crate::render::control;
+use crate::render::term::mode::Mode;
 
 /// If any workload uses manual approval, refuses those whose rollout is incomplete. Returns whether any run is rolling
 /// back. Such a run is resumed, but must not count as a success.
-pub(super) async fn check(workloads: &mut [Surveyed<'_>]) -> bool {
+pub(super) async fn check(workloads: &mut [Surveyed<'_>], mode: Mode) -> bool {
     if !workloads.iter().any(|surveyed| surveyed.member.uses_approval) {
         return false;
     }
-    let assessments =
-        iter(&*workloads).map(|surveyed| assess(&surveyed.target)).buffered(CONCURRENT_READS).collect::<Vec<_>>().await;
+    let assessments = iter(&*workloads)
+        .map(|surveyed| assess(&surveyed.target))
+        .buffered(CONCURRENT_READS)
+        .inspect(|_| progress::advance())
+        .collect::<Vec<_>>();
+    let assessments = progress::during(mode, "checking runs", Some(workloads.len()), assessments).await;
     let mut is_rolling_back = false;
     for (surveyed, assessment) in workloads.iter_mut().zip(assessments) {
         if surveyed.refusal().is_some() {

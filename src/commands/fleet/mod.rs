@@ -87,7 +87,7 @@ impl<'a> Options<'a> {
 
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut workloads = survey(targets, clusters).await;
-    let is_rolling_back = approval::check(&mut workloads).await;
+    let is_rolling_back = approval::check(&mut workloads, clusters.sessions[0].mode()).await;
     let is_partial = is_rolling_back || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut workloads);
     if let Some(Waves::Shares(_)) = options.waves {

@@ -11,6 +11,7 @@ use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::execute::RunTask;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped};
 use super::session::{Session, inform, warn};
+use super::ui::progress;
 use super::{fleet, plan};
 use crate::core::exit::Exit;
 use crate::core::model::policy::Pause;
@@ -32,7 +33,7 @@ impl RolloutArgs {
     pub(crate) async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
         let (mut targets, mut is_partial) = (Vec::new(), clusters.is_partial);
         for session in &clusters.sessions {
-            match self.load(session).await {
+            match progress::during(session.mode(), "reading recommendations", None, self.load(session)).await {
                 Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
                 Err(error) if clusters.sessions.len() > 1 && matches!(error.exit, Exit::Refused | Exit::Unexpected) => {
                     warn_skipped(session.connection.context.as_deref(), &error);

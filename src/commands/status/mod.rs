@@ -15,6 +15,7 @@ use super::args::global::OutputFormat;
 use super::args::workload::{OptionalWorkloadArg, full_name};
 use super::session::{CONCURRENT_READS, Session, write_stderr};
 use super::ui::printer::{columns, show};
+use super::ui::progress;
 use crate::clock::Clock;
 use crate::cluster::{Cluster as _, KubeCluster};
 use crate::core::exit::Exit;
@@ -108,12 +109,12 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
     let (mut records, mut failed) = (Vec::new(), Vec::new());
-    let results = join_all(sessions.iter().map(|session| async {
+    let reads = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
         fill_managed_by(session, &mut rows).await;
         CommandResult::Ok(rows)
-    }))
-    .await;
+    }));
+    let results = progress::during(first.mode(), "reading records", None, reads).await;
     for (session, result) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
         match result {
