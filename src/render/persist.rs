@@ -7,11 +7,10 @@ use super::rollout::wording;
 use super::term::page::Page;
 use super::term::table::{Column, Table, TruncateAt};
 use super::term::text;
-use crate::core::journal::{Record, Stage, Validated};
+use crate::core::journal::{Record, Stage, Validated, outcome_name};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
-use crate::core::status::outcome_name;
 
 /// An installed policy and its role.
 pub(crate) struct PolicyWithRole {

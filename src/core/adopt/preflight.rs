@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::snapshot::WorkloadSnapshot;
 use super::{AdoptionPlan, plan_adoption, with_live_requests};
-use crate::core::journal::{Record, Run, RunStarted, Stage};
+use crate::core::journal::{Record, Run, RunStarted, Stage, outcome_name};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::policy::Policy;
 use crate::core::model::recommendation::Recommendation;
@@ -16,7 +16,6 @@ use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::rollout::types::outcome::RunOutcome;
-use crate::core::status::outcome_name;
 
 /// The values that all pods of a workload had when its last run ended.
 #[derive(Clone, PartialEq, Debug)]

@@ -107,3 +107,16 @@ impl CompactedHistory {
         self.runs.drain(..surplus);
     }
 }
+
+/// The outcome's name, as in the record.
+pub(crate) const fn outcome_name(outcome: &RunOutcome) -> &'static str {
+    match outcome {
+        RunOutcome::ValidatedWithoutPersistence => "ValidatedWithoutPersistence",
+        RunOutcome::ValidatedAwaitingPersistence => "ValidatedAwaitingPersistence",
+        RunOutcome::Persisted => "Persisted",
+        RunOutcome::RolledBack { .. } => "RolledBack",
+        RunOutcome::RollbackIncomplete { .. } => "RollbackIncomplete",
+        RunOutcome::Aborted { .. } => "Aborted",
+        RunOutcome::Superseded { .. } => "Superseded",
+    }
+}

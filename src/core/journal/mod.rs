@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-pub(crate) use self::compacted::RunSummary;
 pub use self::compacted::{CompactedHistory, Denial, Persistence};
+pub(crate) use self::compacted::{RunSummary, outcome_name};
 pub use entry::{Append, Entry, RunStarted};
 pub(crate) use entry::{ExclusionReason, Generations, SelectedPod};
 pub(crate) use run::{Approval, RecordedPod, StepRecord, most_frequent};

@@ -2,8 +2,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{LeaseHolder, outcome_name, state_name};
-use crate::core::journal::{Record, Run, RunSummary};
+use super::{LeaseHolder, state_name};
+use crate::core::journal::{Record, Run, RunSummary, outcome_name};
 use crate::core::rollout::types::cause::Cause;
 
 /// A finished or active run.

@@ -18,7 +18,7 @@ pub(crate) use self::suggestions::{next_verbs, persist_verb};
 use super::adopt::preflight;
 use super::evidence::Checks;
 use super::evidence::recheck::{self, UnhealthyPod};
-use super::journal::{Record, Run, Stage};
+use super::journal::{Record, Run, Stage, outcome_name};
 use super::lease::LeaseView;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
@@ -360,18 +360,6 @@ pub fn state_name(run: &Run, holder: &LeaseHolder) -> &'static str {
         Stage::Analyzing { .. } => "Analyzing",
         Stage::Persisting { .. } => "Persisting",
         Stage::Stepping { .. } => "Stepping",
-    }
-}
-
-pub(crate) const fn outcome_name(outcome: &RunOutcome) -> &'static str {
-    match outcome {
-        RunOutcome::ValidatedWithoutPersistence => "ValidatedWithoutPersistence",
-        RunOutcome::ValidatedAwaitingPersistence => "ValidatedAwaitingPersistence",
-        RunOutcome::Persisted => "Persisted",
-        RunOutcome::RolledBack { .. } => "RolledBack",
-        RunOutcome::RollbackIncomplete { .. } => "RollbackIncomplete",
-        RunOutcome::Aborted { .. } => "Aborted",
-        RunOutcome::Superseded { .. } => "Superseded",
     }
 }
 

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::workload::{StatusView, is_paused_for_adoption, last_finished, verbs};
-use crate::core::journal::{Run, Stage};
+use crate::core::journal::{Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::preflight::argo::repair_command;
-use crate::core::status::{LeaseHolder, PodStatus, Status, command, outcome_name, state_name, state_since, step_of};
+use crate::core::status::{LeaseHolder, PodStatus, Status, command, state_name, state_since, step_of};
 use crate::render::format::document::Document;
 
 /// The full status, including every pod.

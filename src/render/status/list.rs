@@ -3,12 +3,12 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use crate::core::journal::{PodDisposition, Record, Run, Stage};
+use crate::core::journal::{PodDisposition, Record, Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::ManagedBy;
 use crate::core::rollout::types::outcome::RunOutcome;
-use crate::core::status::{LeaseHolder, next_verbs, outcome_name, state_name, state_since, step_of};
+use crate::core::status::{LeaseHolder, next_verbs, state_name, state_since, step_of};
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 
 use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck;
-use crate::core::journal::{Persistence, Run, RunSummary, Stage};
+use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ResourceKey, Resources, set_flags};
@@ -18,8 +18,7 @@ use crate::core::rollout::types::event::PodState;
 use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{
-    Drift, LeaseHolder, PodStatus, Status, command, next_verbs, outcome_name, persist_verb, state_name, state_since,
-    step_of,
+    Drift, LeaseHolder, PodStatus, Status, command, next_verbs, persist_verb, state_name, state_since, step_of,
 };
 use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
