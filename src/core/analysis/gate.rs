@@ -19,10 +19,10 @@ use crate::core::time::after;
 #[serde(rename_all = "camelCase")]
 pub struct ServerTiming {
     /// The observed scrape interval.
-    #[serde(with = "crate::core::model::policy::duration_text")]
+    #[serde(with = "crate::core::model::duration_text")]
     pub interval: Duration,
     /// Absolute clock skew between the server and this machine.
-    #[serde(with = "crate::core::model::policy::duration_text")]
+    #[serde(with = "crate::core::model::duration_text")]
     pub skew: Duration,
 }
 

@@ -18,7 +18,7 @@ use super::series::QueryResult;
 use super::unit::Unit;
 use super::verdict::{AggregationRule, Verdict, judge};
 use super::window::{SeriesIndex, Window};
-use crate::core::model::policy::duration_text;
+use crate::core::model::duration_text;
 
 /// Maximum pod samples stored per measurement, so that a measurement of 5,000 pods fits the record.
 const MAX_RECORDED_PODS: usize = 40;

@@ -13,7 +13,7 @@ use super::evaluator::NAMES;
 use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, promql, requests, restarts};
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
-use crate::core::model::policy::duration_text;
+use crate::core::model::duration_text;
 
 /// How the values of the canary pods become one verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! Domain types: pods, workloads, resources, recommendations and run settings.
 
 pub(crate) mod containers;
+pub mod duration_text;
 pub(crate) mod effective_resources;
 pub mod pod;
 pub(crate) mod pod_level;

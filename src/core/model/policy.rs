@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::duration_text::{self, parse_unbounded};
 use super::steps::Steps;
 use crate::core::analysis::policy::{AnalysisPatch, AnalysisPolicy};
 use crate::core::persist::Persist;
@@ -280,11 +281,6 @@ impl PolicyPatch {
 /// Longer durations are probably typos, and could overflow timestamps.
 pub const MAX_DURATION: Duration = Duration::from_hours(365 * 24);
 
-fn parse_unbounded(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
-        .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))
-}
-
 /// Parses a duration of at most a year.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     within_a_year(parse_unbounded(text)?)
@@ -307,42 +303,6 @@ fn not_zero(duration: Duration) -> Result<Duration, String> {
         return Err("must be greater than zero, such as 5m".to_owned());
     }
     Ok(duration)
-}
-
-/// Serde adapter for durations such as `1m`, `1h 30m` and `0s`.
-pub mod duration_text {
-    use std::borrow::Cow;
-    use std::time::Duration;
-
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(crate) fn serialize<S: Serializer>(value: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(&humantime::format_duration(*value))
-    }
-
-    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-        let text = Cow::<'de, str>::deserialize(deserializer)?;
-        super::parse_unbounded(&text).map_err(serde::de::Error::custom)
-    }
-
-    /// Serde adapter for an optional duration.
-    pub mod option {
-        use std::time::Duration;
-
-        use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-        #[derive(Serialize, Deserialize)]
-        struct Text(#[serde(with = "super")] Duration);
-
-        #[expect(clippy::ref_option, reason = "serde passes a reference")]
-        pub(crate) fn serialize<S: Serializer>(value: &Option<Duration>, serializer: S) -> Result<S::Ok, S::Error> {
-            value.map(Text).serialize(serializer)
-        }
-
-        pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duration>, D::Error> {
-            Ok(Option::<Text>::deserialize(deserializer)?.map(|text| text.0))
-        }
-    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::core::model::policy::duration_text;
+use crate::core::model::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// Gaps up to this share of the period are normal for scraping.

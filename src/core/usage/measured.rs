@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{HEAVY_THROTTLING, PERCENTILE, Peak, PeakSeries, Period, UsageHistory, UsageQuery};
 use crate::core::analysis::series::{Point, Series, round_to_u64};
-use crate::core::model::policy::duration_text;
+use crate::core::model::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 const MILLICORES_PER_CORE: f64 = 1e3;

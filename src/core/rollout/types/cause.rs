@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use crate::core::model::policy::duration_text;
+use crate::core::model::duration_text;
 use crate::core::model::resize_errors::{resize_error, shorten_capacity_error};
 use crate::core::startup::StartupFailure;
 

@@ -11,7 +11,7 @@ use super::cause::Cause;
 use super::outcome::RunResult;
 use super::wait_reason::WaitingOn;
 use crate::core::analysis::measurement::Measurement;
-use crate::core::model::policy::duration_text;
+use crate::core::model::duration_text;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::steps::Share;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::core::model::policy::duration_text;
+use crate::core::model::duration_text;
 use crate::core::model::resize_errors::shorten_capacity_error;
 
 /// What a run is waiting for, and since when.
