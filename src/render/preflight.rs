@@ -13,7 +13,7 @@ use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, Prefli
 use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::preflight::runtime;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
-use crate::core::startup::preflight::TrialBlocker;
+use crate::core::startup::trial_blocker::TrialBlocker;
 use crate::core::status::command;
 
 /// The maximum number of reasons or Services in one error.

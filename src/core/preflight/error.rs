@@ -13,7 +13,7 @@ use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::owner::ResourceSource;
 use crate::core::persist::{ManagedBy, Persist};
-use crate::core::startup::preflight::TrialBlocker;
+use crate::core::startup::trial_blocker::TrialBlocker;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum PreflightError {

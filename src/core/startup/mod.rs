@@ -6,6 +6,7 @@
 pub(crate) mod monitor;
 pub mod preflight;
 pub(crate) mod trial;
+pub mod trial_blocker;
 
 use std::fmt;
 
