@@ -270,6 +270,13 @@ pub(crate) fn template_differences(target: &ContainerResources, template: &Conta
     out
 }
 
+/// Resources before and after a resize.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
+pub struct BeforeAfter {
+    pub before: Resources,
+    pub after: Resources,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Serialize;
-
 use super::capacity::PodResize;
 use super::eligibility::{self, Eligible};
 use super::ineligible::IneligibleReason;
@@ -13,7 +11,7 @@ use super::reversibility::{IrreversibleChange, forbids_memory_limit_decrease, ir
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::policy::Policy;
-use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::resources::{BeforeAfter, ContainerResources, Resources};
 use crate::core::model::stable_hash;
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadView;
@@ -58,13 +56,6 @@ impl PodPlan {
     pub(crate) fn to_resize(&self) -> Option<&Eligible> {
         self.eligibility.as_ref().ok().filter(|eligible| self.step.is_some() && !eligible.at_target)
     }
-}
-
-/// Before and after the resize.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize)]
-pub struct BeforeAfter {
-    pub before: Resources,
-    pub after: Resources,
 }
 
 /// Checks every pod of the workload and assigns the steps.

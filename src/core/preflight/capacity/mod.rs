@@ -14,10 +14,9 @@ use jiff::Timestamp;
 
 use self::node_autoscaler::NodeAutoscaler;
 use self::preemption::may_preempt;
-use super::plan::BeforeAfter;
 use crate::core::model::pod::PodUid;
 use crate::core::model::resize_errors::format_shortfall;
-use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources};
+use crate::core::model::resources::{Amounts, BeforeAfter, ContainerResources, ResourceKey, Resources};
 
 /// One pod's resource change.
 #[derive(Clone, PartialEq, Eq, Debug)]
