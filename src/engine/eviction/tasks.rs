@@ -17,7 +17,7 @@ use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::REQUESTER;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
-use crate::engine::rollout::reconcile::PodEvictor;
+use crate::engine::rollout::request::PodEvictor;
 
 /// Retry interval for discovering the lifecycle API.
 const DISCOVERY_RETRY: Duration = Duration::from_secs(2);

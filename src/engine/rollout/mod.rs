@@ -8,4 +8,5 @@ pub(crate) mod pdb_cache;
 pub(crate) mod periodic_task;
 pub(crate) mod preemptions;
 pub(crate) mod reconcile;
+pub(crate) mod request;
 pub(crate) mod runner;

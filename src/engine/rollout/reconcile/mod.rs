@@ -24,10 +24,9 @@ use super::health_probe::{ApiHealthProbe, ApiOutage, send_probe};
 use super::pdb_cache::PdbCache;
 use super::periodic_task::PeriodicTask;
 use super::preemptions::PreemptionTracker;
-use super::runner::{RunRequest, Runner};
+use super::request::{RunRequest, Runner};
 use crate::clock::DualInstant;
 use crate::cluster::{Cluster, ClusterError, PodListing, WatchEvent};
-use crate::core::eviction::objects::Target;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::PersistOutcome;
@@ -68,17 +67,6 @@ const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// How often the record is polled for supersede requests.
 const RECORD_POLL_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Evicts pods in the background. Completion is observed through the pod watch.
-pub trait PodEvictor: Send + Sync {
-    fn begin(&self, target: Target);
-
-    /// Cancels pending evictions. Idempotent.
-    fn cancel_all(&self);
-
-    /// Deletes the eviction requests that a crashed kapr process left for these pods. Best effort.
-    fn delete_orphaned_requests(&self, pods: Vec<PodUid>);
-}
 
 /// The result of a background request.
 enum Input {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{FirstEntriesFn, RunError, Runner};
+use super::RunError;
 use crate::cluster::Cluster;
 use crate::core::journal::Entry;
 use crate::core::lease::format_holder;
@@ -15,6 +15,7 @@ use crate::core::time::after;
 use crate::engine::RunEventSink;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{AcquireWait, HeldLease, LeaseError, acquire};
+use crate::engine::rollout::request::{FirstEntriesFn, Runner};
 use crate::store::{LeaseClaim, RecordOwner, Store};
 
 /// How long a supersede request waits for the holder to stop. The holder polls the record every 5 s and then only

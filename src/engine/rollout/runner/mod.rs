@@ -7,13 +7,11 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::health_probe::{OnWebhookOutage, append_reporting_outage};
-use super::in_flight::InFlightByNode;
-use super::reconcile::{PodEvictor, run_reconcile_loop};
-use crate::clock::Clock;
+use super::reconcile::run_reconcile_loop;
+use super::request::{RunRequest, Runner};
 use crate::cluster::Cluster;
 use crate::core::journal::{Entry, Record, Run, Stage, StepRecord, most_frequent};
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::supports_policies;
 use crate::core::preflight::plan::{Plan, plan};
@@ -22,55 +20,11 @@ use crate::core::rollout::types::event::{Event, IneligiblePod, Level, ResumedSte
 use crate::core::rollout::types::observation::Command;
 use crate::core::rollout::types::outcome::{Conclusion, RunResult};
 use crate::core::rollout::types::wait_reason::WaitingOn;
-use crate::engine::adopt::DeployGate;
 use crate::engine::journal::{AppendResult, Journal};
-use crate::engine::lease::{HeldLease, LeaseError, ProcessIdentity, RenewResult, acquire};
+use crate::engine::lease::{HeldLease, LeaseError, RenewResult, acquire};
 use crate::engine::persist::{read_policies, remove_pending_policy};
 use crate::engine::{EngineError, RunEventSink, until};
-use crate::metrics::Metrics;
 use crate::store::{LeaseClaim, RecordOwner, Store, StoredRecord, Version};
-
-/// The identity and clients that execute a run.
-pub struct Runner<'a, C, S> {
-    pub cluster: &'a C,
-    pub store: &'a S,
-    pub clock: &'a dyn Clock,
-    /// `None` without an analysis.
-    pub metrics: Option<&'a dyn Metrics>,
-    /// Tells the deploy command when the workload is held and applying is safe.
-    pub deploy_gate: &'a DeployGate,
-    /// Shared with the other runs of this process, if any.
-    pub in_flight: Option<&'a InFlightByNode>,
-    /// Evicts pods that do not fit on their node.
-    pub evictor: Option<&'a dyn PodEvictor>,
-    /// This process, as a lease holder.
-    pub holder: &'a ProcessIdentity,
-    /// The API server's minor version.
-    pub server_minor: u32,
-    /// The kubeconfig context, for display.
-    pub context: Option<String>,
-}
-
-/// Returns the first entries to write, or declines. Called with `None` once the lease is held. Before a supersede
-/// request it is also called with the current holder's name, so that no run is stopped needlessly.
-pub type FirstEntriesFn<'a, E> = Box<dyn Fn(&Record, Option<&str>) -> Result<Vec<Entry>, E> + Send + Sync + 'a>;
-
-/// A request to start or continue a run.
-pub struct RunRequest<'a, E> {
-    pub workload: WorkloadView,
-    /// When the workload was read; `None` if it may be stale.
-    pub read_at: Option<Instant>,
-    /// An earlier read of the record, if any. Compare-and-swap protects against a stale one.
-    pub cached_record: Option<StoredRecord>,
-    pub decide: FirstEntriesFn<'a, E>,
-    /// The initial command: roll back or abort.
-    pub initial_command: Option<Command>,
-    /// Signals and other commands for the running process.
-    pub commands: mpsc::UnboundedReceiver<Command>,
-    pub deadline: Option<Instant>,
-    /// Supersede an active run with this revision.
-    pub supersede: Option<Revision>,
-}
 
 /// Why a run has no result.
 #[derive(Debug)]
