@@ -22,7 +22,7 @@ use super::ui::confirm::confirm;
 use super::ui::progress;
 use super::ui::signals::Signals;
 use super::validated_values::{add_defaulted_requests, drop_injected_sidecars, recheck_pods, validated_values};
-use crate::core::evidence::recheck;
+use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
 use crate::core::model::workload::WorkloadRef;
@@ -212,7 +212,7 @@ async fn load_item(
         Err(_) if args.allow_unhealthy => Vec::new(),
         pods => pods.map_err(|error| error.hint("--allow-unhealthy commits without the health recheck"))?,
     };
-    if let Some(refusal) = recheck::refusal(workload, record, &unhealthy) {
+    if let Some(refusal) = unhealthy_refusal(workload, record, &unhealthy) {
         if !args.allow_unhealthy {
             return Err(refusal.into());
         }

@@ -4,9 +4,11 @@
 use super::recheck::{self, UnhealthyPod};
 use crate::core::journal::Record;
 use crate::core::model::revision::Revision;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::{PreflightError, StartupCheckError};
+use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]
@@ -25,7 +27,7 @@ impl SafetyChecks {
         let lacks_adopt = policy.verify_startup == Some(StartupMode::Replace) && policy.persist != Persist::Adopt;
         let requires_healthy_pods = !policy.persist.is_none() && !policy.allow_unhealthy;
         let health_error =
-            recheck::refusal(&spec.recommendation.workload, record, &self.unhealthy).filter(|_| requires_healthy_pods);
+            unhealthy_refusal(&spec.recommendation.workload, record, &self.unhealthy).filter(|_| requires_healthy_pods);
         let adopt_error = lacks_adopt.then_some(PreflightError::StartupCheck(StartupCheckError::ReplaceRequiresAdopt));
         [adopt_error, self.startup_refusal.clone(), health_error].into_iter().flatten()
     }
@@ -34,6 +36,20 @@ impl SafetyChecks {
         let health_note = recheck::describe(&self.unhealthy).filter(|_| spec.policy.allow_unhealthy);
         self.startup_warning.clone().into_iter().chain(health_note)
     }
+}
+
+/// The error that refuses to persist the values, if any pod is unhealthy.
+pub(crate) fn unhealthy_refusal(
+    workload: &WorkloadRef,
+    record: &Record,
+    pods: &[UnhealthyPod],
+) -> Option<PreflightError> {
+    let can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
+    (!pods.is_empty()).then(|| PreflightError::UnhealthyPods {
+        workload: workload.clone(),
+        pods: pods.to_vec(),
+        can_roll_back,
+    })
 }
 
 /// Whether a startup check is requested and the last run has not passed one for this revision. If so, the check runs

@@ -8,9 +8,6 @@ use serde::Serialize;
 use crate::core::journal::{Record, RunSummary};
 use crate::core::model::pod::{ContainerState, ContainerView, PodView};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::error::PreflightError;
-use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::time::elapsed;
 
 /// A crash-looping container runs between its crashes. It counts as recovered after running this long.
@@ -133,14 +130,4 @@ pub(crate) fn describe(pods: &[UnhealthyPod]) -> Option<String> {
         pods.iter().take(MAX_LISTED_PODS).map(|pod| format!("{} ({})", pod.pod, pod.reason)).collect::<Vec<_>>();
     names.extend((pods.len() > MAX_LISTED_PODS).then(|| format!("and {} more", pods.len() - MAX_LISTED_PODS)));
     Some(format!("{subject} crashed at the validated values: {}", names.join(", ")))
-}
-
-/// The error that refuses to persist the values, if any pod is unhealthy.
-pub(crate) fn refusal(workload: &WorkloadRef, record: &Record, pods: &[UnhealthyPod]) -> Option<PreflightError> {
-    let can_roll_back = record.run.as_ref().is_some_and(can_roll_back);
-    (!pods.is_empty()).then(|| PreflightError::UnhealthyPods {
-        workload: workload.clone(),
-        pods: pods.to_vec(),
-        can_roll_back,
-    })
 }

@@ -9,7 +9,7 @@ use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::{Cluster as _, ClusterError};
 use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight::{self as adoption, AdoptableValues};
-use crate::core::evidence::preflight::has_passed_startup;
+use crate::core::evidence::preflight::{has_passed_startup, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::model::policy::Policy;
 use crate::core::model::resources::ContainerResources;
@@ -46,7 +46,7 @@ impl PreflightRunner<'_> {
         let target = &validated.target;
         let now = self.clock.now();
         let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
-        if let Some(refusal) = recheck::refusal(reference, &record, &unhealthy).filter(|_| !options.allow_unhealthy) {
+        if let Some(refusal) = unhealthy_refusal(reference, &record, &unhealthy).filter(|_| !options.allow_unhealthy) {
             return Err(PreflightFailure::Refused(refusal));
         }
         // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.
