@@ -5,7 +5,7 @@ use clap::Args;
 use crate::commands::help::suggestions::UNDO;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::persist::owner::managed_type_error;
+use crate::core::preflight::operator::managed_type_error;
 use crate::error::CommandError;
 
 /// The workload on the command line.

@@ -14,6 +14,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::{ManagedBy, with_earlier_values};
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
+use crate::core::preflight::operator::owner_error;
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::rollout::types::outcome::RunOutcome;
 
@@ -144,9 +145,7 @@ pub(crate) fn check_workload(
     until: Option<Timestamp>,
 ) -> Option<PreflightError> {
     let template = snapshot.template();
-    if let Some(error) =
-        template.as_ref().and_then(|template| template.owner.as_ref()?.operator_managed_error(workload))
-    {
+    if let Some(error) = template.as_ref().and_then(|template| owner_error(template.owner.as_ref()?, workload)) {
         return Some(error);
     }
     let workload = workload.clone();

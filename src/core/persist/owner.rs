@@ -4,8 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::preflight::error::PreflightError;
+use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadView};
 
 /// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -121,10 +120,6 @@ impl OperatorOwner {
         let (kind, name) = (&self.kind, &self.name);
         Some(format!("belongs to {kind} {name}, and {by} sets the resources of its pods: change {field} of {of}"))
     }
-
-    pub(crate) fn operator_managed_error(&self, workload: &WorkloadRef) -> Option<PreflightError> {
-        self.managed_reason().map(|reason| PreflightError::OperatorManaged { workload: workload.clone(), reason })
-    }
 }
 
 fn resource_source(group: &str, kind: &str, name: &str, workload_meta: &Value) -> Option<ResourceSource> {
@@ -142,8 +137,8 @@ fn resource_source(group: &str, kind: &str, name: &str, workload_meta: &Value) -
     })
 }
 
-/// The error for a command-line resource type whose pods an operator manages, naming the field to change instead.
-pub(crate) fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightError> {
+/// The kind of a command-line resource type whose pods an operator manages, and the field to change instead.
+pub(crate) fn managed_type(resource_type: &str) -> Option<(&'static str, ResourceSource)> {
     let lower = resource_type.to_ascii_lowercase();
     let lower = if lower == "ksvc" { format!("service.{KNATIVE}") } else { lower };
     let (resource, group) = lower.split_once('.').unwrap_or((&lower, ""));
@@ -158,7 +153,7 @@ pub(crate) fn managed_type_error(resource_type: &str, name: &str) -> Option<Pref
         .find_map(|known| known.kinds.iter().find(|kind| matches_type(known, kind)).map(|kind| (known, kind)))?;
     let of = if known.object.is_empty() { "this object" } else { known.object };
     let source = ResourceSource { by: known.project.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
-    Some(PreflightError::OperatorManagedType { kind, name: name.to_owned(), source })
+    Some((*kind, source))
 }
 
 /// The workload's owner, if any.
@@ -167,11 +162,6 @@ pub(crate) fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> 
         ConflictingController::Owner(owner) => Some(owner),
         ConflictingController::Hpa { .. } | ConflictingController::Vpa { .. } => None,
     })
-}
-
-/// The preflight error for a workload whose resources an operator manages.
-pub(crate) fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {
-    operator_owner(workload)?.operator_managed_error(&workload.reference)
 }
 
 /// The warning that an unknown owner may overwrite the template.

@@ -11,6 +11,7 @@ pub(crate) mod hpa;
 pub(crate) mod ineligible;
 pub(crate) mod limit_range;
 pub(crate) mod oom_denials;
+pub(crate) mod operator;
 pub mod plan;
 pub(crate) mod recommender;
 pub(crate) mod reversibility;
@@ -247,7 +248,7 @@ impl PreflightReport {
             return Vec::new();
         }
         let reference = &self.workload.reference;
-        owner::operator_managed_error(&self.workload)
+        operator::operator_managed_error(&self.workload)
             .into_iter()
             .chain(argo::update_in_progress(reference, &self.plan))
             .chain(argo::unsupported_persistence(reference, spec.policy.persist))

@@ -22,9 +22,9 @@ use super::model::policy::Policy;
 use super::model::recommendation::Recommendation;
 use super::model::resources::{ContainerResources, ResourceKey, Resources};
 use super::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
-use super::persist::owner;
 use super::preflight::hpa::exclude_autoscaled;
 use super::preflight::limit_range::LimitRanges;
+use super::preflight::operator::operator_managed_error;
 use super::preflight::reversibility::forbids_memory_limit_decrease;
 use super::preflight::runtime::{HeapCheck, heap_warnings};
 use super::preflight::{PreflightReport, RunSpec, oom_denials};
@@ -127,7 +127,7 @@ impl Candidate {
                 .any(|pod| pod.qos != first.qos || shape(pod) != shape(first))
                 .then_some(SkipReason::PodsDiffer),
         };
-        owner::operator_managed_error(&self.workload).map(SkipReason::Preflight).or(reason)
+        operator_managed_error(&self.workload).map(SkipReason::Preflight).or(reason)
     }
 
     fn is_guaranteed(&self) -> bool {

@@ -1,0 +1,21 @@
+//! Preflight errors for workloads whose resources an operator manages.
+
+use super::error::PreflightError;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::persist::owner::{OperatorOwner, managed_type, operator_owner};
+
+/// The error for a workload whose resources an operator manages.
+pub(crate) fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {
+    owner_error(operator_owner(workload)?, &workload.reference)
+}
+
+/// The error if `owner` sets the workload's resources.
+pub(crate) fn owner_error(owner: &OperatorOwner, workload: &WorkloadRef) -> Option<PreflightError> {
+    owner.managed_reason().map(|reason| PreflightError::OperatorManaged { workload: workload.clone(), reason })
+}
+
+/// The error for a command-line resource type whose pods an operator manages.
+pub(crate) fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightError> {
+    let (kind, source) = managed_type(resource_type)?;
+    Some(PreflightError::OperatorManagedType { kind, name: name.to_owned(), source })
+}
