@@ -148,7 +148,7 @@ impl From<PreflightFailure> for CommandError {
         match error {
             PreflightFailure::Refused(error) | PreflightFailure::NotFound(error) => error.into(),
             PreflightFailure::Engine(error) => error.into(),
-            PreflightFailure::Failure(failure) => failure.into(),
+            PreflightFailure::RequestFailed(failure) => failure.into(),
         }
     }
 }

@@ -301,7 +301,7 @@ fn preflight_failure(error: PreflightFailure) -> RunError<String> {
     match error {
         PreflightFailure::Refused(error) | PreflightFailure::NotFound(error) => RunError::Declined(error.to_string()),
         PreflightFailure::Engine(error) => RunError::Engine(error),
-        PreflightFailure::Failure(failure) => {
+        PreflightFailure::RequestFailed(failure) => {
             RunError::Engine(ClusterError::Unknown { operation: failure.operation, reason: failure.reason }.into())
         }
     }

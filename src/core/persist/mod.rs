@@ -68,8 +68,8 @@ pub enum PersistOutcome {
     InTemplate,
     /// Persistence failed. `leftovers` is set if the objects already written could not be removed.
     Failed { message: String, leftovers: bool },
-    /// The result of an adopt task on the template.
-    Template(adopt::AdoptionOutcome),
+    /// The result of an adoption, which uses no policy.
+    Adoption(adopt::AdoptionOutcome),
 }
 
 impl Persist {

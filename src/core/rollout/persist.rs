@@ -26,7 +26,7 @@ pub(super) fn outcome(
             (RunOutcome::Persisted, Some(Entry::Persisted { revision }), None)
         }
         // The result of an adoption (`--persist=adopt`), not of an admission policy.
-        PersistOutcome::Template(_) => (RunOutcome::ValidatedWithoutPersistence, None, None),
+        PersistOutcome::Adoption(_) => (RunOutcome::ValidatedWithoutPersistence, None, None),
         PersistOutcome::Failed { message, leftovers } => {
             let message = format!("the values are not persisted: {message}");
             let notice = Event::Notice { level: Level::Warning, message };
@@ -103,7 +103,7 @@ pub(super) fn restore_removed_policy(
     let revision = &removed_policy.request.revision;
     let (state, level, message) = match &observation.persist_outcome {
         // No result yet (`Template` is the result of an adoption). Send the request once, then wait.
-        None | Some(PersistOutcome::Template(_)) => {
+        None | Some(PersistOutcome::Adoption(_)) => {
             if std::mem::replace(&mut removed_policy.state, RestoreState::Requested) == RestoreState::Removed {
                 let owners = observation.pods.values().filter_map(|pod| pod.owner_uid.as_deref().map(str::to_owned));
                 out.persist_request =

@@ -133,7 +133,7 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     let mut out = PendingOutput {
         now: observation.now,
         adopt_response: match &observation.persist_outcome {
-            Some(PersistOutcome::Template(response)) => Some(response.clone()),
+            Some(PersistOutcome::Adoption(response)) => Some(response.clone()),
             _ => None,
         },
         deadlines: Deadlines::at(observation.connected_now),

@@ -79,7 +79,7 @@ pub enum PreflightFailure {
     NotFound(PreflightError),
     Engine(EngineError),
     /// A request of a check failed, such as an access review or a dry run.
-    Failure(OperationError),
+    RequestFailed(OperationError),
 }
 
 impl<E: Into<EngineError>> From<E> for PreflightFailure {
@@ -303,7 +303,7 @@ impl PreflightRunner<'_> {
                 | ResizePatchResult::Retryable { message }
                 | ResizePatchResult::Lost { message } => {
                     let operation = "dry-run the resize".to_owned();
-                    Err(PreflightFailure::Failure(OperationError { operation, reason: message }))
+                    Err(PreflightFailure::RequestFailed(OperationError { operation, reason: message }))
                 }
                 response => Ok(DryRunResult { pod: resize.name, pods: shape, response }),
             }

@@ -59,7 +59,9 @@ impl PreflightRunner<'_> {
         namespace: &str,
         permissions: &[Permission],
     ) -> Result<Vec<Permission>, PreflightFailure> {
-        missing_permissions(&self.connection.read, namespace, permissions).await.map_err(PreflightFailure::Failure)
+        missing_permissions(&self.connection.read, namespace, permissions)
+            .await
+            .map_err(PreflightFailure::RequestFailed)
     }
 
     pub(super) async fn describe_missing(

@@ -226,7 +226,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
         let (runner, lease) = (self.runner, self.lease.clone());
         let executor = AdoptionExecutor { cluster: runner.cluster, clock: runner.clock, gate: runner.deploy_gate };
         let adopt = async move { lease.pause_while_expired(MAX_ADOPTION_PAUSE, executor.execute(&request)).await };
-        self.requests.push(adopt.map(|outcome| Input::Persisted(PersistOutcome::Template(outcome))).boxed());
+        self.requests.push(adopt.map(|outcome| Input::Persisted(PersistOutcome::Adoption(outcome))).boxed());
     }
 
     fn send_startup_request(&mut self, request: trial::Request) {
