@@ -1,4 +1,6 @@
 //! Preflight errors: why a command may not start. Nothing has been changed. `render` has their messages and hints.
+//!
+//! A reason is an enum, unless core needs its text elsewhere too. The variant then says where.
 
 use super::MissingPermissions;
 use super::capacity::Shortage;
@@ -37,7 +39,7 @@ pub enum PreflightError {
     QuotaExceeded { workload: WorkloadRef, shortage: Box<Shortage> },
     /// The scheduler would preempt other pods, and `--allow-preemption` is not set.
     WouldPreempt { workload: WorkloadRef, victims: Preemption },
-    /// A container would restart, and a PodDisruptionBudget never allows that.
+    /// A container would restart, and a PodDisruptionBudget never allows that. `reason` also stops an active run.
     RestartBlocked { pod: Box<str>, reason: String },
     /// A memory limit would be lowered below an explicit heap size.
     HeapExceedsLimit { workload: WorkloadRef, runtime: Box<runtime::HeapCheck> },
@@ -48,12 +50,14 @@ pub enum PreflightError {
     PrometheusNotConfigured { needed_by: String, reason: String, candidates: Vec<String> },
     /// Prometheus cannot be reached or queried, for this reason.
     MetricsUnavailable(String),
-    /// The analysis could not reach a verdict, for this reason.
+    /// The analysis could not reach a verdict: a query error, or a reason from `core/analysis/`, most of which are also
+    /// warnings of `--analyze auto`.
     AnalysisUnusable(String),
 
     /// The API server, at `version`, does not serve `MutatingAdmissionPolicy`.
     PersistUnsupported { workload: WorkloadRef, version: String },
-    /// The workload's kind or template does not support `--persist`.
+    /// The workload's kind or template does not support `--persist`. `reason` is also the warning of a run that
+    /// cannot persist its values.
     NotPersistable { workload: WorkloadRef, reason: String },
     /// Admission would reject a new pod with the values. `message` is the API server's.
     NewPodsRejected { workload: WorkloadRef, message: String },
@@ -64,7 +68,8 @@ pub enum PreflightError {
     /// Pods have crashed at the validated values.
     UnhealthyPods { workload: WorkloadRef, pods: Vec<UnhealthyPod>, can_roll_back: bool },
 
-    /// An operator sets the workload's resources. `reason` continues a sentence that starts with the workload.
+    /// An operator sets the workload's resources. `reason` continues a sentence that starts with the workload, and is
+    /// also one of the reasons of `NotPersistable`.
     OperatorManaged { workload: WorkloadRef, reason: String },
     /// The resource type on the command line is an operator's custom resource.
     OperatorManagedType { kind: &'static str, name: String, source: ResourceSource },
@@ -104,7 +109,8 @@ pub enum AdoptionError {
     ManagedByTool { workload: WorkloadRef, managed_by: ManagedBy },
     /// Applying the manifest would overwrite `field`, which keeps pods from being replaced.
     ManifestSetsHoldField { workload: WorkloadRef, field: &'static str },
-    /// `reason` continues a sentence that starts with the workload.
+    /// `reason` continues a sentence that starts with the workload. It is also the warning of a run whose adoption is
+    /// refused.
     AdoptionRefused { workload: WorkloadRef, reason: String },
 }
 
