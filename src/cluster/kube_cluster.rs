@@ -140,7 +140,7 @@ impl KubeCluster {
         namespace: Option<&str>,
         selector: &str,
     ) -> Result<Vec<WorkloadRef>, ClusterError> {
-        let kinds = [WorkloadKind::Deployment, WorkloadKind::StatefulSet, WorkloadKind::DaemonSet];
+        let kinds = WorkloadKind::ALL.into_iter().filter(|kind| kind.is_built_in() && kind.rolls_out_template());
         Ok(try_join_all(kinds.map(|kind| workloads::list(&self.read, kind, namespace, selector))).await?.concat())
     }
 

@@ -49,7 +49,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         node: spec.node_name.as_deref().map(Into::into),
         owner_uid: owner.map(|owner| owner.uid.as_str().into()),
         controller: owner.and_then(|owner| controller_ref(meta, owner)),
-        job: owner.filter(|owner| owner.kind == "Job").map(|owner| owner.name.as_str().into()),
+        job: owner.filter(|owner| runs_to_completion(owner)).map(|owner| owner.name.as_str().into()),
         empty_dirs: empty_dirs.map(|volume| volume.name.as_str().into()).collect(),
         unschedulable: unschedulable.map(|condition| condition.message.clone().unwrap_or_default()),
         labels: meta.labels.clone().unwrap_or_default(),
@@ -65,6 +65,10 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
     })
 }
 
+fn runs_to_completion(owner: &OwnerReference) -> bool {
+    WorkloadKind::from_kind(&owner.kind).is_some_and(WorkloadKind::runs_to_completion)
+}
+
 fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<ControllerRef> {
     let namespace = pod.namespace.as_deref().unwrap_or_default().into();
     // Other API groups use the same kind names.
@@ -73,7 +77,7 @@ fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<Controller
     let hash = pod.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
     let (kind, name) = match (kind, deployment) {
-        _ if owner.kind == "Job" => return None,
+        _ if runs_to_completion(owner) => return None,
         (None, _) => return Some(ControllerRef::Other(owner.uid.as_str().into())),
         (Some(WorkloadKind::ReplicaSet), Some(name)) => (WorkloadKind::Deployment, name),
         (Some(kind), _) => (kind, owner.name.as_str()),

@@ -27,7 +27,7 @@ const REVISION_HASH_LABEL: &str = "controller-revision-hash";
 
 /// Reads a workload. `None` if it does not exist.
 pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
-    if reference.kind == WorkloadKind::Rollout {
+    if reference.kind.is_argo_rollout() {
         return argo::rollout(client, reference).await;
     }
     let Some(object) = get(client, reference).await? else { return Ok(None) };
@@ -62,7 +62,7 @@ async fn with_owner(client: &Client, view: WorkloadView, meta: &ObjectMeta) -> W
     let related = owners.collect::<Vec<_>>();
     let mut conflicting_controllers = view.conflicting_controllers;
     if let [RelatedWorkload { reference: deployment, .. }] = &*related
-        && deployment.kind == WorkloadKind::Deployment
+        && deployment.kind.is_built_in()
     {
         // An operator that owns the Deployment also conflicts with the ReplicaSet.
         let object = get(client, deployment).await;
@@ -181,9 +181,9 @@ impl ReplicaSetInfo {
             name: meta.name.clone()?,
             has_pods: set.spec.replicas != Some(0),
             revision: revision_number(meta),
-            min_collision_count: (owner.kind == WorkloadKind::Rollout.name())
-                .then(|| argo::min_collision_count(meta))
-                .flatten(),
+            min_collision_count: WorkloadKind::from_kind(&owner.kind)
+                .filter(|kind| kind.is_argo_rollout())
+                .and_then(|_| argo::min_collision_count(meta)),
             template_hash: hash_labels.iter().find_map(|name| meta.labels.as_ref()?.get(*name).cloned()),
         })
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use super::output::CommitItem;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::WorkloadRef;
 use crate::render::connection_flags::{ConnectionFlags, FlagSyntax};
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
@@ -36,7 +36,7 @@ pub(super) struct Committed<'a> {
 impl<'a> Committed<'a> {
     pub(super) fn of(item: &'a CommitItem) -> Option<Self> {
         let workload = &item.recommendation.workload;
-        let needs_adopt = !item.is_adopted && !matches!(workload.kind, WorkloadKind::ReplicaSet | WorkloadKind::Job);
+        let needs_adopt = !item.is_adopted && workload.kind.rolls_out_template();
         Some(Self { workload, commit: item.short_commit()?, deploy: &item.placement.deploy, needs_adopt })
     }
 }
@@ -197,6 +197,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::model::workload::WorkloadKind;
 
     /// The steps for `deployment/web` in each of the namespaces, in the work tree `/src/shop`.
     fn steps(current_dir: &str, branch: Option<&str>, deploy: &DeployMethod, namespaces: &[&str]) -> Vec<String> {

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use super::snapshot::{WorkloadSnapshot, exact_template_digest};
 use super::{Adoption, argo};
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadKind;
+use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::persist::ResourceBlocks;
 
 /// The result of planning.
@@ -68,12 +68,9 @@ fn plan_change(
     if let Some(reason) = unsupported_strategy(snapshot) {
         return AdoptionPlan::Refused(format!("{reason}; change its manifest instead, which replaces the pods"));
     }
-    if snapshot.kind.has_replica_sets() && snapshot.is_held() {
-        let resume = if snapshot.kind == WorkloadKind::Rollout {
-            "kubectl argo rollouts promote"
-        } else {
-            "kubectl rollout resume"
-        };
+    if snapshot.kind.hold_method() == Some(HoldMethod::Pause) && snapshot.is_held() {
+        let resume =
+            if snapshot.kind.is_argo_rollout() { "kubectl argo rollouts promote" } else { "kubectl rollout resume" };
         return AdoptionPlan::Refused(format!("is paused: run `{resume}` first"));
     }
     if !snapshot.is_observed() {

@@ -10,7 +10,7 @@ use crate::core::model::policy::Policy;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::revision::Revision;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{HoldMethod, WorkloadRef, WorkloadView};
 use crate::core::persist::{ManagedBy, with_earlier_values};
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
@@ -131,7 +131,7 @@ pub(crate) fn hold_warnings(workload: &WorkloadView, values: &ContainerResources
             format_values(&required)
         )
     });
-    let scaling_warning = (workload.reference.kind == WorkloadKind::Rollout).then(|| {
+    let scaling_warning = workload.reference.kind.is_argo_rollout().then(|| {
         "Argo Rollouts does not scale a paused Rollout, so autoscaling stops until the manifest is applied".to_owned()
     });
     requests_warning.into_iter().chain(scaling_warning).collect()
@@ -171,8 +171,9 @@ pub(crate) fn early_release_warnings(workload: &WorkloadView, manager: &str) -> 
              --field-manager that does not start with kubectl"
         )
     });
+    let is_held_by_strategy_type = reference.kind.hold_method() == Some(HoldMethod::OnDelete);
     // Helm 3 does not record which fields its chart sets.
-    let helm = (workload.managed_by == Some(ManagedBy::Helm) && reference.kind == WorkloadKind::DaemonSet).then(|| {
+    let helm = (workload.managed_by == Some(ManagedBy::Helm) && is_held_by_strategy_type).then(|| {
         format!(
             "if the chart of {reference} sets updateStrategy.type, Helm 3 ends the hold and the pods are replaced: remove \
              that field from the chart first"

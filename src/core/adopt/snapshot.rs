@@ -10,7 +10,7 @@ use super::canonical::canonical;
 use super::{Adoption, argo};
 use crate::core::digest::hex_digest;
 use crate::core::model::pod::PodView;
-use crate::core::model::workload::WorkloadKind;
+use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::persist::{ResourceBlocks, TemplateResources};
 
 /// A partition above every possible ordinal.
@@ -89,30 +89,30 @@ impl WorkloadSnapshot {
 
     /// Whether a template change would replace no pod.
     pub fn is_held(&self) -> bool {
-        match self.kind {
-            WorkloadKind::Deployment | WorkloadKind::Rollout => self.workload["spec"]["paused"] == true,
-            WorkloadKind::StatefulSet => {
+        match self.kind.hold_method() {
+            Some(HoldMethod::Pause) => self.workload["spec"]["paused"] == true,
+            Some(HoldMethod::Partition) => {
                 self.strategy()["type"] == "OnDelete" || self.partition() == Some(HOLD_PARTITION)
             }
-            WorkloadKind::DaemonSet => self.strategy()["type"] == "OnDelete",
-            WorkloadKind::ReplicaSet | WorkloadKind::Job => true,
+            Some(HoldMethod::OnDelete) => self.strategy()["type"] == "OnDelete",
+            None => true,
         }
     }
 
     /// Whether this adoption holds the workload. `OnDelete` may be the user's own strategy.
     pub(super) fn is_held_for(&self, adoption: &Adoption) -> bool {
-        match self.kind {
-            WorkloadKind::Deployment | WorkloadKind::Rollout => self.is_held(),
-            WorkloadKind::StatefulSet => self.partition() == Some(HOLD_PARTITION),
-            WorkloadKind::DaemonSet => self.is_held() && adoption.strategy["type"] != "OnDelete",
-            WorkloadKind::ReplicaSet | WorkloadKind::Job => false,
+        match self.kind.hold_method() {
+            Some(HoldMethod::Pause) => self.is_held(),
+            Some(HoldMethod::Partition) => self.partition() == Some(HOLD_PARTITION),
+            Some(HoldMethod::OnDelete) => self.is_held() && adoption.strategy["type"] != "OnDelete",
+            None => false,
         }
     }
 
     /// The current strategy without the hold. Other changes made to it in the meantime are kept.
     pub(super) fn strategy_without_hold(&self, adoption: &Adoption) -> Value {
         let (mut strategy, original) = (self.strategy().clone(), &adoption.strategy);
-        if self.kind == WorkloadKind::DaemonSet {
+        if self.kind.hold_method() == Some(HoldMethod::OnDelete) {
             strategy["type"] = original["type"].clone();
             if strategy["rollingUpdate"].is_null() {
                 strategy["rollingUpdate"] = original["rollingUpdate"].clone();
@@ -126,7 +126,7 @@ impl WorkloadSnapshot {
     /// The field that holds the workload, if its manifest sets it too. Applying that manifest would release the
     /// workload.
     pub(crate) fn hold_field_in_manifest(&self) -> Option<&'static str> {
-        let field = self.kind.hold_field()?;
+        let field = self.kind.hold_method()?.field();
         let meta = &self.workload["metadata"];
         let last_applied = meta["annotations"][LAST_APPLIED].as_str();
         let last_applied = last_applied.and_then(|text| serde_json::from_str::<Value>(text).ok());
@@ -237,7 +237,7 @@ pub(super) fn exact_template_digest(kind: WorkloadKind, template: &Value, adopte
     if let Some(metadata) = rest.get_mut("metadata").and_then(Value::as_object_mut) {
         metadata.remove("creationTimestamp");
     }
-    digest(if kind == WorkloadKind::Rollout { canonical(rest) } else { rest })
+    digest(if kind.is_built_in() { rest } else { canonical(rest) })
 }
 
 fn digest(mut value: Value) -> String {

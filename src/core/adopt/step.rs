@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::snapshot::{HOLD_PARTITION, ReplicaSet, WorkloadSnapshot};
 use super::{Adoption, argo};
 use crate::core::model::pod::PodView;
-use crate::core::model::workload::WorkloadKind;
+use crate::core::model::workload::{HoldMethod, WorkloadKind};
 use crate::core::persist::{ResourceBlocks, TemplateResources};
 
 /// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
@@ -101,7 +101,7 @@ pub(crate) fn next_step(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Ado
 pub(crate) fn dry_run_writes(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Vec<AdoptionWrite> {
     let AdoptionStep::Write(mut writes) = next_step(adoption, snapshot) else { return Vec::new() };
     writes.retain(|write| matches!(write, AdoptionWrite::Workload(_)));
-    let set = if snapshot.kind == WorkloadKind::Rollout {
+    let set = if snapshot.kind.is_argo_rollout() {
         argo::replica_set_in_status(snapshot, "stableRS")
     } else {
         snapshot.current_replica_set()
@@ -118,7 +118,7 @@ fn next_release_write(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Optio
 /// The patch that unpauses the workload or restores its update strategy; `None` if this adoption does not hold it.
 pub(crate) fn end_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
     snapshot.is_held_for(adoption).then(|| {
-        let operation = if snapshot.kind.has_replica_sets() {
+        let operation = if snapshot.kind.hold_method() == Some(HoldMethod::Pause) {
             json!({"op": "remove", "path": "/spec/paused"})
         } else {
             json!({"op": "add", "path": "/spec/updateStrategy", "value": snapshot.strategy_without_hold(adoption)})
@@ -224,7 +224,8 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
     }
     // Until `currentRevision` advances, a recreated pod gets the old revision and is replaced later.
     let status = &snapshot.workload["status"];
-    let uses_current_revision = snapshot.kind == WorkloadKind::StatefulSet && snapshot.strategy()["type"] != "OnDelete";
+    let uses_current_revision =
+        snapshot.kind.hold_method() == Some(HoldMethod::Partition) && snapshot.strategy()["type"] != "OnDelete";
     let awaits_current_revision =
         uses_current_revision && status["currentRevision"] != status["updateRevision"] && snapshot.has_all_pods_ready();
     if snapshot.is_held() && (awaits_current_revision || !snapshot.are_pods_updated()) {
@@ -242,16 +243,14 @@ fn relabel(pod: &PodView, hash: &str) -> AdoptionWrite {
 }
 
 fn hold_operation(snapshot: &WorkloadSnapshot) -> Value {
-    let value = match snapshot.kind {
-        WorkloadKind::Deployment | WorkloadKind::Rollout => {
-            return json!({"op": "add", "path": "/spec/paused", "value": true});
-        }
-        WorkloadKind::StatefulSet => {
+    let value = match snapshot.kind.hold_method() {
+        Some(HoldMethod::Pause) => return json!({"op": "add", "path": "/spec/paused", "value": true}),
+        Some(HoldMethod::Partition) => {
             let mut strategy = snapshot.strategy().clone();
             strategy["rollingUpdate"]["partition"] = HOLD_PARTITION.into();
             strategy
         }
-        WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => json!({"type": "OnDelete"}),
+        Some(HoldMethod::OnDelete) | None => json!({"type": "OnDelete"}),
     };
     json!({"op": "add", "path": "/spec/updateStrategy", "value": value})
 }

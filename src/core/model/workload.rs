@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::pod::PodView;
 use super::resources::{ContainerResources, Resources, contains_values};
+pub(crate) use super::workload_kind::HoldMethod;
 pub use super::workload_kind::WorkloadKind;
 use crate::core::persist::{ManagedBy, OperatorOwner};
 use crate::core::preflight::hpa::Hpa;

@@ -1,4 +1,7 @@
 //! The workload kinds, with their names and capabilities.
+//!
+//! Other modules ask for a capability instead of comparing kinds. Each capability is an exhaustive `match` or derives
+//! from one, so that the compiler asks about every new kind.
 
 use std::fmt;
 
@@ -79,9 +82,83 @@ impl WorkloadKind {
         })
     }
 
+    /// Whether the API server serves it without a CRD, and so normalizes its template.
+    pub(crate) const fn is_built_in(self) -> bool {
+        match self {
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job => true,
+            Self::Rollout => false,
+        }
+    }
+
+    /// Whether the Argo Rollouts controller manages it.
+    pub(crate) const fn is_argo_rollout(self) -> bool {
+        match self {
+            Self::Rollout => true,
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job => false,
+        }
+    }
+
     /// Whether it manages one ReplicaSet per template.
     pub(crate) const fn has_replica_sets(self) -> bool {
-        matches!(self, Self::Deployment | Self::Rollout)
+        match self {
+            Self::Deployment | Self::Rollout => true,
+            Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Job => false,
+        }
+    }
+
+    /// Whether another workload may own it, and so share its pods.
+    pub(crate) const fn may_have_parent(self) -> bool {
+        match self {
+            Self::ReplicaSet => true,
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::Job | Self::Rollout => false,
+        }
+    }
+
+    /// Whether it runs one pod per node, so that a pod is recreated on the same node.
+    pub(crate) const fn runs_per_node(self) -> bool {
+        match self {
+            Self::DaemonSet => true,
+            Self::Deployment | Self::StatefulSet | Self::ReplicaSet | Self::Job | Self::Rollout => false,
+        }
+    }
+
+    /// Whether its pods run to completion, so that an eviction loses their work.
+    pub(crate) const fn runs_to_completion(self) -> bool {
+        match self {
+            Self::Job => true,
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Rollout => false,
+        }
+    }
+
+    /// Whether its pod template cannot be changed.
+    pub(crate) const fn has_immutable_template(self) -> bool {
+        match self {
+            Self::Job => true,
+            Self::Deployment | Self::StatefulSet | Self::DaemonSet | Self::ReplicaSet | Self::Rollout => false,
+        }
+    }
+
+    /// Whether its current revision must be read from `ControllerRevision`s, because its status lacks it.
+    pub(crate) const fn needs_controller_revisions(self) -> bool {
+        match self {
+            Self::DaemonSet => true,
+            Self::Deployment | Self::StatefulSet | Self::ReplicaSet | Self::Job | Self::Rollout => false,
+        }
+    }
+
+    /// How to keep a template change from replacing its pods. `None` if template changes never replace them.
+    pub(crate) const fn hold_method(self) -> Option<HoldMethod> {
+        match self {
+            Self::Deployment | Self::Rollout => Some(HoldMethod::Pause),
+            Self::StatefulSet => Some(HoldMethod::Partition),
+            Self::DaemonSet => Some(HoldMethod::OnDelete),
+            Self::ReplicaSet | Self::Job => None,
+        }
+    }
+
+    /// Whether a template change replaces its pods.
+    pub(crate) const fn rolls_out_template(self) -> bool {
+        self.hold_method().is_some()
     }
 
     /// The kind of its pods' direct owner.
@@ -91,30 +168,41 @@ impl WorkloadKind {
 
     /// Whether a patch can merge containers by name. A custom resource has no merge keys, so its lists are replaced.
     pub(crate) const fn merges_containers(self) -> bool {
-        !matches!(self, Self::Rollout)
+        self.is_built_in()
     }
 
     /// Whether replacing its pods needs capacity for an additional one.
     pub(crate) const fn may_surge(self) -> bool {
-        !matches!(self, Self::DaemonSet | Self::Job)
+        !self.runs_per_node() && !self.runs_to_completion()
     }
 
     /// The status fields that count its updated pods and all of its pods.
     pub(crate) const fn pod_count_fields(self) -> (&'static str, &'static str) {
-        if matches!(self, Self::DaemonSet) {
+        if self.runs_per_node() {
             ("updatedNumberScheduled", "currentNumberScheduled")
         } else {
             ("updatedReplicas", "replicas")
         }
     }
+}
 
-    /// The field that keeps a template change from replacing pods. `None` if template changes never replace pods.
-    pub(crate) const fn hold_field(self) -> Option<&'static str> {
+/// How a workload is held, so that a template change replaces no pod.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum HoldMethod {
+    Pause,
+    /// A rolling update partition above every ordinal.
+    Partition,
+    /// The `OnDelete` update strategy.
+    OnDelete,
+}
+
+impl HoldMethod {
+    /// The field that the hold sets.
+    pub(crate) const fn field(self) -> &'static str {
         match self {
-            Self::Deployment | Self::Rollout => Some("spec.paused"),
-            Self::StatefulSet => Some("spec.updateStrategy.rollingUpdate.partition"),
-            Self::DaemonSet => Some("spec.updateStrategy.type"),
-            Self::ReplicaSet | Self::Job => None,
+            Self::Pause => "spec.paused",
+            Self::Partition => "spec.updateStrategy.rollingUpdate.partition",
+            Self::OnDelete => "spec.updateStrategy.type",
         }
     }
 }

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadView};
+use crate::core::model::workload::{ConflictingController, WorkloadView};
 
 /// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -167,8 +167,8 @@ pub(crate) fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> 
 /// The warning that an unknown owner may overwrite the template.
 pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
-    // A Job's template is immutable.
-    let owner = operator_owner(workload).filter(|owner| owner.writes.is_none() && reference.kind != WorkloadKind::Job);
+    let owner =
+        operator_owner(workload).filter(|owner| owner.writes.is_none() && !reference.kind.has_immutable_template());
     let OperatorOwner { group, kind, name, .. } = owner?;
     Some(format!("{reference} belongs to {kind} {name} ({group}), whose controller may overwrite its template"))
 }

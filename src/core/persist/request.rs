@@ -44,11 +44,11 @@ pub enum PersistDecision {
 
 /// Why this workload cannot be persisted, whatever the values.
 pub(crate) fn unsupported_reason(kind: WorkloadKind, template: &TemplateResources) -> Option<String> {
-    if kind == WorkloadKind::ReplicaSet {
-        return Some("a ReplicaSet does not roll out template changes: persist its Deployment".to_owned());
+    if kind.has_immutable_template() {
+        return Some(format!("a {kind}'s template is immutable: set the values in the next {kind}'s manifest"));
     }
-    if kind == WorkloadKind::Job {
-        return Some("a Job's template is immutable: set the values in the next Job's manifest".to_owned());
+    if !kind.rolls_out_template() {
+        return Some(format!("a {kind} does not roll out template changes: persist its Deployment"));
     }
     if let Some(reason) = template.owner.as_ref().and_then(OperatorOwner::managed_reason) {
         return Some(format!("it {reason}"));

@@ -4,14 +4,14 @@ use super::error::PreflightError;
 use super::ineligible::PodWarning;
 use super::plan::Plan;
 use crate::core::journal::Record;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
 use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
 use crate::core::rollout::types::outcome::RunOutcome;
 
 /// Refuses a run during an update: the stable pods are about to be replaced, and Argo Rollouts is analyzing the canary.
 pub(crate) fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<PreflightError> {
-    let is_updating = workload.kind == WorkloadKind::Rollout
+    let is_updating = workload.kind.is_argo_rollout()
         && plan.eligible().any(|(_, pod)| pod.warnings.contains(&PodWarning::OlderTemplate));
     is_updating.then(|| PreflightError::ArgoUpdateInProgress(workload.clone()))
 }
@@ -19,7 +19,7 @@ pub(crate) fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<
 /// The admission policies of `--persist` match only built-in kinds.
 pub(crate) fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) -> Option<PreflightError> {
     let uses_policies = matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods);
-    (uses_policies && workload.kind == WorkloadKind::Rollout)
+    (uses_policies && !workload.kind.is_built_in())
         .then(|| PreflightError::ArgoPersistUnsupported { workload: workload.clone(), mode: persist })
 }
 

@@ -380,9 +380,9 @@ impl PreflightReport {
         let reference = &self.workload.reference;
         if !spec.policy.evicts() {
             None
-        } else if reference.kind == WorkloadKind::DaemonSet {
+        } else if reference.kind.runs_per_node() {
             Some(PreflightError::EvictionFallback(EvictionFallbackError::EvictsDaemonSetPod(reference.clone())))
-        } else if reference.kind == WorkloadKind::Job {
+        } else if reference.kind.runs_to_completion() {
             Some(PreflightError::EvictionFallback(EvictionFallbackError::EvictsJobPod(reference.clone())))
         } else if self.workload.new_pods_have(spec.recommendation.containers()) {
             None

@@ -143,7 +143,7 @@ pub fn warning(
             is_untested(values, &workload.template, &pod.desired_of(values.keys()), pod).then(|| NOT_TESTED.to_owned())
         }
         Some(StartupMode::Pod) => None,
-        Some(StartupMode::Replace) if workload.reference.kind == WorkloadKind::DaemonSet => {
+        Some(StartupMode::Replace) if workload.reference.kind.runs_per_node() => {
             Some("evicting a DaemonSet pod means downtime on its node until the replacement is ready".to_owned())
         }
         Some(StartupMode::Replace) => (pods.filter(|pod| pod.is_ready()).count() <= 1)

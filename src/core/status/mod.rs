@@ -22,7 +22,7 @@ use super::journal::{Record, Run, Stage, outcome_name};
 use super::lease::LeaseView;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
-use super::model::workload::{WorkloadKind, WorkloadRef};
+use super::model::workload::WorkloadRef;
 use super::persist::ManagedBy;
 use super::preflight::argo;
 use super::rollout::inspection::{RunInspection, inspect_run};
@@ -232,7 +232,7 @@ pub fn status(
     };
     let (managed_by, is_unpaused, parent) = match observation.workload {
         ObservedWorkload::Present(view) => {
-            let parent = view.related.first().filter(|_| workload.kind == WorkloadKind::ReplicaSet);
+            let parent = view.related.first().filter(|_| workload.kind.may_have_parent());
             let is_unpaused = workload.kind.has_replica_sets() && !view.is_paused;
             (view.managed_by, is_unpaused, parent.map(|parent| parent.reference.clone()))
         }

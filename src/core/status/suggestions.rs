@@ -2,7 +2,7 @@
 
 use super::LeaseHolder;
 use crate::core::journal::{Run, Stage};
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::ManagedBy;
 use crate::core::rollout::types::outcome::RunOutcome;
 
@@ -17,11 +17,12 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> String {
 
 /// The subcommand that persists values which exist only on the running pods.
 pub(crate) const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
-    match (workload.kind, managed_by) {
-        // A ReplicaSet does not roll out template changes, and a Job's template is immutable.
-        (WorkloadKind::ReplicaSet, _) | (WorkloadKind::Job, None) => "export",
-        (_, Some(_)) => "commit",
-        (_, None) => "adopt",
+    let kind = workload.kind;
+    match managed_by {
+        None if kind.rolls_out_template() => "adopt",
+        // A workload with an immutable template is recreated from its manifest.
+        Some(_) if kind.rolls_out_template() || kind.has_immutable_template() => "commit",
+        Some(_) | None => "export",
     }
 }
 

@@ -13,7 +13,7 @@ use crate::core::evidence::preflight::{has_passed_startup, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::model::policy::Policy;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
@@ -86,7 +86,7 @@ impl PreflightRunner<'_> {
         let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|permission| match permission.resource {
             "replicasets" => workload.kind.has_replica_sets(),
             "pods" => !workload.kind.has_replica_sets(),
-            "controllerrevisions" => workload.kind == WorkloadKind::DaemonSet,
+            "controllerrevisions" => workload.kind.needs_controller_revisions(),
             resource => resource == workload.kind.plural(),
         });
         self.require_permissions(&workload.namespace, &needed.collect::<Vec<_>>(), PermissionPurpose::Adopt).await

@@ -4,6 +4,7 @@ use rstest::rstest;
 use serde_json::json;
 
 use super::*;
+use crate::core::model::workload::WorkloadKind;
 use crate::core::preflight::operator::{managed_type_error, operator_managed_error};
 use crate::core::testing;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
-use crate::core::model::workload::{WorkloadKind, WorkloadView};
+use crate::core::model::workload::WorkloadView;
 use crate::core::persist::Persist;
 use crate::core::status::command;
 
@@ -28,22 +28,14 @@ impl NodeAutoscaler {
     pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
         let reference = &workload.reference;
         let from_template = template_differences(target, &workload.template);
-        if !persist.is_none() || from_template.is_empty() {
+        // A running Job's pods are not rescheduled. Nor are a DaemonSet's, but each new node gets one from the template.
+        if !persist.is_none() || from_template.is_empty() || reference.kind.runs_to_completion() {
             return None;
         }
-        let advice = match reference.kind {
-            // DaemonSet pods are not rescheduled, but the pod on each new node gets the template's values.
-            WorkloadKind::DaemonSet | WorkloadKind::Deployment | WorkloadKind::Rollout | WorkloadKind::StatefulSet => {
-                match workload.managed_by {
-                    Some(managed_by) => {
-                        format!("`{}` writes them into {}", command("commit", reference), managed_by.source())
-                    }
-                    None => "--persist=adopt keeps them".to_owned(),
-                }
-            }
-            WorkloadKind::ReplicaSet => "set them in the template to keep them".to_owned(),
-            // A running Job's pods are not rescheduled.
-            WorkloadKind::Job => return None,
+        let advice = match workload.managed_by {
+            _ if !reference.kind.rolls_out_template() => "set them in the template to keep them".to_owned(),
+            Some(managed_by) => format!("`{}` writes them into {}", command("commit", reference), managed_by.source()),
+            None => "--persist=adopt keeps them".to_owned(),
         };
         Some(format!(
             "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \

@@ -12,7 +12,7 @@ use super::request::{RunRequest, Runner};
 use crate::cluster::Cluster;
 use crate::core::journal::{Entry, Record, Run, Stage, StepRecord, most_frequent};
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::supports_policies;
 use crate::core::preflight::plan::{Plan, plan};
 use crate::core::rollout::Rollout;
@@ -253,7 +253,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let mut parent_lease = None;
         for related in &workload.related {
             let subject = RecordOwner { workload: related.reference.clone(), uid: related.uid.clone() };
-            if workload.reference.kind == WorkloadKind::ReplicaSet {
+            if workload.reference.kind.may_have_parent() {
                 parent_lease =
                     Some(acquire(self.store, &subject, self.holder, None, |_| {}).await.map_err(RunError::Lease)?);
             }
