@@ -15,7 +15,6 @@ pub(crate) mod rollout;
 mod status;
 mod usage;
 
-pub(crate) use self::adopt::preflight::Adoptable;
 pub use self::lease::{LeaseError, ProcessIdentity};
 pub(crate) use self::persist::{pending_revision, remove_policies};
 pub use self::rollout::in_flight::InFlightByNode;

@@ -25,17 +25,17 @@ use super::ui::confirm::confirm;
 use super::ui::screen::Screen;
 use crate::clock::Clock as _;
 use crate::core::adopt::options::AdoptOptions;
-use crate::core::adopt::preflight;
+use crate::core::adopt::{Adoptable, preflight};
 use crate::core::exit::Exit;
 use crate::core::fleet::Parallel;
-use crate::core::journal::{Record, Run};
+use crate::core::journal::Record;
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
 use crate::core::status::{LeaseHolder, command};
-use crate::engine::{Adoptable, DeployGate, lease_holder};
+use crate::engine::{DeployGate, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::AdoptReporter;
 use crate::render::prompt::Prompt;
@@ -190,13 +190,11 @@ async fn check_all<'a>(
     let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let (mut targets, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(target) = checks.next().await.transpose()? {
-        let Adoptable { workload, validated, new_pods, warnings } = &target.checked;
+        let Adoptable { workload, validated, warnings, .. } = &target.checked;
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
         target.session.warn(&warnings.collect::<Vec<_>>());
         target.session.warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
-        let is_adopted =
-            workload.new_pods_have(&validated.target) && (validated.is_persisted || validated.new_run.is_some());
-        if is_adopted && *new_pods == 0 && args.verify_startup.is_none() {
+        if target.checked.is_already_adopted(args.verify_startup) {
             let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
             print_wrapped(&format!(
                 "{} unchanged: the template has the values of its pods{hold_note}\n",
@@ -266,8 +264,7 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
 async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
     let labelled = session.cluster.list_workloads(Some(&session.connection.namespace), selector).await?;
     let records = super::status::list_records(session, false).await?;
-    let is_validated = |record: &Record| record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some();
-    let validated = records.into_iter().filter(|row| row.record.as_ref().is_ok_and(is_validated));
+    let validated = records.into_iter().filter(|row| row.record.as_ref().is_ok_and(preflight::has_validated_run));
     Ok(validated.map(|row| row.workload).filter(|workload| labelled.contains(workload)).collect())
 }
 
@@ -344,7 +341,7 @@ async fn adopt(
             Screen::new(Box::new(AdoptReporter::new(label, session.streams(), stderr_columns())), session.clock)
         }
     };
-    let is_in_template = checked.workload.new_pods_have(&checked.validated.target) && checked.new_pods == 0;
+    let is_in_template = checked.is_in_template();
     let decide = move |record: &Record| {
         let validated = preflight::adoptable_values(record, &reference)?;
         if validated != confirmed {

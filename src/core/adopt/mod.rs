@@ -4,6 +4,7 @@
 //! as up to date, and the workload is released. Each next write is derived from the observed state, so resuming after a
 //! crash needs no special case. The record stores the plan and the settings that the hold overwrites, but no progress.
 
+mod adoptable;
 pub(crate) mod argo;
 mod canonical;
 mod defaulting;
@@ -15,6 +16,7 @@ mod snapshot;
 mod step;
 mod task;
 
+pub use self::adoptable::Adoptable;
 pub(crate) use self::plan::{AdoptionPlan, plan_adoption, plan_undo};
 pub use self::snapshot::ReplicaSet;
 pub(crate) use self::snapshot::WorkloadSnapshot;

@@ -34,6 +34,11 @@ pub struct AdoptableValues {
     pub new_run: Option<Box<RunStarted>>,
 }
 
+/// Whether no run is active and a retained run was validated. A label selector selects only such workloads.
+pub(crate) fn has_validated_run(record: &Record) -> bool {
+    record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some()
+}
+
 /// The values that may be adopted now.
 pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<AdoptableValues, PreflightError> {
     let refuse = |error| Err(PreflightError::Adoption(error));
@@ -123,7 +128,7 @@ pub(crate) fn check_pods(
 
 /// Warnings for a hold that waits for another tool: requests that the manifest must also set, and suspended
 /// autoscaling.
-pub(crate) fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods: &[PodView]) -> Vec<String> {
+pub(super) fn hold_warnings(workload: &WorkloadView, values: &ContainerResources, pods: &[PodView]) -> Vec<String> {
     let required = with_live_requests(values.clone(), &workload.template, pods.iter().filter(|pod| workload.owns(pod)));
     let requests_warning = (required != *values).then(|| {
         format!(

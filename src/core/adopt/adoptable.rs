@@ -1,0 +1,71 @@
+//! The check of a workload's pods before an adoption, and whether there is anything to adopt.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use super::options::AdoptOptions;
+use super::preflight::{AdoptableValues, check_pods, hold_warnings, is_created_since};
+use crate::core::evidence::preflight::{has_passed_startup, unhealthy_refusal};
+use crate::core::evidence::recheck;
+use crate::core::journal::Record;
+use crate::core::model::pod::PodView;
+use crate::core::model::policy::Policy;
+use crate::core::model::workload::WorkloadView;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::plan::plan;
+use crate::core::startup::{StartupMode, preflight as startup};
+
+/// A workload whose pods allow an adoption.
+pub struct Adoptable {
+    pub workload: WorkloadView,
+    pub validated: AdoptableValues,
+    /// The number of pods that were created since the run and must be resized before the adoption.
+    pub new_pods: usize,
+    pub warnings: Vec<String>,
+}
+
+impl Adoptable {
+    /// Refuses unhealthy pods and pods that lack the values, and collects the warnings.
+    pub(crate) fn check(
+        workload: WorkloadView,
+        record: &Record,
+        validated: AdoptableValues,
+        pods: &[PodView],
+        options: AdoptOptions,
+        server_minor: u32,
+        now: Timestamp,
+    ) -> Result<Self, PreflightError> {
+        let (reference, target) = (&workload.reference, &validated.target);
+        let owned = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
+        let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
+        if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy).filter(|_| !options.allow_unhealthy) {
+            return Err(refusal);
+        }
+        // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.
+        let healthy = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
+        let plan = plan(&workload, healthy.clone(), target, &Policy::default(), server_minor);
+        let created_since_run = healthy.filter(|pod| is_created_since(record, pod));
+        let new_uids = created_since_run.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let new_pods = check_pods(&plan, reference, &validated, |uid| new_uids.contains(uid))?;
+        let was_verified_by_run = options.verify_startup.is_none() && has_passed_startup(record, &validated.revision);
+        let startup_warning =
+            startup::warning(options.verify_startup, &workload, target, pods).filter(|_| !was_verified_by_run);
+        let mut warnings = startup_warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
+        if options.until.is_some() {
+            warnings.extend(hold_warnings(&workload, &validated.values, pods));
+        }
+        Ok(Self { workload, validated, new_pods, warnings })
+    }
+
+    /// Whether the template has the values, and no pod has to be resized first.
+    pub(crate) fn is_in_template(&self) -> bool {
+        self.workload.new_pods_have(&self.validated.target) && self.new_pods == 0
+    }
+
+    /// Whether there is nothing to write, record or verify.
+    pub(crate) fn is_already_adopted(&self, verify_startup: Option<StartupMode>) -> bool {
+        let needs_no_entry = self.validated.is_persisted || self.validated.new_run.is_some();
+        self.is_in_template() && needs_no_entry && verify_startup.is_none()
+    }
+}
