@@ -30,6 +30,21 @@ impl Run {
 }
 
 impl Record {
+    /// Adds `Resumed` where a process's first entries need it. Also returns whether they continue an existing run.
+    pub(crate) fn with_resumed_entry(&self, entries: Vec<Entry>) -> (Vec<Entry>, bool) {
+        let resumed = !entries.iter().any(|entry| matches!(entry, Entry::RunStarted(_)));
+        let entries = match self.active() {
+            Some(_) if resumed => [vec![Entry::Resumed], entries].concat(),
+            // The entries reopen an ended run, so its supersede request is this process's own. `Resumed` clears the
+            // request, which would otherwise stop this process's rollback.
+            None if resumed && self.supersede_request.is_some() && !entries.is_empty() => {
+                [entries, vec![Entry::Resumed]].concat()
+            }
+            Some(_) | None => entries,
+        };
+        (entries, resumed)
+    }
+
     /// Describes what other processes did with the run after `known`, this process's last view of it; `None` if the
     /// record shows nothing new.
     pub(crate) fn describe_takeover(&self, known: &Run) -> Option<String> {

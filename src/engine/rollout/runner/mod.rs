@@ -181,16 +181,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                 error = cancelled(commands, *deadline) => return Err(error),
             };
         }
-        let resumed = !entries.iter().any(|entry| matches!(entry, Entry::RunStarted(_)));
-        let entries = match journal.record.active() {
-            Some(_) if resumed => [vec![Entry::Resumed], entries].concat(),
-            // The entries reopen an ended run, so its supersede request is this process's own. `Resumed` clears the
-            // request, which would otherwise stop this process's rollback.
-            None if resumed && journal.record.supersede_request.is_some() && !entries.is_empty() => {
-                [entries, vec![Entry::Resumed]].concat()
-            }
-            Some(_) | None => entries,
-        };
+        let (entries, resumed) = journal.record.with_resumed_entry(entries);
         if !entries.is_empty() {
             let written = tokio::select! {
                 biased;
