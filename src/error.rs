@@ -9,6 +9,7 @@ use crate::cluster::ClusterError;
 use crate::cluster::client::connection::ConnectError;
 use crate::cluster::errors::OperationError;
 use crate::core::exit::Exit;
+use crate::core::persist::PersistRefusal;
 use crate::core::preflight::error::PreflightError;
 use crate::core::status::command;
 use crate::engine::preflight::PreflightFailure;
@@ -149,6 +150,20 @@ impl From<PreflightFailure> for CommandError {
             PreflightFailure::Refused(error) | PreflightFailure::NotFound(error) => error.into(),
             PreflightFailure::Engine(error) => error.into(),
             PreflightFailure::RequestFailed(failure) => failure.into(),
+        }
+    }
+}
+
+impl From<PersistRefusal> for CommandError {
+    fn from(refusal: PersistRefusal) -> Self {
+        match refusal {
+            PersistRefusal::NoValidatedRun(workload) => {
+                Self::refused(format!("{workload} has no validated run to persist"))
+                    .hint(format!("{} --set …", command("rollout", &workload)))
+            }
+            PersistRefusal::RunUnfinished { workload, run } => {
+                Self::refused(format!("run {run} of {workload} has not finished")).hint(command("abort", &workload))
+            }
         }
     }
 }

@@ -202,10 +202,7 @@ async fn persist_request(
 ) -> CommandResult<PersistRequest> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
-    let Some(Validated { started, baselines, .. }) = record.validated() else {
-        return Err(CommandError::refused(format!("{reference} has no validated run to persist"))
-            .hint(format!("kubectl kapr rollout {reference} -n {} --set …", reference.namespace)));
-    };
+    let Validated { started, baselines, .. } = persist::run_to_persist(&record, reference)?;
     let pods = session.cluster.pods(workload).await?.pods;
     let owners = pods.iter().filter(|pod| workload.owns(pod)).filter_map(|pod| pod.owner_uid.as_deref());
     Ok(PersistRequest {
@@ -222,11 +219,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     let workload = session.find(&reference).await?;
     if let Some(workload) = &workload {
         let record = session.journal(workload).await?.record;
-        if let Some(run) = record.active() {
-            let message = format!("run {} of {reference} has not finished", run.started.run);
-            return Err(CommandError::refused(message)
-                .hint(format!("kubectl kapr abort {reference} -n {}", reference.namespace)));
-        }
+        persist::check_clear(&record, &reference)?;
     }
     let template = session.cluster.template(&reference).await?;
     let installed = session.cluster.installed(Some(&reference)).await?;
