@@ -22,6 +22,7 @@ use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
 use super::session::{Session, print_wrapped, stderr_columns, warn};
 use super::ui::confirm::confirm;
+use super::ui::progress;
 use super::ui::screen::Screen;
 use crate::clock::Clock as _;
 use crate::core::adopt::options::AdoptOptions;
@@ -139,7 +140,9 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         )
         .hint("retry, or remove it from --contexts"));
     }
-    let (targets, unchanged) = check_all(args, &sessions).await?;
+    let selected = select(args, &sessions).await?;
+    let (mode, total) = (Session::mode_of(output), Some(selected.len()));
+    let (targets, unchanged) = progress::during(mode, "checking workloads", total, check_all(args, selected)).await?;
     // The command runs even if no workload has to be held.
     let proceeds =
         if targets.is_empty() { !args.command.is_empty() } else { confirm(prompt(args, &targets), args.yes)? };
@@ -173,7 +176,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
 /// the values.
 async fn check_all<'a>(
     args: &AdoptArgs,
-    sessions: &'a [Session],
+    selected: Vec<(&'a Session, WorkloadRef)>,
 ) -> CommandResult<(Vec<AdoptTarget<'a>>, Vec<Unchanged<'a>>)> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
         let checked = session.preflight().check_adoption(&reference, args.options(session.clock.now())).await;
@@ -187,19 +190,21 @@ async fn check_all<'a>(
         })?;
         Ok::<_, CommandError>(AdoptTarget { session, label, checked })
     };
-    let mut checks = iter(select(args, sessions).await?).map(check).buffered(PREFLIGHT_CONCURRENCY);
+    let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let (mut targets, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(target) = checks.next().await.transpose()? {
+        progress::advance();
         let Adoptable { workload, validated, warnings, .. } = &target.checked;
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
         target.session.warn(&warnings.collect::<Vec<_>>());
         target.session.warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
         if target.checked.is_already_adopted(args.verify_startup) {
             let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
-            print_wrapped(&format!(
-                "{} unchanged: the template has the values of its pods{hold_note}\n",
-                target.label
-            ))?;
+            let line = format!("{} unchanged: the template has the values of its pods{hold_note}\n", target.label);
+            // stdout may share the terminal with the progress bar.
+            let mut printed = Ok(());
+            progress::suspend(|| printed = print_wrapped(&line));
+            printed?;
             unchanged.push((target.session, workload.reference.clone(), validated.target.clone()));
         } else {
             targets.push(target);
