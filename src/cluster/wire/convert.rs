@@ -1,5 +1,5 @@
-//! Pure conversions from Kubernetes objects to core types, and from a resize to a patch. Differences between Kubernetes
-//! versions are handled here.
+//! Pure conversions from Kubernetes objects to core types, and from a resize to a patch. The wire formats of different
+//! Kubernetes versions are unified here.
 
 use std::collections::BTreeMap;
 
