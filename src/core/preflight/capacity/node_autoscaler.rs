@@ -28,7 +28,7 @@ impl NodeAutoscaler {
     pub fn warning(self, workload: &WorkloadView, target: &ContainerResources, persist: Persist) -> Option<String> {
         let reference = &workload.reference;
         let from_template = template_differences(target, &workload.template);
-        // A running Job's pods are not rescheduled. Nor are a DaemonSet's, but each new node gets one from the template.
+        // A running Job's pods are not rescheduled. Nor are a DaemonSet's, but those on new nodes use the template.
         if !persist.is_none() || from_template.is_empty() || reference.kind.runs_to_completion() {
             return None;
         }
