@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::core::lease::LEASE_DURATION;
-use crate::core::model::workload::{RelatedWorkload, WorkloadView};
+use crate::core::model::workload::{RelatedWorkload, WorkloadKind, WorkloadView};
 use crate::core::testing;
 use crate::core::time::after;
 
