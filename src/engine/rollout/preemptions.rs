@@ -14,9 +14,8 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(crate) struct PreemptionTracker {
-    /// Pods that were preempted before this process resized anything, and so do not count. `None` if that read failed:
-    /// the first `update` then takes its place.
-    ignored: Option<BTreeSet<PodUid>>,
+    /// Pods that were preempted before this process resized anything, and so do not count.
+    ignored: BTreeSet<PodUid>,
     /// Preemption events before this time belong to other runs.
     pub since: Timestamp,
     /// The pods that the run has resized.
@@ -27,23 +26,28 @@ pub(crate) struct PreemptionTracker {
 
 impl PreemptionTracker {
     /// Starts tracking. If preemption is allowed, every preemption since the start of the run counts, even from before
-    /// a resume. If it is forbidden, only those after this call count.
+    /// a resume. If it is forbidden, only those after this call count, unless the earlier ones cannot be read: a
+    /// later read could not tell them from the preemptions that this process causes.
     pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, workload_pods: &[PodUid]) -> Self {
-        let resized = rollout.run.pods.keys().cloned().collect();
-        // Round down, because event timestamps may have a resolution of one second.
-        let started = Timestamp::from_second(rollout.run.at.as_second()).unwrap_or(rollout.run.at);
-        let (since, ignored) = if rollout.forbids_preemption() {
-            let earlier = cluster.preempted(&rollout.workload.namespace, workload_pods, Timestamp::MIN).await;
-            (Timestamp::MIN, earlier.ok().map(|pods| pods.into_keys().collect()))
+        let earlier = if rollout.forbids_preemption() {
+            cluster.preempted(&rollout.workload.namespace, workload_pods, Timestamp::MIN).await.ok()
         } else {
-            (started, Some(BTreeSet::new()))
+            None
         };
+        Self::new(rollout.run.pods.keys().cloned().collect(), rollout.run.at, earlier)
+    }
+
+    /// `earlier` holds the preempted pods to ignore. Without it, every preemption since `run_start` counts.
+    fn new(resized: Vec<PodUid>, run_start: Timestamp, earlier: Option<BTreeMap<PodUid, String>>) -> Self {
+        // Round down, because event timestamps may have a resolution of one second.
+        let run_start = Timestamp::from_second(run_start.as_second()).unwrap_or(run_start);
+        let (since, ignored) =
+            earlier.map_or((run_start, BTreeSet::new()), |pods| (Timestamp::MIN, pods.into_keys().collect()));
         Self { ignored, since, resized, preempted: BTreeMap::new() }
     }
 
     pub(crate) fn update(&mut self, preempted: BTreeMap<PodUid, String>) {
-        let ignored = self.ignored.get_or_insert_with(|| preempted.keys().cloned().collect());
-        self.preempted.extend(preempted.into_iter().filter(|(uid, _)| !ignored.contains(uid)));
+        self.preempted.extend(preempted.into_iter().filter(|(uid, _)| !self.ignored.contains(uid)));
     }
 
     /// The preempted pods, as `namespace/name`.
@@ -62,5 +66,29 @@ impl PreemptionTracker {
             self.update(preempted);
         }
         self.pods()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn victims(names: &[&str]) -> BTreeMap<PodUid, String> {
+        names.iter().copied().map(|name| (PodUid::new(name), format!("shop/{name}"))).collect()
+    }
+
+    #[test]
+    fn earlier_preemptions_are_ignored() {
+        let mut tracker = PreemptionTracker::new(Vec::new(), Timestamp::UNIX_EPOCH, Some(victims(&["old"])));
+        tracker.update(victims(&["old", "new"]));
+        assert_eq!(tracker.pods(), ["shop/new"]);
+    }
+
+    #[test]
+    fn after_a_failed_first_read_every_preemption_of_the_run_counts() {
+        let mut tracker = PreemptionTracker::new(Vec::new(), Timestamp::from_millisecond(7500).unwrap(), None);
+        assert_eq!(tracker.since, Timestamp::from_second(7).unwrap());
+        tracker.update(victims(&["new"]));
+        assert_eq!(tracker.pods(), ["shop/new"]);
     }
 }
