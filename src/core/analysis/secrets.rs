@@ -236,6 +236,13 @@ mod tests {
         "https://p.example/x?namespace=shop&token=REDACTED",
         "https://p.example/x"
     )]
+    #[case("https://ana:123?cret@p.example", "REDACTED", "https://...")]
+    #[case("https://ana:123#cret@p.example", "REDACTED", "https://...")]
+    #[case("https://ana:123/s?a=cret@p.example", "REDACTED", "https://...")]
+    #[case("https://ana:s@cret?x@p.example", "REDACTED", "https://...")]
+    #[case("https://s3cret#x@p.example", "REDACTED", "https://...")]
+    #[case("ana:s3cret@p.example/?next=http://x", "p.example/?next=REDACTED", "p.example/")]
+    #[case("https://p.example:9090?tenant=a@b", "https://p.example:9090?tenant=a@b", "https://p.example:9090")]
     #[case("https://p.example?s3cret", "https://p.example?REDACTED", "https://p.example")]
     #[case("https://p.example?extra_filters%5B%5D=a", "https://p.example?extra_filters%5B%5D=a", "https://p.example")]
     fn urls_are_stored_and_shown_without_secrets(#[case] url: &str, #[case] stored: &str, #[case] displayed: &str) {
@@ -289,5 +296,12 @@ mod tests {
         let stored = PrometheusSource { header_files, ..source("https://p.example") };
         let given = PrometheusSource { bearer_token_file: Some("new".to_owned()), ..PrometheusSource::default() };
         assert_eq!(stored.merged_for_resume(&given).header_files, BTreeMap::new());
+    }
+
+    #[test]
+    fn resume_asks_for_a_url_that_was_redacted_entirely() {
+        let stored = source("https://ana:s3?cret@p.example").redacted();
+        assert_eq!(stored.missing_secret_flags(), ["--prometheus-url URL"]);
+        assert_eq!(stored.merged_for_resume(&source("https://p.example")), source("https://p.example"));
     }
 }
