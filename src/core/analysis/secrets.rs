@@ -4,6 +4,7 @@
 //! `resume` what is missing.
 
 use super::source::PrometheusSource;
+use crate::core::url::split_scheme;
 
 /// The placeholder for a secret, as in `kubectl config view`.
 pub(crate) const REDACTED: &str = "REDACTED";
@@ -41,23 +42,27 @@ struct UrlParts<'a> {
     scheme: &'a str,
     /// `USER` or `USER:PASSWORD`.
     user_info: Option<&'a str>,
-    /// Host, port and path; `None` if they cannot be parsed.
+    /// Host, port and path; `None` if they cannot be parsed or may be part of a password.
     host_and_path: Option<&'a str>,
     query: Option<&'a str>,
 }
 
 impl<'a> UrlParts<'a> {
     fn of(url: &'a str) -> Self {
-        let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-        let (rest, _) = rest.split_once('#').unwrap_or((rest, ""));
+        let (scheme, rest) = split_scheme(url).unwrap_or(("", url));
+        let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query)));
         // A password may contain a slash, so split at the `@` before looking for the path.
         let (user_info, location) = rest.rsplit_once('@').map_or((None, rest), |(user, tail)| (Some(user), tail));
         let authority = location.split('/').next().unwrap_or_default();
-        // Skip the colons of an IPv6 address. A non-numeric port may be the start of a password with a `?` or `#`.
+        // Skip the colons of an IPv6 address. A non-numeric port may be a password.
         let port = authority.rsplit(']').next().and_then(|tail| tail.split_once(':')).map_or("", |(_, port)| port);
         let is_valid_port = port.bytes().all(|byte| byte.is_ascii_digit());
-        Self { scheme, user_info, host_and_path: is_valid_port.then_some(location), query }
+        // An `@` after a `?` or `#` may end a password that contains one, as in `ana:123?x@host`.
+        let is_non_secret_pair = |pair: &str| pair.split_once('=').is_some_and(|(name, _)| is_non_secret(name));
+        let mut pairs = query.unwrap_or_default().split('&');
+        let is_ambiguous = fragment.contains('@') || pairs.any(|pair| pair.contains('@') && !is_non_secret_pair(pair));
+        Self { scheme, user_info, host_and_path: (is_valid_port && !is_ambiguous).then_some(location), query }
     }
 
     fn base_url(&self) -> String {
@@ -66,8 +71,8 @@ impl<'a> UrlParts<'a> {
     }
 }
 
-/// A URL for display: scheme, host and path only. Unlike `url::without_credentials`, it keeps the host if the query has
-/// an `@`, because the result also identifies the server on resume.
+/// A URL for display: scheme, host and path only. Unlike `url::without_credentials`, it keeps the host if a non-secret
+/// query value has an `@`, because the result also identifies the server on resume.
 pub(crate) fn display_url(url: &str) -> String {
     UrlParts::of(url).base_url()
 }
@@ -144,6 +149,10 @@ impl PrometheusSource {
 
     /// The flags that must supply the redacted secrets; empty if none is missing.
     pub(crate) fn missing_secret_flags(&self) -> Vec<String> {
+        if self.url.as_deref() == Some(REDACTED) {
+            // Not even the host was stored, so credentials alone are not enough.
+            return vec!["--prometheus-url URL".to_owned()];
+        }
         self.replacement_flags("--prometheus-url with its full query string")
     }
 
