@@ -56,9 +56,10 @@ impl HeapCheck {
         }
     }
 
-    /// Whether the runtime computes its heap from the memory limit when it starts. Assumed for any unknown start value.
+    /// Whether the runtime computes its heap from the memory limit when it starts.
     pub(crate) const fn follows_limit(&self) -> bool {
-        matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
+        self.heap.is_percentage_of_limit
+            || matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::StartLimit))
     }
 
     /// The heap's name in messages, such as `the heap of the JVM`.
