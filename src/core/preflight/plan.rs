@@ -273,4 +273,18 @@ mod tests {
         let plan = plan(&testing::workload(""), &pods, &target, &policy, server_minor);
         assert_eq!(plan.min_duration(&policy), Duration::from_secs(want));
     }
+
+    #[test]
+    fn a_pending_resize_in_no_step_is_not_at_target() {
+        let policy = Policy { steps: "1".parse().unwrap(), ..Policy::default() };
+        let pods = ["a", "b"].map(|uid| {
+            let mut pod = PodView { uid: PodUid::new(uid), ..testing::pod(&[("app", "requests.cpu=25m")]) };
+            pod.containers.get_mut("app").unwrap().actual = Some(testing::parse_resources("requests.cpu=20m"));
+            pod
+        });
+        let target = testing::containers(&[("app", "requests.cpu=25m")]);
+        let server_minor = 37;
+        let plan = plan(&testing::workload(""), &pods, &target, &policy, server_minor);
+        assert_eq!((plan.at_target(), plan.pending(), plan.unselected()), (0, 1, 1));
+    }
 }
