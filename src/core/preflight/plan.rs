@@ -210,9 +210,11 @@ impl Plan {
         self.eligible().count() - self.to_change() - self.pending() - self.unselected()
     }
 
-    /// The number of eligible pods that are not at target and that no step selects.
+    /// The number of eligible pods that lack the target in their spec or status and that no step selects.
     pub(crate) fn unselected(&self) -> usize {
-        self.eligible().filter(|(pod, eligible)| !eligible.at_target && pod.step.is_none()).count()
+        self.eligible()
+            .filter(|(pod, eligible)| pod.step.is_none() && (!eligible.at_target || eligible.is_pending))
+            .count()
     }
 
     /// The minimum duration of the run. A step that adds no pod takes no time.
