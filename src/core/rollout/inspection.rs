@@ -360,4 +360,16 @@ mod tests {
         let (state, ..) = inspect_once(&run(ended(RunOutcome::ValidatedWithoutPersistence), true), pod("99m"));
         assert_eq!(state, PodState::Foreign);
     }
+
+    #[test]
+    fn the_export_suggested_for_an_argo_rollout_is_a_json_patch() {
+        let cause = Cause::Infeasible { pod: "web-0".into(), message: "CPU Manager policy \"static\"".into() };
+        let run = run(ended(RunOutcome::RolledBack { cause }), false);
+        let workload = WorkloadRef { kind: WorkloadKind::Rollout, namespace: "shop".into(), name: "web".into() };
+        let (pods, observed) = (BTreeMap::new(), ObservedWorkload::Gone("not read".into()));
+        let observation = Observation::new(START, &pods, &observed);
+        let inspection = inspect_run(workload, &run, &Record::default(), SERVER_MINOR, &observation, &BTreeMap::new());
+        let next = inspection.result.unwrap().next;
+        assert!(next[0].ends_with(" -n shop --format json6902 --set app=requests.cpu=25m"), "{next:?}");
+    }
 }
