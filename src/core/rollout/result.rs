@@ -259,7 +259,7 @@ fn next_commands(
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
         // In-place resize is impossible, so only new pods can get the values.
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.is_static_policy() => {
-            vec![format!("{}{}", command("export"), set_flags(&rollout.run.started.target)), history]
+            vec![status::command("export", &rollout.workload) + &set_flags(&rollout.run.started.target), history]
         }
         // The same values would fail again, so suggest planning others first.
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.denies_revision() => vec![
