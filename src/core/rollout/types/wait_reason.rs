@@ -139,7 +139,9 @@ impl WaitReason {
             Self::EvictedReplacement { .. } => "it is ready or --deferred-timeout expires",
             Self::Startup { .. } => "it stays ready, it fails, or --resize-timeout expires",
             Self::TrialDeletion { .. } => "it is gone or --resize-timeout expires",
-            Self::Replacement { .. } => "a new pod exists or --deferred-timeout expires",
+            Self::Replacement { .. } => {
+                "a new pod exists or the longer of --deferred-timeout and --resize-timeout expires"
+            }
             Self::Budget { .. } => "the PodDisruptionBudget allows a disruption",
             Self::NoPods => "there is an eligible pod or --resize-timeout expires",
             Self::Persistence => "a dry run shows that they are active",
