@@ -164,3 +164,21 @@ fn a_new_process_reruns_an_active_hook_without_decreasing_the_heartbeat() {
     assert!(!is_active_responder(&eviction(ResponderState::Inactive), ME));
     assert!(!is_active_responder(&eviction(ResponderState::Active), "acme.io/y"));
 }
+
+#[test]
+fn a_successful_hook_keeps_its_last_line() {
+    let mut task = running_task();
+    task.on_output("begun and finished the handover", at(1));
+    task.on_hook_finished(HookOutcome::Done, "", at(2));
+    assert_eq!(task.message(), "begun and finished the handover");
+}
+
+#[test]
+fn a_successful_retry_replaces_the_failure_message() {
+    let mut task = running_task();
+    task.on_output("connecting", at(1));
+    task.on_hook_finished(HookOutcome::Retry, "temporary failure", at(2));
+    task.on_hook_started();
+    task.on_hook_finished(HookOutcome::Done, "", at(10));
+    assert_eq!(task.message(), "done");
+}
