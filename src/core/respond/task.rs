@@ -77,6 +77,8 @@ pub struct ResponderTask {
     hook: HookState,
     attempt: u32,
     message: String,
+    /// Whether `message` is a line that the hook printed.
+    is_message_from_hook: bool,
     /// The expected completion time.
     expected_at: Option<Timestamp>,
     /// The last report that the API server accepted.
@@ -105,6 +107,7 @@ impl ResponderTask {
             hook: HookState::NotStarted,
             attempt: 0,
             message: message.to_owned(),
+            is_message_from_hook: false,
             last_report: None,
             reported_at: Vec::new(),
             report_failures: 0,
@@ -219,7 +222,10 @@ impl ResponderTask {
         match line.strip_prefix("expected:").map(str::trim).and_then(|text| parse_expected_time(text, now)) {
             Some(at) => self.expected_at = Some(at),
             None if line.is_empty() => {}
-            None => line.clone_into(&mut self.message),
+            None => {
+                line.clone_into(&mut self.message);
+                self.is_message_from_hook = true;
+            }
         }
     }
 
@@ -234,8 +240,8 @@ impl ResponderTask {
         };
         if outcome != HookOutcome::Done {
             message.clone_into(&mut self.message);
-        } else if self.message.starts_with("begun") {
-            // Replace the initial message from `new`, but keep the hook's own output.
+            self.is_message_from_hook = false;
+        } else if !self.is_message_from_hook {
             "done".clone_into(&mut self.message);
         }
     }
