@@ -28,9 +28,10 @@ pub(crate) struct TrackedRunPod {
     pub since: ConnectedInstant,
     /// The next deadline, at which the pod must be reconciled again.
     pub deadline: Option<ConnectedInstant>,
-    /// For a selected pod: when the current resize attempt started, not counting time spent Deferred.
-    /// For an unselected pod that is starting: when it became ready.
+    /// When the current resize attempt started, not counting time spent Deferred.
     pub attempt_started: Option<ConnectedInstant>,
+    /// When an unselected pod that was observed starting became ready. `None` once it is eligible.
+    pub starting_ready_since: Option<ConnectedInstant>,
     /// The time until which a patch whose response was lost may still be applied.
     pub lost_patch_until: Option<ConnectedInstant>,
     /// Set if this process requested its eviction.
@@ -166,6 +167,7 @@ impl TrackedRunPod {
             since: now,
             deadline: None,
             attempt_started: None,
+            starting_ready_since: None,
             lost_patch_until: None,
             eviction: None,
             needs_restart: false,

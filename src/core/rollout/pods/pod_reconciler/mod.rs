@@ -207,12 +207,13 @@ impl PodReconciler<'_> {
         let is_untouched = recorded.is_none() && observed.spec != SpecMatches::Target;
         let starting =
             previous.filter(|pod| pod.progress == PodProgress::Ineligible { temporary: true } && is_untouched);
-        let ready_since =
-            starting.filter(|_| progress == PodProgress::Eligible).map(|pod| pod.attempt_started.unwrap_or(self.now));
-        // A pod that was observed starting must stay ready before it becomes eligible. Until then, `attempt_started`
-        // holds the time at which it became ready.
-        let attempt_started = ready_since.filter(|since| !deadlines.has_elapsed(*since, required_ready_time));
-        let progress = if attempt_started.is_some() { PodProgress::Ineligible { temporary: true } } else { progress };
+        let ready_since = starting
+            .filter(|_| progress == PodProgress::Eligible)
+            .map(|pod| pod.starting_ready_since.unwrap_or(self.now));
+        // A pod that was observed starting must stay ready before it becomes eligible.
+        let starting_ready_since = ready_since.filter(|since| !deadlines.has_elapsed(*since, required_ready_time));
+        let progress =
+            if starting_ready_since.is_some() { PodProgress::Ineligible { temporary: true } } else { progress };
         let since = previous.filter(|pod| pod.progress == progress).map_or(self.now, |pod| pod.since);
         let disposition = recorded.map(|recorded| recorded.disposition);
         let needs_restart = recorded.is_some_and(|recorded| causes_restart(self.run, recorded, view));
@@ -221,7 +222,7 @@ impl PodReconciler<'_> {
             let lost_readiness = previous.observed.ready && !observed.ready;
             pod.losses.before_resize = previous.losses.before_resize.saturating_add(lost_readiness.into());
         }
-        self.with_availability(TrackedRunPod { since, attempt_started, needs_restart, observed, ..pod }, deadlines)
+        self.with_availability(TrackedRunPod { since, starting_ready_since, needs_restart, observed, ..pod }, deadlines)
     }
 
     /// The progress implied by the pod's spec and status, ignoring timeouts.
