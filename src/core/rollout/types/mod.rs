@@ -5,4 +5,5 @@ pub(crate) mod effect;
 pub mod event;
 pub mod observation;
 pub mod outcome;
+mod pod_state;
 pub mod wait_reason;

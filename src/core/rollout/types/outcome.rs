@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::cause::Cause;
-use super::event::PodState;
+use super::pod_state::PodState;
 use crate::core::evidence::Checks;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
