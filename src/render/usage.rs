@@ -8,6 +8,7 @@ use crate::core::usage::{CPU_RATE_WINDOW, PeakSeries, UsageHistory, UsageRisk, s
 
 /// The chart height. Row 0 is the top row.
 const ROWS: usize = 4;
+/// Bar heights are measured in levels: eighths of a row, one for each block character.
 const LEVELS_PER_ROW: usize = 8;
 const BLOCKS: [char; 9] = [' ', '▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
@@ -30,7 +31,8 @@ pub(crate) fn show(histories: &[UsageHistory], wide: bool, page: &mut Page) {
     }
 }
 
-/// Memory and CPU charts, each only if that resource gets a new value.
+/// Memory and CPU charts, each only if that resource gets a new value. A chart marks the new limit or, without
+/// one, the new request.
 pub(crate) fn charts(history: &UsageHistory) -> Vec<String> {
     let titled_chart = |series: &PeakSeries, name: &str, [limit, request]: [ResourceKey; 2]| {
         let (key, value) = [limit, request].into_iter().find_map(|key| Some((key, history.new_value(key)?)))?;
@@ -43,28 +45,28 @@ pub(crate) fn charts(history: &UsageHistory) -> Vec<String> {
     memory.into_iter().chain(cpu).flatten().collect()
 }
 
-/// A bar chart of usage. A line marks the new value, and the top row holds any usage above it. `?` marks missing data.
-/// `None` if there is no data at all.
+/// A bar chart of usage with two scales: the lower rows span from zero to the `new` value, and the top row, which is
+/// drawn as a line, from there to the peak. `?` marks missing data. `None` if there is no data at all.
 fn chart(series: &PeakSeries, key: ResourceKey, new: u64) -> Option<[String; ROWS]> {
     let peak = series.highest.iter().flatten().copied().max()?;
-    let scale = |value: u64, max: u64, levels: usize| {
-        let levels = (u128::from(value) * levels as u128).div_ceil(u128::from(max.max(1)));
+    let scale = |value: u64, max: u64, max_levels: usize| {
+        let levels = (u128::from(value) * max_levels as u128).div_ceil(u128::from(max.max(1)));
         usize::try_from(levels).unwrap_or(usize::MAX)
     };
-    let level = |value: u64| match value.checked_sub(new) {
+    let bar_height = |value: u64| match value.checked_sub(new) {
         Some(above @ 1..) => (ROWS - 1) * LEVELS_PER_ROW + scale(above, peak - new, LEVELS_PER_ROW),
         _ => scale(value, new, (ROWS - 1) * LEVELS_PER_ROW),
     };
     let new_label = if key.is_limit() { "new limit" } else { "new request" };
     let render_row = |row: usize| {
-        let floor = (ROWS - 1 - row) * LEVELS_PER_ROW;
-        let levels_in_row = |value: u64| level(value).saturating_sub(floor).min(LEVELS_PER_ROW);
+        let levels_below = (ROWS - 1 - row) * LEVELS_PER_ROW;
+        let levels_in_row = |value: u64| bar_height(value).saturating_sub(levels_below).min(LEVELS_PER_ROW);
         let cell = |value: &Option<u64>| match value.map(levels_in_row) {
-            None if floor == 0 => '?',
+            None if levels_below == 0 => '?',
             None | Some(0) if row == 0 => '─',
             filled => BLOCKS[filled.unwrap_or(0)],
         };
-        let is_peak_row = (floor + 1..=floor + LEVELS_PER_ROW).contains(&level(peak).max(1));
+        let is_peak_row = (levels_below + 1..=levels_below + LEVELS_PER_ROW).contains(&bar_height(peak).max(1));
         let labels = [(row == 0, new_label, new), (is_peak_row, "at most", peak)];
         let labels = labels
             .iter()

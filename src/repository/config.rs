@@ -1,4 +1,4 @@
-//! `.kapr.yaml` at the root of a repository: the values files and paths that were given on the command line.
+//! `.kapr.yaml` at the root of a repository, where `commit` saves `--values-file` and `--values-path` for later runs.
 
 use std::collections::BTreeMap;
 
@@ -19,6 +19,7 @@ pub(crate) struct RepositoryConfig {
     pub charts: Vec<ChartEntry>,
 }
 
+/// The location of a workload's Helm values in one environment, which `cluster` and `owner` identify.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct ChartEntry {
@@ -67,6 +68,7 @@ impl ChartEntry {
         (&self.namespace, &self.workload, self.cluster.as_deref(), self.owner.as_deref())
     }
 
+    /// Whether this entry is for the workload of `key` and names no environment.
     fn is_unscoped_entry_for(&self, key: &Self) -> bool {
         self.id() == (&key.namespace, &key.workload, None, None)
     }

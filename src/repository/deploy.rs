@@ -38,6 +38,7 @@ impl DeployMethod {
     pub(super) fn of(lookup: &Lookup<'_>, selected: &SelectedSource, leaf: &Build) -> Self {
         let live = lookup.live;
         if matches!(ManagedBy::of(&live.workload["metadata"]), Some(ManagedBy::ArgoCd | ManagedBy::Flux)) {
+            // Use the first owner that names revisions: the live ones, then those in the repository, innermost first.
             let declared = selected.resolved.parents.iter().rev().map(|stage| &stage.owner);
             let mut revisions =
                 live.owners.iter().chain(declared).map(|owner| lookup.catalog.sources.synced_revisions(owner));

@@ -35,7 +35,8 @@ impl RunViewModel {
         line
     }
 
-    /// Estimates the time left from the mean or minimum step duration. `None` if no estimate is meaningful.
+    /// Estimates the time left. A step is assumed to take the mean duration of the passed steps, but at least
+    /// `min_step_duration`. `None` if no estimate is meaningful.
     fn estimated_time_left(&self, now: Timestamp) -> Option<SignedDuration> {
         // The end of a deferral is unpredictable.
         let is_deferred = self.counts.get(PodState::Deferred) > 0;
@@ -50,12 +51,13 @@ impl RunViewModel {
         let step_duration = mean.unwrap_or_default().max(self.min_step_duration);
         let current = self.steps.iter().find(|row| matches!(row.phase, StepPhase::InProgress | StepPhase::AtTarget));
         let spent = current.and_then(|row| row.began).map_or(SignedDuration::ZERO, |began| now.duration_since(began));
-        if step_duration.is_zero() || spent > step_duration * 2 {
+        let is_overdue = spent > step_duration * 2;
+        if step_duration.is_zero() || is_overdue {
             return None;
         }
         let eligible = self.rows.len() + self.not_started;
         let mut previous_pods = current.and_then(|row| row.desired).unwrap_or(0);
-        // Only steps that add pods count.
+        // Steps are cumulative: count only those that cover more pods than the step before.
         let remaining_steps = self.steps.iter().filter(|row| row.phase == StepPhase::NotStarted).filter(|row| {
             let step_pods = row.share.of(eligible);
             step_pods > std::mem::replace(&mut previous_pods, step_pods)

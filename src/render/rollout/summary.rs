@@ -26,10 +26,10 @@ pub(crate) struct Summary {
     started: Option<(Timestamp, Box<Started>)>,
 }
 
-/// Maximum pods listed when some have problems. The rest are counted.
-const MAX_PROBLEM_PODS: usize = 20;
-/// Maximum pods listed otherwise.
-const MAX_HEALTHY_PODS: usize = 12;
+/// The usual limit of the pod list. The remaining pods are only counted.
+const POD_LIMIT: usize = 12;
+/// The list grows up to this limit to show more pods with problems.
+const PROBLEM_POD_LIMIT: usize = 20;
 const LABEL_WIDTH: usize = 16;
 
 impl Summary {
@@ -39,7 +39,7 @@ impl Summary {
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
         let mut lines = vec![self.outcome_line(result)];
-        let notes = wording::cause(result).into_iter().chain(denied(result)).chain(new_pods(result));
+        let notes = wording::cause(result).into_iter().chain(denial_note(result)).chain(new_pods_note(result));
         let notes = notes.chain(checks::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
         lines.extend(notes.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
         lines.push(Line::new());
@@ -87,14 +87,13 @@ fn field(name: &'static str, value: String) -> Line {
     Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
 }
 
-/// The notice that the revision was denied.
-fn denied(result: &RunResult) -> Option<String> {
+fn denial_note(result: &RunResult) -> Option<String> {
     let is_denied = result.conclusion.cause().is_some_and(Cause::denies_revision);
     is_denied.then(|| "These values are denied for this workload until you allow them.".to_owned())
 }
 
 /// The values that new pods will get.
-fn new_pods(result: &RunResult) -> Option<String> {
+fn new_pods_note(result: &RunResult) -> Option<String> {
     if !result.restored_persistence.is_empty() {
         let restored = wording::values_in_prose(&result.restored_persistence);
         return Some(format!("The next template change applies {restored}, as before this run."));
@@ -121,24 +120,26 @@ fn pod_counts(result: &RunResult) -> String {
 
 /// The pods with their old and new values. Pods with problems come first, with their full message.
 fn pod_lines(result: &RunResult) -> Vec<Line> {
-    let priority = |pod: &PodResult| StateStyle::of(pod.state, false).priority;
+    // A result does not say whether a pod is being restored.
+    let restoring = false;
+    let priority = |pod: &PodResult| StateStyle::of(pod.state, restoring).priority;
     let mut pods = result.pods.iter().filter(|pod| priority(pod) != DisplayPriority::Gone).collect::<Vec<_>>();
     pods.sort_by_key(|pod| priority(pod));
     let problems = pods.iter().filter(|pod| priority(pod) != DisplayPriority::Ok).count();
-    let shown = problems.clamp(MAX_HEALTHY_PODS, MAX_PROBLEM_PODS).min(pods.len());
+    let shown = problems.clamp(POD_LIMIT, PROBLEM_POD_LIMIT).min(pods.len());
     let name_width = pods.iter().take(shown).map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
     let row = |pod: &&PodResult| {
-        let style = StateStyle::of(pod.state, false);
+        let style = StateStyle::of(pod.state, restoring);
         let message = match pod.state {
             PodState::Ready if !pod.baseline.is_empty() => wording::brief_change(&pod.baseline, &result.target),
-            // The API server may have rejected the patch, so the pod may never have changed.
+            // Show no arrow: if the API server rejected the patch, the pod never had the target values.
             PodState::Restored if !pod.baseline.is_empty() => {
                 match &*change::cell(&restrict_to_keys(&pod.baseline, &result.target), &[]) {
-                    "" => wording::state_and_message(pod.state, false, &pod.message),
+                    "" => wording::state_and_message(pod.state, restoring, &pod.message),
                     values => format!("{values}, as before"),
                 }
             }
-            state => wording::state_and_message(state, false, &pod.message),
+            state => wording::state_and_message(state, restoring, &pod.message),
         };
         Line::new()
             .with(TextStyle::Plain, "    ")

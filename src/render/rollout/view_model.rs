@@ -31,8 +31,9 @@ pub(crate) struct RunViewModel {
     pub(crate) not_started: usize,
     /// In selection order. Row indexes are stable.
     pub(crate) rows: Vec<Row>,
+    /// The index in `rows` of each pod.
     pub(crate) by_name: HashMap<Box<str>, usize>,
-    /// The display order when not all rows fit: priority class, slot within the class, row index.
+    /// The display order when not all rows fit: priority, slot within that priority, row index.
     ranked: BTreeSet<(DisplayPriority, usize, usize)>,
     /// Slots that in-flight pods can reuse, so that other rows do not move.
     free_slots: BTreeSet<usize>,
@@ -87,6 +88,7 @@ pub(crate) struct StepRow {
     pub took: Option<SignedDuration>,
 }
 
+/// The row of one selected pod.
 #[derive(Debug)]
 pub(crate) struct Row {
     pub name: String,
@@ -105,12 +107,14 @@ pub(crate) struct Row {
 pub(crate) struct Notice {
     pub level: Level,
     pub message: String,
+    /// How often the same message was reported.
     pub times: usize,
 }
 
 #[derive(Debug)]
 pub(crate) struct RollbackBanner {
     pub cause: String,
+    /// The number of pods to restore.
     pub pods: usize,
 }
 
@@ -150,12 +154,12 @@ impl RunViewModel {
     }
 
     fn start(&mut self, at: Timestamp, started: &Started) {
-        // Notices can precede the start of the first run.
+        // Reset the view for the new run, but keep the notices that preceded the first run.
         let notices = if self.header.is_none() { std::mem::take(&mut self.notices) } else { VecDeque::new() };
         *self = Self { notices, ..Self::new(self.watching, self.flags.clone()) };
         self.not_started = started.eligible;
         self.min_step_duration = SignedDuration::try_from(started.min_step_duration).unwrap_or(SignedDuration::MAX);
-        let pending_row = |share: &Share| StepRow {
+        let not_started_row = |share: &Share| StepRow {
             share: *share,
             phase: StepPhase::NotStarted,
             desired: None,
@@ -163,10 +167,11 @@ impl RunViewModel {
             began: None,
             took: None,
         };
-        self.steps = started.steps.iter().map(pending_row).collect();
+        self.steps = started.steps.iter().map(not_started_row).collect();
         for (row, resumed) in self.steps.iter_mut().zip(&started.resumed_steps) {
             row.phase = match resumed {
                 ResumedStep { passed: true, .. } => StepPhase::Passed,
+                // A step's pod count stays 0 until the step is at target.
                 ResumedStep { pods: 0, .. } => StepPhase::InProgress,
                 ResumedStep { .. } => StepPhase::AtTarget,
             };
@@ -271,8 +276,8 @@ impl RunViewModel {
         self.update_row(index, pod);
     }
 
-    /// Assigns a row its slot within its class. In-flight pods reuse the slots of finished ones, so that other rows do
-    /// not move. All other classes are in selection order.
+    /// Assigns a row its position among the rows of the same priority. In-flight pods reuse the slots of finished ones,
+    /// so that other rows do not move. Rows of any other priority are in selection order.
     fn assign_slot(&mut self, index: usize, priority: DisplayPriority) {
         let slot = if priority == DisplayPriority::InFlight {
             self.free_slots.pop_first().unwrap_or_else(|| {

@@ -18,14 +18,18 @@ use crate::render::term::style::TextStyle;
 use crate::render::term::text;
 
 /// One line per container, such as `app: requests.cpu 100m → 250m, limits.memory 256Mi`. An unchanged value has no
-/// arrow. `before` has the distinct baselines.
-pub fn changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
-    format_changes(target, before, |old, new| format!("{old} {arrow} {new}"))
+/// arrow. `baselines` are the distinct values that the pods had before the run.
+pub fn changes(target: &ContainerResources, baselines: &[ContainerResources], arrow: &str) -> Vec<String> {
+    format_changes(target, baselines, |old, new| format!("{old} {arrow} {new}"))
 }
 
 /// Like `changes`, but from the target back to the baselines.
-pub(crate) fn rollback_changes(target: &ContainerResources, before: &[ContainerResources], arrow: &str) -> Vec<String> {
-    format_changes(target, before, |old, new| format!("{new} {arrow} {old}"))
+pub(crate) fn rollback_changes(
+    target: &ContainerResources,
+    baselines: &[ContainerResources],
+    arrow: &str,
+) -> Vec<String> {
+    format_changes(target, baselines, |old, new| format!("{new} {arrow} {old}"))
 }
 
 /// The change that this process makes: forward, or in reverse for a rollback.
@@ -36,12 +40,12 @@ pub(crate) fn changes_of(started: &Started, arrow: &str) -> Vec<String> {
 
 fn format_changes(
     target: &ContainerResources,
-    before: &[ContainerResources],
+    baselines: &[ContainerResources],
     format_pair: impl Fn(&str, &str) -> String,
 ) -> Vec<String> {
     let line = |(name, resources): (&String, &Resources)| {
-        let baselines = before.iter().filter_map(|baseline| baseline.get(name)).collect::<Vec<_>>();
-        let values = resources.present().map(|(key, value)| format_change(key, value, &baselines, &format_pair));
+        let old_resources = baselines.iter().filter_map(|baseline| baseline.get(name)).collect::<Vec<_>>();
+        let values = resources.present().map(|(key, value)| format_change(key, value, &old_resources, &format_pair));
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
     target.iter().map(line).collect()
@@ -53,30 +57,32 @@ const MAX_OLD_VALUES: usize = 3;
 fn format_change(
     key: ResourceKey,
     value: u64,
-    baselines: &[&Resources],
+    old_resources: &[&Resources],
     format_pair: impl Fn(&str, &str) -> String,
 ) -> String {
-    let mut old = Vec::new();
-    for before in baselines.iter().map(|baseline| baseline.get(key)) {
-        if !old.contains(&before) {
-            old.push(before);
+    let mut old_values = Vec::new();
+    for old in old_resources.iter().map(|resources| resources.get(key)) {
+        if !old_values.contains(&old) {
+            old_values.push(old);
         }
     }
-    let new = key.display(value);
-    if old.iter().all(|before| *before == Some(value)) {
-        return format!("{key} {new}");
+    let new_text = key.display(value);
+    if old_values.iter().all(|old| *old == Some(value)) {
+        return format!("{key} {new_text}");
     }
-    let named =
-        old.iter().take(MAX_OLD_VALUES).map(|before| before.map_or("none".to_owned(), |before| key.display(before)));
-    let more = if old.len() > MAX_OLD_VALUES { " or others" } else { "" };
-    let old = format!("{}{more}", named.collect::<Vec<_>>().join(" or "));
-    format!("{key} {}", format_pair(&old, &new))
+    let listed = old_values.iter().take(MAX_OLD_VALUES).map(|old| old.map_or("none".to_owned(), |n| key.display(n)));
+    let more = if old_values.len() > MAX_OLD_VALUES { " or others" } else { "" };
+    let old_text = format!("{}{more}", listed.collect::<Vec<_>>().join(" or "));
+    format!("{key} {}", format_pair(&old_text, &new_text))
 }
 
 /// `app: requests.cpu 100m, limits.memory 128Mi; sidecar: …`.
 pub fn values(resources: &ContainerResources) -> String {
     text::sanitize(&format_values(resources)).into_owned()
 }
+
+/// Maximum pods listed per ineligibility code.
+const MAX_INELIGIBLE_NAMES: usize = 3;
 
 /// One line per ineligibility code: `2 pods are not eligible (qos-class): web-1, web-2: …`.
 pub(crate) fn ineligible_lines(ineligible: &[IneligiblePod]) -> Vec<String> {
@@ -86,19 +92,19 @@ pub(crate) fn ineligible_lines(ineligible: &[IneligiblePod]) -> Vec<String> {
     let line = |code: &str| {
         let pods = ineligible.iter().filter(|pod| pod.code == code).collect::<Vec<_>>();
         let verb = if pods.len() == 1 { "is" } else { "are" };
-        let names = text::list(pods.iter().map(|pod| &*pod.name), 3);
+        let names = text::list(pods.iter().map(|pod| &*pod.name), MAX_INELIGIBLE_NAMES);
         let message = pods.first().map_or(String::new(), |pod| text::sanitize(&pod.message).into_owned());
         format!("{} {verb} not eligible ({code}): {names}: {message}", text::plural(pods.len(), "pod"))
     };
     codes.into_iter().map(line).collect()
 }
 
-/// `for …`, without the duration.
+/// What a wait is for, as `for …`, without its duration.
 pub(crate) fn waiting_for(waiting: &WaitingOn) -> String {
     format!("for {}", text::sanitize(&waiting.reason.to_string()))
 }
 
-/// `until …`.
+/// The condition that ends a wait, as `until …`.
 pub(crate) fn waiting_until(waiting: &WaitingOn) -> String {
     format!("until {}", waiting.reason.ends_when())
 }
@@ -139,14 +145,14 @@ pub(crate) fn run_and_revision(started: &Started) -> String {
     format!("run {}, revision {}", started.run, started.revision)
 }
 
-/// Describes only what the rollback was observed to restore.
+/// The result of a rollback. It claims only what was observed, and lists the other pods as exceptions.
 fn restored_summary(result: &RunResult) -> String {
     let has_restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
     match (result.pods.is_empty(), has_restored) {
         (true, _) => "no pod was changed".to_owned(),
         (false, false) => format!("no pod was left to restore{}", except_suffix(result, EXCLUDED)),
         (false, true) => {
-            let old = old_values(result);
+            let old = old_values_suffix(result);
             let message = if result.template_restored {
                 "every pod and the template are back at their old values"
             } else {
@@ -157,8 +163,8 @@ fn restored_summary(result: &RunResult) -> String {
     }
 }
 
-/// The restored values that differ from the template.
-fn old_values(result: &RunResult) -> String {
+/// The restored values that differ from the template, in parentheses. Empty if there are none.
+fn old_values_suffix(result: &RunResult) -> String {
     let restored = result.pods.iter().filter(|pod| pod.counts_as_restored()).count();
     let describe = |old: &OldValues| {
         let from = old.left_by.map_or("not those of the template".to_owned(), |run| format!("as run {run} left it"));
@@ -342,7 +348,7 @@ pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
     }
 }
 
-/// The label for a suggested `kubectl kapr` command.
+/// The label for a suggested `kubectl kapr VERB …` command, chosen by its verb.
 pub(crate) fn command_label(command: &str) -> &'static str {
     match command.split_whitespace().nth(2).unwrap_or_default() {
         "adopt" | "export" => "to keep it",

@@ -8,7 +8,7 @@ use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::render::term::text;
 
 /// Keeps a message near the 1 kB limit of `events.k8s.io`.
-const MAX_MESSAGE: usize = 900;
+const MAX_MESSAGE_WIDTH: usize = 900;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WorkloadEvent {
@@ -30,13 +30,14 @@ impl WorkloadEvent {
                 let is_expected = [Exit::Done, Exit::Paused].map(Exit::code).contains(&result.exit_code);
                 let cause = wording::cause(result).map_or(String::new(), |cause| format!("; {cause}"));
                 let exit_code = if is_expected { String::new() } else { format!(" (exit code {})", result.exit_code) };
-                let details = format!("{}{cause}{exit_code}", wording::outcome(result).2);
+                let (_, _, outcome) = wording::outcome(result);
+                let details = format!("{outcome}{cause}{exit_code}");
                 (result.run, !is_expected, reason(&result.conclusion), details)
             }
             _ => return None,
         };
         let message = format!("Run {run} by {}: {details}", text::sanitize(operator));
-        Some(Self { is_warning, reason, message: text::truncate(&message, MAX_MESSAGE).into_owned() })
+        Some(Self { is_warning, reason, message: text::truncate(&message, MAX_MESSAGE_WIDTH).into_owned() })
     }
 }
 

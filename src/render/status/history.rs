@@ -38,23 +38,35 @@ const fn history_columns(workload: Column, reason: Column) -> [Column; 12] {
     ]
 }
 
+/// The columns to truncate on a narrow terminal, in order: REASON, BY, CHANGE, WORKLOAD.
+const TRUNCATION_ORDER: [(usize, TruncateAt); 4] =
+    [(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)];
+
+/// Maximum pods listed as not restored.
+const MAX_NAMES: usize = 20;
+
 /// A row for each run, newest last.
-pub(crate) fn table(entries: &[HistoryEntry], wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn table(entries: &[HistoryEntry], wide: bool, line_width: usize, now: Timestamp) -> String {
     let table = Table::new(COLUMNS, wide);
-    render_rows(table, entries.iter().map(|entry| ("-".to_owned(), entry)), wide, columns, now)
+    render_rows(table, entries.iter().map(|entry| ("-".to_owned(), entry)), wide, line_width, now)
 }
 
 /// The runs of several workloads, in the given order.
-pub(crate) fn table_of_all(runs: &[(WorkloadRef, HistoryEntry)], wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn table_of_all(
+    runs: &[(WorkloadRef, HistoryEntry)],
+    wide: bool,
+    line_width: usize,
+    now: Timestamp,
+) -> String {
     let table = Table::new(MULTI_WORKLOAD_COLUMNS, wide);
-    render_rows(table, runs.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, columns, now)
+    render_rows(table, runs.iter().map(|(workload, entry)| (workload.to_string(), entry)), wide, line_width, now)
 }
 
 fn render_rows<'a>(
     mut table: Table,
     runs: impl Iterator<Item = (String, &'a HistoryEntry)>,
     wide: bool,
-    columns: usize,
+    line_width: usize,
     now: Timestamp,
 ) -> String {
     for (workload, entry) in runs {
@@ -75,9 +87,7 @@ fn render_rows<'a>(
         ]);
     }
     if !wide {
-        // REASON, BY, CHANGE, WORKLOAD.
-        table
-            .fit(columns, &[(9, TruncateAt::End), (8, TruncateAt::End), (4, TruncateAt::End), (0, TruncateAt::Middle)]);
+        table.fit(line_width, &TRUNCATION_ORDER);
     }
     table.to_string()
 }
@@ -87,11 +97,11 @@ pub(crate) fn detail(
     workload: &WorkloadRef,
     entry: &HistoryEntry,
     record: &Record,
-    columns: usize,
+    line_width: usize,
     now: Timestamp,
 ) -> String {
     let RunSummary { started, at, by, takeovers, not_restored, steps, baselines, .. } = &entry.summary;
-    let mut page = Page::new(columns);
+    let mut page = Page::new(line_width);
     page.field("namespace", &text::sanitize(&workload.namespace));
     page.field("workload", &text::sanitize(&workload.to_string()));
     page.field("run", &started.run.to_string());
@@ -102,7 +112,8 @@ pub(crate) fn detail(
         page.field("cause", &text::sanitize(&cause.to_string()));
     }
     if !not_restored.is_empty() {
-        page.field("stuck", &format!("not restored: {}", text::list(not_restored.iter().map(AsRef::as_ref), 20)));
+        let names = text::list(not_restored.iter().map(AsRef::as_ref), MAX_NAMES);
+        page.field("stuck", &format!("not restored: {names}"));
     }
     page.field("denied", &denied_label(record.denial(&started.revision), started.run));
     page.gap();
@@ -116,6 +127,7 @@ pub(crate) fn detail(
     let duration = text::age(entry.duration(now));
     let ended = entry.first_ended().map(|at| format!("{}, after {duration}", text::time(at)));
     page.field("ended", ended.as_deref().unwrap_or("not yet"));
+    // A later `adopt` or `rollback` reopens the run and ends it a second time.
     let ended_again = entry.ended.filter(|_| entry.summary.first_ended.is_some());
     page.fields("updated", ended_again.map(text::time).as_slice());
     page.fields("supersedes", started.supersedes.map(|run| format!("run {run}")).as_slice());
@@ -231,17 +243,17 @@ const DENIED_COLUMNS: &[Column] = &[
 ];
 
 /// The deny-list, oldest first.
-pub(crate) fn denied_table(record: &Record, wide: bool, columns: usize, now: Timestamp) -> String {
+pub(crate) fn denied_table(record: &Record, wide: bool, line_width: usize, now: Timestamp) -> String {
     let mut table = Table::new(DENIED_COLUMNS, wide);
-    let max_width = if wide || columns == usize::MAX { usize::MAX } else { DENIED_CHANGE_WIDTH };
-    let last = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
+    let change_width = if wide || line_width == usize::MAX { usize::MAX } else { DENIED_CHANGE_WIDTH };
+    let current_run = record.run.as_ref().map(|run| run.summary(record.next_run_number(), now));
     for (revision, denial) in denials(record) {
         // The baselines are known only while the run is retained.
-        let run = record.compacted.runs.iter().chain(&last).find(|run| run.started.run == denial.run);
-        let before = run.map(|run| run.baselines.as_slice()).unwrap_or_default();
+        let run = record.compacted.runs.iter().chain(&current_run).find(|run| run.started.run == denial.run);
+        let baselines = run.map(|run| run.baselines.as_slice()).unwrap_or_default();
         table.row([
             if wide { revision.to_owned() } else { revision[..SHORT.min(revision.len())].to_owned() },
-            text::truncate(&change::cell(&denial.target, before), max_width).into_owned(),
+            text::truncate(&change::cell(&denial.target, baselines), change_width).into_owned(),
             format!("{} ago", text::age_at(denial.at, now)),
             denial.by.clone(),
             denial.run.to_string(),
@@ -249,8 +261,8 @@ pub(crate) fn denied_table(record: &Record, wide: bool, columns: usize, now: Tim
         ]);
     }
     if !wide {
-        // CAUSE, BY, CHANGE.
-        table.fit(columns, &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)]);
+        // Truncate CAUSE, then BY, then CHANGE.
+        table.fit(line_width, &[(5, TruncateAt::End), (3, TruncateAt::End), (1, TruncateAt::End)]);
     }
     table.to_string()
 }

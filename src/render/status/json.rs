@@ -30,8 +30,8 @@ pub(crate) fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         })),
         "denied": status.record.compacted.denied.keys().collect::<Vec<_>>(),
     });
-    if let Some(count) = status.stale_hash {
-        fields["staleHash"] = json!({"repair": repair_command(&status.workload, count)});
+    if let Some(collision_count) = status.stale_hash {
+        fields["staleHash"] = json!({"repair": repair_command(&status.workload, collision_count)});
     }
     Document::with_pods(fields, &status.pods, |pod| pod_json(status, pod))
 }

@@ -48,12 +48,12 @@ const TRUNCATION_ORDER: [(usize, TruncateAt); 5] = [
     (5, TruncateAt::End),
 ];
 
-/// Renders the table. `columns` is the terminal width. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
-pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, columns: usize, now: Timestamp) -> String {
-    let columns = if wide { usize::MAX } else { columns };
-    let mut page = Page::new(columns);
+/// Renders the table. `all_namespaces` adds the NAMESPACE column, like kubectl's `-A`.
+pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, line_width: usize, now: Timestamp) -> String {
+    let line_width = if wide { usize::MAX } else { line_width };
+    let mut page = Page::new(line_width);
     // An error does not fit in a column, so it goes below the table when the width is limited.
-    let errors_below = columns != usize::MAX;
+    let errors_below = line_width != usize::MAX;
     let mut table = Table::new(COLUMNS, wide);
     for status in rows {
         let [workload, run, revision, state, step, pods, holder, age, next] = row(status, wide, errors_below, now);
@@ -64,7 +64,7 @@ pub(crate) fn table(rows: &[StatusRow], all_namespaces: bool, wide: bool, column
         let step = if all_namespaces && !wide { dash() } else { step };
         table.row([context, namespace, workload, run, revision, state, step, pods, holder, age, next]);
     }
-    table.fit(columns, &TRUNCATION_ORDER);
+    table.fit(line_width, &TRUNCATION_ORDER);
     page.table(&table);
     for status in rows.iter().filter(|_| errors_below) {
         if let Err(reason) = &status.record {
@@ -85,6 +85,7 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
     let holder = match &status.holder {
         LeaseHolder::Vacant => dash(),
         LeaseHolder::Held { identity, expired_age: None, .. } => holder_name(identity),
+        // `?` marks an expired lease, whose holder may have died.
         LeaseHolder::Held { identity, expired_age: Some(_), .. } => format!("{}?", holder_name(identity)),
         LeaseHolder::Unknown(_) => "<unknown>".to_owned(),
     };
@@ -117,7 +118,7 @@ fn holder_name(identity: &str) -> String {
     readable.split(" (pid").next().unwrap_or_default().to_owned()
 }
 
-/// Pods that have the new values or are being resized.
+/// Pods that have the new values or are being resized. After a rollback, only those that were not restored.
 fn changed_count(run: &Run) -> usize {
     match &run.stage {
         Stage::Ended {

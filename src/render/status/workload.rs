@@ -1,4 +1,4 @@
-//! The status of one workload as a table.
+//! The status of one workload as text: its lease and run, the suggested next commands, and tables of pods and drift.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -37,6 +37,7 @@ pub(crate) struct StatusView<'a> {
 const MAX_ROWS: usize = 40;
 /// Maximum pod names in a message.
 const MAX_NAMES: usize = 3;
+const MAX_DENIED_REVISIONS: usize = 5;
 
 const COLUMNS: &[Column] = &[
     Column::new("NAME"),
@@ -52,10 +53,11 @@ const COLUMNS: &[Column] = &[
     Column::wide("MESSAGE"),
 ];
 
-/// The pod columns if there are several values, which then get their own table.
+/// The pod columns without drift. Used unless exactly one request or limit is shown, or the output is wide.
 const SHORT_COLUMNS: &[Column] =
     &[Column::new("NAME"), Column::new("STEP"), Column::new("STATE"), Column::new("AGE"), Column::new("MESSAGE")];
 
+/// The columns of the separate drift table that accompanies `SHORT_COLUMNS`.
 const VALUE_COLUMNS: &[Column] = &[
     Column::new("CONTAINER"),
     Column::new("VALUE"),
@@ -70,16 +72,16 @@ const VALUE_COLUMNS: &[Column] = &[
 /// Marks a value that a replacement pod would not have.
 const LOST_MARKER: char = '*';
 
-/// The human-readable status, at most `columns` wide.
-pub(crate) fn table(view: &StatusView<'_>, wide: bool, columns: usize) -> String {
-    let mut page = Page::new(if wide { usize::MAX } else { columns });
+/// The human-readable status, at most `line_width` wide.
+pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> String {
+    let mut page = Page::new(if wide { usize::MAX } else { line_width });
     header(view, &mut page);
     match &view.status.record.run {
         Some(run) => run_fields(view, run, &mut page),
         None => page.field("run", "none"),
     }
     page.gap();
-    pods(view, wide, &mut page);
+    pod_tables(view, wide, &mut page);
     page.gap();
     footer(view, &mut page);
     page.into_text()
@@ -101,9 +103,9 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
     if status.foreign_record {
         page.field("note", "ignoring the record of a deleted workload with the same name");
     }
-    if let Some(count) = status.stale_hash {
+    if let Some(collision_count) = status.stale_hash {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
-        page.field("repair", &text::sanitize(&repair_command(&status.workload, count)));
+        page.field("repair", &text::sanitize(&repair_command(&status.workload, collision_count)));
     }
     page.field("locked by", &holder(&status.holder, view.now));
 }
@@ -155,6 +157,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
             let (what, until) = (wording::waiting_for(waiting), wording::waiting_until(waiting));
             page.field("waiting", &format!("{age} {what}, {until}{left}"));
         } else if !run.is_ended() && run.awaited_approval().is_none() {
+            // No process is waiting, so show only what the run would wait for.
             page.field("pending", &wording::waiting_for(waiting).replacen("for ", "", 1));
         }
     }
@@ -227,22 +230,22 @@ fn state(view: &StatusView<'_>, run: &Run) -> String {
         let shares = run.started.policy.steps.shares();
         let share = shares.get(step).map_or_else(String::new, |share| format!("{share} "));
         let _ =
-            write!(line, ": step {share}({} of {}), {}", (step + 1).min(shares.len()), shares.len(), progress(view));
+            write!(line, ": step {share}({} of {}), {}", (step + 1).min(shares.len()), shares.len(), pod_counts(view));
     }
     if !view.status.holder.may_be_alive() {
-        let reason = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), stopped);
+        let reason = run.stopped.as_ref().map_or("its process exited unexpectedly".to_owned(), describe_stop);
         let _ = write!(line, "; no process is running it: {reason}");
     }
     line
 }
 
-fn progress(view: &StatusView<'_>) -> String {
+fn pod_counts(view: &StatusView<'_>) -> String {
     let counts = view.status.pods.iter().filter_map(PodStatus::state).collect::<StateCounts>();
     let summary = counts.summary();
     if summary.is_empty() { "no pod selected yet".to_owned() } else { summary }
 }
 
-fn stopped(stop: &StopReason) -> String {
+fn describe_stop(stop: &StopReason) -> String {
     match stop {
         StopReason::Interrupted { signal } => format!("it was interrupted by {}", wording::signal_name(*signal)),
         StopReason::TimedOut => "--timeout expired".to_owned(),
@@ -256,13 +259,13 @@ fn stopped(stop: &StopReason) -> String {
     }
 }
 
-fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
+fn pod_tables(view: &StatusView<'_>, wide: bool, page: &mut Page) {
     let status = view.status;
     if status.pods.is_empty() {
         page.line("the workload has no pods");
         return;
     }
-    let (shown, hidden) = rows(&status.pods, wide);
+    let (shown, hidden) = split_shown_and_hidden(&status.pods, wide);
     let values_inline = wide || status.values.len() == 1;
     if values_inline {
         page.line(&match status.values.as_slice() {
@@ -273,6 +276,7 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
         for pod in &shown {
             table.row(row(view, pod));
         }
+        // Truncate NAME.
         table.fit(page.columns(), &[(0, TruncateAt::Middle)]);
         page.table(&table);
     } else {
@@ -281,6 +285,7 @@ fn pods(view: &StatusView<'_>, wide: bool, page: &mut Page) {
             let [name, _, step, state, _, _, _, _, _, age, message] = row(view, pod);
             table.row([name, step, state, age, message]);
         }
+        // Truncate MESSAGE, then NAME.
         table.fit(page.columns(), &[(4, TruncateAt::End), (0, TruncateAt::Middle)]);
         page.table(&table);
     }
@@ -315,8 +320,8 @@ fn value_name((container, key): &(String, ResourceKey)) -> String {
     format!("{} {key}", text::sanitize(container))
 }
 
-/// Splits the pods into shown and hidden. If not all fit, failing, waiting and in-flight pods come first.
-fn rows(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
+/// If not all pods fit, failing, waiting and in-flight ones come first.
+fn split_shown_and_hidden(pods: &[PodStatus], wide: bool) -> (Vec<&PodStatus>, Vec<&PodStatus>) {
     if wide || pods.len() <= MAX_ROWS {
         return (pods.iter().collect(), Vec::new());
     }
@@ -377,7 +382,7 @@ fn drift_cells(key: ResourceKey, drift: &Drift) -> [String; 5] {
     [cell(drift.template), cell(drift.policy), spec, cell(drift.allocated), cell(drift.actual)]
 }
 
-/// One row per value and distinct combination, with its pod count.
+/// For each request or limit, one row per group of pods with the same `Drift`.
 fn values_table(status: &Status, page: &mut Page) {
     let mut table = Table::new(VALUE_COLUMNS, false);
     for (index, (container, key)) in status.values.iter().enumerate() {
@@ -399,6 +404,7 @@ fn values_table(status: &Status, page: &mut Page) {
             ]);
         }
     }
+    // Truncate CONTAINER.
     table.fit(page.columns(), &[(0, TruncateAt::End)]);
     if table.is_empty() {
         page.line("every pod has the values of the template");
@@ -447,7 +453,7 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
     let denied = &status.record.compacted.denied;
     if !denied.is_empty() {
         let short = denied.keys().map(|revision| &revision[..SHORT.min(revision.len())]);
-        page.line(&format!("denied revisions: {}", text::list(short, 5)));
+        page.line(&format!("denied revisions: {}", text::list(short, MAX_DENIED_REVISIONS)));
     }
 }
 

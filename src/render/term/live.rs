@@ -1,6 +1,6 @@
 //! The live view, redrawn in place on stderr.
 //!
-//! The cursor rests at the top of the block, so a redraw overwrites the old lines and erases the rest without counting
+//! The cursor rests at the top of the view, so a redraw overwrites the old lines and erases the rest without counting
 //! them. That survives a terminal resize that rewraps lines, and output from other writers. Progress bar libraries
 //! count lines back from the bottom, which breaks in both cases.
 
@@ -62,6 +62,7 @@ impl LiveView for RunViewModel {
     }
 }
 
+/// The reporter that draws a `LiveView` on the terminal.
 pub(crate) struct Live<V = RunViewModel> {
     sink: Sink,
     size: Size,
@@ -87,6 +88,7 @@ const HIDE_CURSOR: &str = "\x1b[?25l";
 /// Synchronized output. Terminals without support ignore it.
 const BEGIN_UPDATE: &str = "\x1b[?2026h";
 const END_UPDATE: &str = "\x1b[?2026l";
+/// Moves the cursor to the top left corner of the screen.
 const HOME: &str = "\x1b[H";
 const ERASE_LINE: &str = "\x1b[K";
 const ERASE_BELOW: &str = "\x1b[J";
@@ -124,6 +126,7 @@ impl<V: LiveView> Live<V> {
         }
         out.push_str(ERASE_BELOW);
         if lines.len() > 1 {
+            // Move the cursor up to the first line.
             let _ = write!(out, "\x1b[{}A", lines.len() - 1);
         }
         let _ = write!(out, "\r{END_UPDATE}");
@@ -140,7 +143,7 @@ impl<V> Live<V> {
         Self { sink, size, colored, view, last_draw: None, widths: Vec::new(), dirty: false, closed: false }
     }
 
-    /// Whether the old block, rewrapped at the new width, exceeds the screen. Its top has then scrolled away and the
+    /// Whether the last draw, rewrapped at the new width, exceeds the screen. Its top has then scrolled away and the
     /// cursor position is unknown, so the whole screen is redrawn.
     fn overflows(&self, columns: usize, rows: usize) -> bool {
         self.widths.iter().map(|width| width.div_ceil(columns).max(1)).sum::<usize>() > rows
@@ -226,16 +229,21 @@ mod tests {
             }
         }
 
-        /// The visible screen contents.
-        fn screen(&mut self) -> String {
+        /// Feeds the view's new output to the emulator.
+        fn process_output(&mut self) {
             let text = self.output.text();
             self.terminal.process(&text.as_bytes()[self.processed_bytes..]);
             self.processed_bytes = text.len();
+        }
+
+        /// The visible screen contents.
+        fn screen(&mut self) -> String {
+            self.process_output();
             self.terminal.screen().contents()
         }
     }
 
-    fn unfinished() -> EventScript {
+    fn run_without_result() -> EventScript {
         let mut script = event_fixtures::deferred();
         script.events.pop();
         script
@@ -243,7 +251,7 @@ mod tests {
 
     #[test]
     fn the_first_event_is_drawn_at_once_and_the_rest_in_place() {
-        let script = unfinished();
+        let script = run_without_result();
         let mut term = TestTerminal::new(80, 24);
         term.live.event(script.events[0].0, &script.events[0].1);
         assert!(term.screen().starts_with("░░░"), "{}", term.screen());
@@ -265,19 +273,20 @@ mod tests {
         term.live.tick(after(50));
         assert!(term.screen().starts_with(&format!("{held} (at most 10s more)")), "{}", term.screen());
         term.live.event(after(60), &Event::Waiting { on: None });
-        term.live.event(after(61), &unfinished().events[0].1);
+        term.live.event(after(61), &run_without_result().events[0].1);
         assert!(term.screen().starts_with("░░░"), "{}", term.screen());
         assert!(!term.screen().contains("is locked by"), "{}", term.screen());
     }
 
     #[test]
     fn a_resized_terminal_is_redrawn() {
-        let script = unfinished();
+        let script = run_without_result();
         let mut term = TestTerminal::new(140, 40);
         term.replay(&script);
-        term.screen();
+        term.process_output();
         for (i, (columns, rows)) in [(60, 20), (100, 10), (80, 24)].into_iter().enumerate() {
             term.resize(columns, rows);
+            // The ticks are more than `MAX_DRAW_INTERVAL` apart, so that each one draws.
             term.live.tick(script.now() + SignedDuration::from_secs(2 * i64::try_from(i).unwrap()));
             let screen = term.screen();
             assert_eq!(screen.matches("deployment/payments").count(), 1, "{screen}");
@@ -288,10 +297,10 @@ mod tests {
     #[test]
     fn a_window_that_is_too_small_for_the_old_block_is_cleared() {
         let mut term = TestTerminal::new(80, 24);
-        let script = unfinished();
+        let script = run_without_result();
         term.replay(&script);
-        term.screen();
-        // Emulate a terminal that keeps the last lines, moving the top of the block and the cursor.
+        term.process_output();
+        // Emulate a terminal that keeps the last lines, moving the top of the view and the cursor.
         term.resize(80, 10);
         term.terminal.process(b"\x1b[5;9H");
         term.live.tick(script.now());
@@ -302,10 +311,10 @@ mod tests {
 
     #[test]
     fn output_of_other_writers_stays_above_the_view() {
-        let script = unfinished();
+        let script = run_without_result();
         let mut term = TestTerminal::new(80, 24);
         term.replay(&script);
-        term.screen();
+        term.process_output();
         term.terminal.process(b"warning from elsewhere\x1b[K\r\n");
         term.live.tick(script.now());
         let screen = term.screen();
@@ -327,7 +336,8 @@ mod tests {
     #[test]
     fn dropping_the_view_restores_the_cursor() {
         let mut term = TestTerminal::new(80, 24);
-        term.replay(&unfinished());
+        term.replay(&run_without_result());
+        // The assignment drops the old view.
         term.live = Live::new(Sink::new(Box::new(SharedBuffer::default())), Box::new(|| None), false);
         assert_eq!(term.screen().trim(), "");
         assert!(!term.terminal.screen().hide_cursor());

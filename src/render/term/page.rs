@@ -13,9 +13,9 @@ pub(crate) struct Page {
     text: String,
 }
 
-/// The width of the label column, including the gap.
+/// The width of the label column, including the padding.
 const LABEL_WIDTH: usize = 11;
-/// A value gets at most this many lines.
+/// A value that wraps to more lines than this is truncated.
 const MAX_LINES: usize = 12;
 
 impl Page {
@@ -31,18 +31,18 @@ impl Page {
     /// `name       value`. An empty name continues the previous field.
     pub(crate) fn field(&mut self, name: &str, value: &str) {
         let width = self.columns.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH);
-        for (at, line) in wrap(value, width).iter().enumerate() {
-            let label = text::pad(if at == 0 { name } else { "" }, LABEL_WIDTH);
-            // Keep a gap after a label that fills its column.
-            let gap = if label.ends_with(' ') || line.is_empty() { "" } else { " " };
-            let _ = writeln!(self.text, "{}", format!("{label}{gap}{line}").trim_end());
+        for (index, line) in wrap(value, width).iter().enumerate() {
+            let label = text::pad(if index == 0 { name } else { "" }, LABEL_WIDTH);
+            // Keep a space after a label that fills its column.
+            let separator = if label.ends_with(' ') || line.is_empty() { "" } else { " " };
+            let _ = writeln!(self.text, "{}", format!("{label}{separator}{line}").trim_end());
         }
     }
 
     /// Several values under one label.
     pub(crate) fn fields(&mut self, name: &str, values: &[String]) {
-        for (at, value) in values.iter().enumerate() {
-            self.field(if at == 0 { name } else { "" }, value);
+        for (index, value) in values.iter().enumerate() {
+            self.field(if index == 0 { name } else { "" }, value);
         }
     }
 
@@ -52,6 +52,7 @@ impl Page {
         }
     }
 
+    /// Adds a blank line, unless the page is empty or already ends with one.
     pub(crate) fn gap(&mut self) {
         if !self.text.is_empty() && !self.text.ends_with("\n\n") {
             self.text.push('\n');

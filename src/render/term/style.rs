@@ -78,15 +78,16 @@ impl Line {
         for (text_style, span) in &self.spans {
             let span_width = text::width(span);
             if is_truncated && span_width >= remaining {
-                // Force an overflow, so that the last span always ends in an ellipsis.
-                let marked =
+                // `truncate` adds an ellipsis only to text that is too wide, so pad a span that fits exactly.
+                let too_wide =
                     if span_width > remaining { Cow::Borrowed(span.as_ref()) } else { Cow::Owned(format!("{span} ")) };
-                visible.push((*text_style, text::truncate(&marked, remaining).into_owned().into()));
+                visible.push((*text_style, text::truncate(&too_wide, remaining).into_owned().into()));
                 break;
             }
             remaining -= span_width;
             visible.push((*text_style, Cow::Borrowed(span)));
         }
+        // Remove trailing spaces, which may extend over several spans.
         while let Some((_, last)) = visible.last_mut() {
             let trimmed = last.trim_end().to_owned();
             if !trimmed.is_empty() {

@@ -78,11 +78,14 @@ impl Table {
     /// below `MIN_CELL_WIDTH`, so a very narrow terminal wraps instead.
     pub(crate) fn fit(&mut self, line_width: usize, truncations: &[(usize, TruncateAt)]) {
         for (index, truncate_at) in truncations {
-            let visible = self.visible().collect::<Vec<_>>();
-            let widths = visible.iter().map(|at| self.column_width(*at)).collect::<Vec<_>>();
+            let visible = self.visible_indexes().collect::<Vec<_>>();
+            let widths = visible.iter().map(|column| self.column_width(*column)).collect::<Vec<_>>();
             let gaps = usize::from(GAP) * widths.len().saturating_sub(1);
             let excess = (widths.iter().sum::<usize>() + gaps).saturating_sub(line_width);
-            let Some(position) = visible.iter().position(|at| at == index).filter(|_| excess > 0) else { continue };
+            if excess == 0 {
+                break;
+            }
+            let Some(position) = visible.iter().position(|column| column == index) else { continue };
             let min_width = MIN_CELL_WIDTH.max(text::width(self.columns[*index].header));
             let max_width = widths[position].saturating_sub(excess).max(min_width);
             for row in &mut self.rows {
@@ -105,7 +108,7 @@ impl Table {
         self.rows.is_empty()
     }
 
-    fn visible(&self) -> impl Iterator<Item = usize> + '_ {
+    fn visible_indexes(&self) -> impl Iterator<Item = usize> + '_ {
         // A cell with several values has a placeholder for each: `-,-`.
         let is_placeholder = |cell: &str| cell.chars().all(|c| matches!(c, '-' | ','));
         let has_value = move |index: usize| self.rows.iter().any(|row| !is_placeholder(&row[index]));
@@ -120,7 +123,7 @@ impl Table {
 impl fmt::Display for Table {
     /// Newline-terminated lines. An empty table prints only its header.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let widths = self.visible().map(|index| (index, self.column_width(index))).collect::<Vec<_>>();
+        let widths = self.visible_indexes().map(|index| (index, self.column_width(index))).collect::<Vec<_>>();
         let headers = [self.columns.iter().map(|column| column.header.to_owned()).collect()];
         for rows in std::iter::once(&headers[..]).chain(self.rows.chunks(CHUNK_ROWS)) {
             let mut chunk = comfy_table::Table::new();

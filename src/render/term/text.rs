@@ -16,7 +16,7 @@ pub(crate) const ELLIPSIS: &str = "…";
 ///
 /// Names and messages in a cluster may come from users with fewer permissions than the reader.
 pub(crate) fn sanitize(text: &str) -> Cow<'_, str> {
-    if text.chars().all(is_plain) {
+    if text.chars().all(is_printable) {
         return Cow::Borrowed(text);
     }
     let mut out = String::with_capacity(text.len() + 16);
@@ -25,7 +25,7 @@ pub(crate) fn sanitize(text: &str) -> Cow<'_, str> {
             '\n' => out.push_str("\\n"),
             '\r' => out.push_str("\\r"),
             '\t' => out.push(' '),
-            c if is_plain(c) => out.push(c),
+            c if is_printable(c) => out.push(c),
             c if u32::from(c) < 0x100 => {
                 let _ = write!(out, "\\x{:02x}", u32::from(c));
             }
@@ -39,12 +39,12 @@ pub(crate) fn sanitize(text: &str) -> Cow<'_, str> {
 
 /// Escapes the same characters in JSON as `\uXXXX`, which preserves the value. serde escapes only C0.
 pub(crate) fn sanitize_json(text: &str) -> Cow<'_, str> {
-    if text.chars().all(|c| c == '\n' || is_plain(c)) {
+    if text.chars().all(|c| c == '\n' || is_printable(c)) {
         return Cow::Borrowed(text);
     }
     let mut out = String::with_capacity(text.len() + 16);
     for c in text.chars() {
-        if c == '\n' || is_plain(c) {
+        if c == '\n' || is_printable(c) {
             out.push(c);
         } else {
             for unit in c.encode_utf16(&mut [0; 2]) {
@@ -55,7 +55,7 @@ pub(crate) fn sanitize_json(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-fn is_plain(c: char) -> bool {
+fn is_printable(c: char) -> bool {
     // The soft hyphen has a nominal width but is invisible in most terminals. The two separators break lines in some
     // log viewers.
     !matches!(c, '\u{ad}' | '\u{2028}' | '\u{2029}') && c.width().is_some_and(|columns| columns > 0)
@@ -117,11 +117,11 @@ pub(crate) fn wrap_paragraphs(text: &str, columns: usize) -> String {
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The maximum column at which a field's value starts.
+/// The maximum column at which the value of a `label  value` line starts.
 const MAX_VALUE_COLUMN: usize = 16;
 
-/// Word-wraps one line, which may be colored, with a hanging indent at its value. Commands and long words are never
-/// broken, since a terminal's own wrapping keeps them copyable.
+/// Word-wraps one line, which may be colored, with continuation lines indented to `value_column`. Commands and long
+/// words are never broken, since a terminal's own wrapping keeps them copyable.
 pub(crate) fn wrap_hanging(line: &str, columns: usize) -> String {
     let indent = value_column(line);
     let (mut out, mut used) = (String::with_capacity(line.len()), 0);
@@ -145,27 +145,30 @@ pub(crate) fn wrap_hanging_lines(text: &str, columns: usize) -> String {
     text.split('\n').map(line).collect::<Vec<_>>().join("\n")
 }
 
-/// The column at which the line's value starts, after any label and symbol.
+/// The column at which the value of a line starts: after a label that ends in two spaces, and after a symbol such as
+/// `✔` with its space. 0 if the line has neither.
 fn value_column(line: &str) -> usize {
     const WARNING: &str = "Warning: ";
     let plain = uncolored_parts(line).collect::<String>();
-    // A warning quotes text from the cluster, which must not start a line of its own.
+    // A warning quotes text from the cluster. Indent it, so that it cannot pass for a new line of output.
     if plain.starts_with(WARNING) {
         return WARNING.len();
     }
     let is_value_start =
         |end: &usize| plain.is_char_boundary(*end) && plain[..*end].ends_with("  ") && !plain[*end..].starts_with(' ');
-    let value = (1..=MAX_VALUE_COLUMN.min(plain.len())).rev().find(is_value_start).unwrap_or(0);
-    let mut chars = plain[value..].chars();
+    let label_end = (1..=MAX_VALUE_COLUMN.min(plain.len())).rev().find(is_value_start).unwrap_or(0);
+    let mut chars = plain[label_end..].chars();
     let has_symbol = chars.next().is_some_and(|c| !c.is_ascii()) && chars.next() == Some(' ');
-    if has_symbol { value + 2 } else { value }
+    if has_symbol { label_end + 2 } else { label_end }
 }
 
-/// Splits a line into words with their leading spaces. A command or a span in backticks counts as one word.
+/// Splits a line into words with their leading spaces. A span in backticks counts as one word, and so does a command,
+/// which extends to the end of the line.
 fn words(line: &str) -> Vec<&str> {
+    const RESET_COLOR: &str = "\x1b[0m";
     let (mut words, mut from, mut is_quoted, mut last) = (Vec::new(), 0, false, ' ');
     for (at, c) in line.char_indices() {
-        let before = line[..at].strip_suffix("\x1b[0m").unwrap_or(&line[..at]);
+        let before = line[..at].strip_suffix(RESET_COLOR).unwrap_or(&line[..at]);
         let can_start_command = before.is_empty() || before.ends_with(": ") || before.ends_with("  ");
         if !is_quoted && can_start_command && line[at..].starts_with("kubectl ") {
             break;

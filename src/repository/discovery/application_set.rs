@@ -12,7 +12,7 @@ use crate::repository::json::{self, items, leaves, string};
 
 type Parameters = BTreeMap<String, String>;
 
-/// The name of the stand-in for the clusters of a cluster generator.
+/// The placeholder cluster that a cluster generator yields, because the registered clusters are unknown.
 const OTHER_CLUSTER: &str = "OTHER-CLUSTER";
 
 pub(crate) fn is_application_set(object: &Value) -> bool {
@@ -25,7 +25,7 @@ pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
     let mut application = json!({"apiVersion": set["apiVersion"], "kind": "Application", "spec": template["spec"]});
     application["metadata"] = json!({"name": template["metadata"]["name"], "namespace": set["metadata"]["namespace"]});
     let parameter_sets = items(&set["spec"]["generators"]).iter().flat_map(|generator| generate(files, generator));
-    // Owners are identified by name, so each stand-in cluster gets a unique one.
+    // Owners are identified by name, so make the placeholder cluster's name unique in each parameter set.
     let applications = parameter_sets.enumerate().map(|(index, mut parameters)| {
         let names = parameters.values_mut().filter(|value| index > 0 && *value == OTHER_CLUSTER);
         names.for_each(|name| *name = format!("{OTHER_CLUSTER}-{index}"));
@@ -40,6 +40,7 @@ pub(crate) fn expand(files: &Files, set: &Value) -> Vec<Value> {
     applications.filter(is_complete).collect()
 }
 
+/// The parameter sets of a generator, one for each Application.
 fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
     if let [first, second] = items(&generator["matrix"]["generators"]) {
         let combine = |outer: Parameters| {
@@ -48,7 +49,7 @@ fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
         };
         return generate(files, first).into_iter().flat_map(combine).collect();
     }
-    // The clusters are unknown. One stand-in reveals the files that all of them read.
+    // One placeholder cluster is enough to find the files that all clusters read.
     if let Some(clusters) = generator.get("clusters") {
         let cluster = ["name", "nameNormalized", "server"].map(|key| (key.to_owned(), OTHER_CLUSTER.to_owned())).into();
         let values = flatten(&json!({"values": substitute(&clusters["values"], &cluster)}));
@@ -60,8 +61,8 @@ fn generate(files: &Files, generator: &Value) -> Vec<Parameters> {
     // A git or list generator. The fields of the other kind are null and yield nothing.
     let git = &generator["git"];
     let directories = files.texts().filter(|_| git["directories"].is_array()).flat_map(|(file, _)| ancestors(file));
-    let directories = matching(&git["directories"], directories.collect::<BTreeSet<_>>().into_iter());
-    let configs = matching(&git["files"], files.texts().map(|(file, _)| file)).into_iter().flat_map(|file| {
+    let directories = matching_paths(&git["directories"], directories.collect::<BTreeSet<_>>().into_iter());
+    let configs = matching_paths(&git["files"], files.texts().map(|(file, _)| file)).into_iter().flat_map(|file| {
         let documents = json_documents(files.text(file).unwrap_or_default());
         documents
             .into_iter()
@@ -76,14 +77,14 @@ fn merged(files: &Files, merge: &Value) -> Vec<Parameters> {
     let keys = items(&merge["mergeKeys"]).iter().map(string).collect::<Vec<_>>();
     let mut generated = items(&merge["generators"]).iter().map(|generator| generate(files, generator));
     let (bases, overrides) = (generated.next().unwrap_or_default(), generated.flatten().collect::<Vec<_>>());
-    // An override that several clusters have may select shared files, so it needs a stand-in. A cluster with a unique
-    // override is found through its live Application.
+    // An override that occurs for several clusters may select files that they share, so it gets a placeholder cluster
+    // of its own. A cluster with a unique override is found through its live Application.
     let without_keys = |entry: &Parameters| {
         entry.clone().into_iter().filter(|(name, _)| !keys.contains(&name.as_str())).collect::<Parameters>()
     };
     let mut seen = BTreeSet::new();
-    let shared =
-        overrides.iter().map(without_keys).filter(|entry| !seen.insert(entry.clone())).collect::<BTreeSet<_>>();
+    let is_repeated = |entry: &Parameters| !seen.insert(entry.clone());
+    let shared = overrides.iter().map(without_keys).filter(is_repeated).collect::<BTreeSet<_>>();
     let mut result = Vec::new();
     for base in bases {
         if keys.iter().any(|key| base.get(*key).is_some_and(|value| value == OTHER_CLUSTER)) {
@@ -98,21 +99,22 @@ fn merged(files: &Files, merge: &Value) -> Vec<Parameters> {
 }
 
 /// The paths that match an entry of a git generator and none of its exclusions.
-fn matching<'a>(entries: &Value, paths: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+fn matching_paths<'a>(entries: &Value, paths: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let glob = |entry: &Value| {
         let pattern = regex::escape(string(&entry["path"])).replace(r"\*\*/", "(?:.+/)?").replace(r"\*\*", ".+");
         Some((Regex::new(&format!("^{}$", pattern.replace(r"\*", "[^/]*"))).ok()?, entry["exclude"] == true))
     };
     let globs = items(entries).iter().filter_map(glob).collect::<Vec<_>>();
-    let matches =
-        |path: &str, exclude| globs.iter().any(|(glob, is_exclusion)| *is_exclusion == exclude && glob.is_match(path));
-    paths.filter(|path| matches(path, false) && !matches(path, true)).collect()
+    let is_included = |path: &str| globs.iter().any(|(glob, is_exclusion)| !is_exclusion && glob.is_match(path));
+    let is_excluded = |path: &str| globs.iter().any(|(glob, is_exclusion)| *is_exclusion && glob.is_match(path));
+    paths.filter(|path| is_included(path) && !is_excluded(path)).collect()
 }
 
 fn flatten(element: &Value) -> Parameters {
     leaves(element).into_iter().map(|(path, value)| (dotted(&path), json::scalar_text(value))).collect()
 }
 
+/// The `path` parameters of a git generator, in both the default and the Go template syntax.
 fn path_parameters(path: &str) -> Parameters {
     let (base, normalized) = (base_name(path), base_name(path).replace(['_', ' '], "-"));
     let named =

@@ -15,7 +15,7 @@ struct RenderFailure {
     /// The builds of the pipeline, as far as they are known.
     builds: Vec<Build>,
     reason: String,
-    /// The incomplete output still has the owner or the workload.
+    /// The incomplete output still has the owner or the workload, so the candidate could be compared anyway.
     is_approximated: bool,
 }
 
@@ -40,8 +40,9 @@ impl Lookup<'_> {
             return Err(unrenderable(&failures).unwrap_or(PlacementError::Absent { workload }));
         };
         if let Some(path) = self.options.path() {
-            let file = self.snapshot.files.kustomization(path).unwrap_or_else(|| path.to_owned());
-            let named_files = self.snapshot.files.under(path).filter(|_| file == path).chain([file.as_str()]);
+            // A directory stands for its kustomization or, without one, for all files below it.
+            let named = self.snapshot.files.kustomization(path).unwrap_or_else(|| path.to_owned());
+            let named_files = self.snapshot.files.under(path).filter(|_| named == path).chain([named.as_str()]);
             let named_files = named_files.collect::<Vec<_>>();
             let reads_named = |build: &Build| {
                 let inputs = self.catalog.inputs(build);
@@ -53,8 +54,9 @@ impl Lookup<'_> {
                 let file = path.to_owned();
                 return Err(unrenderable(&failures).unwrap_or(PlacementError::NotRead { workload, file, origin }));
             }
-            if prefer(&mut sources, |source| source.resolved.builds().any(|build| build.label() == file)) {
-                failures.retain(|failure| failure.builds.iter().any(|build| build.label() == file));
+            // A build of the named file itself wins over the builds that only read it.
+            if prefer(&mut sources, |source| source.resolved.builds().any(|build| build.label() == named)) {
+                failures.retain(|failure| failure.builds.iter().any(|build| build.label() == named));
             }
         }
         self.select_closest(sources, &failures)
@@ -66,19 +68,23 @@ impl Lookup<'_> {
         for pipeline in pipelines {
             match pipeline.resolve(self.catalog, self.snapshot) {
                 Ok(resolved) => {
-                    let failure = |reason| RenderFailure::new(&pipeline, Some(&resolved), reason, true);
+                    // Every parent stage rendered its owner, even if its output is incomplete.
+                    let is_approximated = true;
+                    let failure = |reason| RenderFailure::new(&pipeline, Some(&resolved), reason, is_approximated);
                     failures.extend(resolved.incomplete_reason().map(failure));
                     candidates.push((resolved, pipeline));
                 }
                 Err(reason) => {
-                    failures.extend(reason.map(|reason| RenderFailure::new(&pipeline, None, &reason, false)));
+                    let is_approximated = false;
+                    failures.extend(reason.map(|reason| RenderFailure::new(&pipeline, None, &reason, is_approximated)));
                 }
             }
         }
-        let is_same_source_index = candidates.windows(2).all(|pair| pair[0].1.source() == pair[1].1.source());
-        if is_same_source_index && self.options.path().is_none() {
+        let are_alternatives = candidates.windows(2).all(|pair| pair[0].1.source_index() == pair[1].1.source_index());
+        if are_alternatives && self.options.path().is_none() {
             keep_closest(&mut candidates, |(resolved, _)| self.owner_distance(resolved));
         }
+        // A chart that cannot be rendered remains a candidate only if an owner, a release or the user points to it.
         let is_identified =
             self.live.owner().is_some() || self.live.release.is_some() || self.options.values_file.is_some();
         let definitions = self.definitions();
@@ -134,26 +140,27 @@ impl Lookup<'_> {
         selected: &Pipeline,
         failures: &'f [RenderFailure],
     ) -> Option<&'f RenderFailure> {
-        // A live owner that the repository does not declare lists its own builds, so there is no alternative.
+        // The repository does not declare the owner, so the builds come from its live spec and have no alternative.
         if selected.hops.is_empty() && !self.live.owners.is_empty() {
             return None;
         }
         let is_selected_complete = failures.iter().all(|failure| failure.pipeline != *selected);
         let mut others = failures.iter().filter(|failure| failure.pipeline != *selected);
         others.find(|failure| {
-            failure.pipeline.source() == selected.source() && (is_selected_complete || !failure.is_approximated)
+            let is_alternative = failure.pipeline.source_index() == selected.source_index();
+            is_alternative && (is_selected_complete || !failure.is_approximated)
         })
     }
 
     /// The distance of a pipeline's builds from the live owners and the installed release.
     fn owner_distance(&self, resolved: &ResolvedPipeline) -> usize {
         let builds = |owner| self.catalog.sources.builds(self.snapshot.files, owner, &[]);
-        let live = self.live.owners.iter().flat_map(builds).flatten();
-        let closest = |live: Build| resolved.builds().map(|build| build_distance(build, &live)).min();
+        let live_builds = self.live.owners.iter().flat_map(builds).flatten();
+        let closest = |live_build: Build| resolved.builds().map(|build| build_distance(build, &live_build)).min();
         let release_distance = match (&resolved.leaf, &self.live.release) {
             (Build::Helm(helm), Some(release)) => distance(&user_values(self.snapshot, helm), &release["config"]),
             _ => 0,
         };
-        live.filter_map(closest).sum::<usize>() + release_distance
+        live_builds.filter_map(closest).sum::<usize>() + release_distance
     }
 }

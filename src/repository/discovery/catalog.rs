@@ -25,15 +25,17 @@ pub(crate) struct DeclaredOwner {
     pub pipeline: Pipeline,
     /// The build that this owner deploys.
     pub leaf: Build,
-    /// The inputs of each build in the pipeline.
+    /// The inputs of each build in the pipeline, ending with those of `leaf`.
     pub inputs: Vec<Arc<Inputs>>,
 }
 
 impl DeclaredOwner {
+    /// Whether any build reads the file: one that renders this owner, or the one that it deploys.
     pub(crate) fn reads(&self, file: &str) -> bool {
         self.inputs.iter().any(|inputs| inputs.files.contains(file))
     }
 
+    /// Whether `leaf`, the build that this owner deploys, reads the file.
     pub(crate) fn deploys(&self, file: &str) -> bool {
         self.inputs.last().is_some_and(|inputs| inputs.files.contains(file))
     }
@@ -88,15 +90,17 @@ impl Catalog {
         catalog
     }
 
-    /// `manifests` and `charts` are those that declare an owner.
+    /// Fills `owners` from the manifest files and the app-of-apps charts that declare an owner.
     fn add_owners(&mut self, manifests: &[String], charts: &BTreeSet<String>) {
         for root in manifests.iter().flat_map(|file| self.roots(file)).collect::<BTreeSet<_>>() {
             let build = Build::of_file(&root);
             self.expand(&Pipeline::of(build.clone()), &build, &[], charts);
         }
-        let builds = charts.iter().flat_map(|chart| self.chart_builds(chart, "release", "argocd")).collect::<Vec<_>>();
+        // How these charts are installed is unknown: use a placeholder release name and Argo CD's default namespace.
+        let (release, namespace) = ("release", "argocd");
+        let builds = charts.iter().flat_map(|chart| self.chart_builds(chart, release, namespace)).collect::<Vec<_>>();
         for build in builds {
-            // The chart is already covered if a declared Application deploys it with this values file.
+            // Skip the build if a top-level owner deploys the chart with this values file: it was expanded above.
             let label = build.label();
             if !self.owners.iter().any(|owner| owner.pipeline.hops.len() == 1 && owner.deploys(&label)) {
                 self.expand(&Pipeline::of(build.clone()), &build, &[], &BTreeSet::new());
@@ -105,10 +109,11 @@ impl Catalog {
     }
 
     /// Adds the owners that `build` renders, and follows those that deploy one of the app-of-apps `charts`.
+    /// `build` is the last build of `pipeline`, and `upstream` has the inputs of the builds before it.
     fn expand(&mut self, pipeline: &Pipeline, build: &Build, upstream: &[Arc<Inputs>], charts: &BTreeSet<String>) {
         let (snapshot, inputs) = (Snapshot { files: &self.files, edits: &Edits::new() }, self.inputs(build));
         let rendered = match build {
-            // Without patches the files already show the owners, which saves a process for each kustomization.
+            // Without transformers, read the owners from the files, which saves a kubectl process per kustomization.
             Build::Manifests(_) if !inputs.has_transformers => {
                 objects(inputs.ordered.iter().flat_map(|file| snapshot.documents(file)))
             }
@@ -125,26 +130,30 @@ impl Catalog {
                 output.objects.clone()
             }
         };
+        // Several files without transformers are a chart, or manifests that were read without applying the `namespace`
+        // of their kustomization.
+        let is_namespace_uncertain = !inputs.has_transformers && inputs.files.len() > 1;
         let generated = generated_owners(&self.files, &rendered).collect::<Vec<_>>();
         for object in rendered.iter().chain(&generated) {
             let owner = GitOpsOwner::identity(object).filter(|owner| owner.kind != OwnerKind::HelmRelease);
             let Some(mut owner) = owner else { continue };
-            // Treat the namespace as unknown if a kustomization or Helm may override it.
-            owner.namespace.take_if(|_| {
-                owner.kind == OwnerKind::Application || !inputs.has_transformers && inputs.files.len() > 1
-            });
-            for (source, leaf) in self.sources.builds(&self.files, object, &rendered).into_iter().enumerate() {
+            // Treat the namespace as unknown, so that it matches any, if a kustomization or Helm may override it. That
+            // is always assumed for an Application.
+            if is_namespace_uncertain || owner.kind == OwnerKind::Application {
+                owner.namespace = None;
+            }
+            for (source_index, leaf) in self.sources.builds(&self.files, object, &rendered).into_iter().enumerate() {
                 let Some(leaf) = leaf else { continue };
-                let pipeline = pipeline.then(owner.clone(), source);
-                let chain = [upstream, std::slice::from_ref(&inputs)].concat();
+                let pipeline = pipeline.then(owner.clone(), source_index);
+                let parent_inputs = [upstream, std::slice::from_ref(&inputs)].concat();
                 if let Build::Helm(HelmBuild { chart: ChartSource::Local(chart), .. }) = &leaf
                     && charts.contains(chart)
                     && pipeline.hops.len() < MAX_HOPS
                     && leaf != *build
                 {
-                    self.expand(&pipeline, &leaf, &chain, charts);
+                    self.expand(&pipeline, &leaf, &parent_inputs, charts);
                 }
-                let inputs = [chain, vec![self.inputs(&leaf)]].concat();
+                let inputs = [parent_inputs, vec![self.inputs(&leaf)]].concat();
                 self.owners.push(DeclaredOwner { pipeline, leaf, inputs });
             }
         }
@@ -155,7 +164,7 @@ impl Catalog {
     pub(crate) fn with_unrendered(&self, declared: &DeclaredOwner) -> Vec<Pipeline> {
         let unrendered = self.unrendered.iter().filter(|(_, chart)| declared.reads(chart));
         let alternatives = unrendered.filter_map(|(parent, _)| {
-            declared.pipeline.hops.last().map(|hop| parent.then(hop.owner.clone(), hop.source))
+            declared.pipeline.hops.last().map(|hop| parent.then(hop.owner.clone(), hop.source_index))
         });
         alternatives.chain([declared.pipeline.clone()]).collect()
     }
@@ -184,7 +193,7 @@ impl Catalog {
         self.definitions.iter().filter(|(key, _)| fits(key)).flat_map(|(_, files)| files).map(String::as_str).collect()
     }
 
-    /// The builds of a chart: one with only its defaults, and one for each values file beside them.
+    /// The builds of a chart: one with only its defaults, and one for each values file beside `values.yaml`.
     pub(crate) fn chart_builds(&self, chart: &str, release: &str, namespace: &str) -> Vec<Build> {
         let variants = values_variants(&self.files, chart).into_iter().map(|file| vec![file.to_owned()]);
         let build = |files| {
@@ -202,6 +211,7 @@ impl Catalog {
         let (prefix, edits) = (child(chart, ""), Edits::new());
         let templates = self.files.under(&child(chart, "templates"));
         let templates = templates.filter_map(|file| Snapshot { files: &self.files, edits: &edits }.text(file));
+        // A file or directory that a template reads through `.Files` is chart data, not values.
         let templates = templates.filter(|text| text.contains(".Files")).collect::<Vec<_>>();
         let is_candidate = |file: &&str| {
             let top = file[prefix.len()..].split('/').next().unwrap_or_default();
@@ -220,7 +230,8 @@ impl Catalog {
         named.filter(|file| self.files.chart_of(file).is_none() && self.may_be_values(file)).collect()
     }
 
-    /// The sibling values files that probably override a shared one, such as `values.yaml` or `common.yaml`.
+    /// The values files beside `file` that probably override it. Empty unless its name suggests that it is shared, such
+    /// as `values.yaml` or `common.yaml`.
     pub(crate) fn values_on_top_of(&self, file: &str) -> Vec<&str> {
         let name = base_name(file);
         if name == "values.yaml" {

@@ -52,12 +52,14 @@ pub(crate) fn build_distance(left: &Build, right: &Build) -> usize {
 
 /// The number of fields of `part` that `whole` lacks or contradicts.
 pub(crate) fn contradictions(part: &Value, whole: &Value) -> usize {
+    // A masked template action has no known value, so it contradicts nothing.
     let is_masked = |value: &Value| json::string(value).contains(PLACEHOLDER);
     let differs = |(path, value): &(&Vec<Segment>, &&Value)| json::get(whole, path) != **value && !is_masked(value);
     leaves(part).iter().filter(differs).filter(|(path, _)| !is_volatile(path)).count()
 }
 
-/// The distance of a rendered workload from the live one, whose defaulted fields do not count.
+/// The distance of a rendered workload from the live one. A field that only the live workload has counts only where
+/// the API server adds no defaults. In `env`, it does default `fieldRef.apiVersion`, so that key is ignored.
 pub(crate) fn workload_distance(rendered: &Value, live: &Value) -> usize {
     let is_never_defaulted = |path: &&Vec<Segment>| {
         let path = dotted(path);

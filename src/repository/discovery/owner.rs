@@ -36,6 +36,7 @@ impl SourceResolver {
         let has_source = |text: &&str| text.contains("apiVersion: source.") && text.contains("fluxcd.io/");
         let texts = || files.texts().map(|(_, text)| text);
         let remotes = remotes.iter().map(|url| repository_name(url)).collect::<BTreeSet<_>>();
+        // `repository_name` reads only the end of its argument, so it also works on a whole YAML line.
         let is_own_url = |line: &str| {
             (line.contains("repoURL:") || line.contains("url:")) && remotes.contains(&repository_name(line))
         };
@@ -50,7 +51,7 @@ impl SourceResolver {
     }
 
     /// Like `is_other_repository`, but only if `url` cannot be a fork or mirror of this repository.
-    fn is_foreign(&self, url: &Value) -> bool {
+    fn is_unrelated_repository(&self, url: &Value) -> bool {
         self.references_own_remote && self.is_other_repository(string(url))
     }
 
@@ -63,7 +64,7 @@ impl SourceResolver {
             return applied.into_iter().map(|(revision, _)| branch(revision)).collect();
         }
         let mut sources = application_sources(owner).iter().collect::<Vec<_>>();
-        sources.retain(|source| source["chart"].is_null() && !self.is_foreign(&source["repoURL"]));
+        sources.retain(|source| source["chart"].is_null() && !self.is_unrelated_repository(&source["repoURL"]));
         prefer(&mut sources, |source| !self.is_other_repository(string(&source["repoURL"])));
         let revisions = sources.iter().map(|source| string(&source["targetRevision"]));
         revisions.map(|revision| branch(if revision.is_empty() { HEAD } else { revision })).collect()
@@ -78,13 +79,13 @@ impl SourceResolver {
             .map_or(&Value::Null, |object| &object["spec"])
     }
 
-    /// A path in a Flux source as a path in the work tree.
+    /// A path in a Flux source as a path in the work tree; `None` if it is not in this repository.
     fn work_tree_path(&self, reference: &Value, path: &Value, siblings: &[Value]) -> Option<String> {
         let path = join("", string(path))?;
         if reference["kind"] != "ExternalArtifact" {
             let url = &self.flux_source_spec(reference, siblings)["url"];
-            let is_foreign = reference["kind"] == "GitRepository" && self.is_foreign(url);
-            return (!is_foreign).then_some(path);
+            let is_unrelated = reference["kind"] == "GitRepository" && self.is_unrelated_repository(url);
+            return (!is_unrelated).then_some(path);
         }
         // An ArtifactGenerator copies `@source/from/**` to `@artifact/to/`.
         let directory = |text: &Value| join("", string(text).split_once('/')?.1.trim_end_matches('*'));
@@ -109,22 +110,22 @@ impl SourceResolver {
         let spec = &owner["spec"];
         match OwnerKind::of(owner) {
             Some(OwnerKind::Application) => {
-                application_sources(owner).iter().map(|source| self.application(files, owner, source)).collect()
+                application_sources(owner).iter().map(|source| self.application_build(files, owner, source)).collect()
             }
-            Some(OwnerKind::FluxKustomization) => vec![self.kustomization(files, spec, siblings)],
-            Some(OwnerKind::HelmRelease) => vec![Some(self.helm_release(files, owner, siblings))],
+            Some(OwnerKind::FluxKustomization) => vec![self.flux_kustomization_build(files, spec, siblings)],
+            Some(OwnerKind::HelmRelease) => vec![Some(self.helm_release_build(files, owner, siblings))],
             None => Vec::new(),
         }
     }
 
-    fn application(&self, files: &Files, owner: &Value, source: &Value) -> Option<Build> {
+    fn application_build(&self, files: &Files, owner: &Value, source: &Value) -> Option<Build> {
         if let Some(name) = source["chart"].as_str() {
             let (url, version) = (string(&source["repoURL"]), string(&source["targetRevision"]).to_owned());
             let repository = if url.contains("://") { url.to_owned() } else { format!("oci://{url}") };
             return Some(argo_helm(owner, source, ChartSource::Remote { repository, name: name.to_owned(), version }));
         }
         let path = join("", source["path"].as_str()?)?;
-        if self.is_foreign(&source["repoURL"]) || files.under(&path).next().is_none() {
+        if self.is_unrelated_repository(&source["repoURL"]) || files.under(&path).next().is_none() {
             // The source is in another repository, but its values may be in this one: inline, or in `$values/` files.
             return source["helm"].is_object().then(|| argo_helm(owner, source, ChartSource::Unknown));
         }
@@ -148,16 +149,18 @@ impl SourceResolver {
         Some(Build::Manifests(Manifests { has_plugin, ..manifests }))
     }
 
-    fn kustomization(&self, files: &Files, spec: &Value, siblings: &[Value]) -> Option<Build> {
+    fn flux_kustomization_build(&self, files: &Files, spec: &Value, siblings: &[Value]) -> Option<Build> {
         let path = self.work_tree_path(&spec["sourceRef"], &spec["path"], siblings)?;
-        let mut manifests = manifests(files, path, true, spec);
+        // Unlike Argo CD, Flux always includes subdirectories.
+        let recurse = true;
+        let mut manifests = manifests(files, path, recurse, spec);
         manifests.namespace = spec["targetNamespace"].as_str().map(str::to_owned);
         let variables = spec["postBuild"]["substitute"].as_object().into_iter().flatten();
         manifests.variables = variables.map(|(name, value)| (name.clone(), string(value).to_owned())).collect();
         (!manifests.entries.is_empty()).then_some(Build::Manifests(manifests))
     }
 
-    fn helm_release(&self, files: &Files, owner: &Value, siblings: &[Value]) -> Build {
+    fn helm_release_build(&self, files: &Files, owner: &Value, siblings: &[Value]) -> Build {
         let (spec, name) = (&owner["spec"], json::name(owner));
         let post_renderers = spec["postRenderers"].to_string();
         if ["requests", "limits"].iter().any(|keyword| post_renderers.contains(keyword)) {
@@ -166,7 +169,7 @@ impl SourceResolver {
         let target = spec["targetNamespace"].as_str();
         let default_name = target.map_or_else(|| name.to_owned(), |target| format!("{target}-{name}"));
         let mut helm = HelmBuild {
-            chart: self.chart(files, spec, siblings),
+            chart: self.chart_source(files, spec, siblings),
             release: spec["releaseName"].as_str().map_or(default_name, str::to_owned),
             namespace: target.or_else(|| json::namespace(owner)).unwrap_or("default").to_owned(),
             values: json!({}),
@@ -190,7 +193,8 @@ impl SourceResolver {
         Build::Helm(helm)
     }
 
-    fn chart(&self, files: &Files, spec: &Value, siblings: &[Value]) -> ChartSource {
+    /// The chart of a `HelmRelease`: from its `chartRef`, a `HelmRepository`, or a path in the work tree.
+    fn chart_source(&self, files: &Files, spec: &Value, siblings: &[Value]) -> ChartSource {
         let remote = |repository: &str, name: &str, version: &Value| ChartSource::Remote {
             repository: repository.to_owned(),
             name: name.to_owned(),

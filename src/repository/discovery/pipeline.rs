@@ -21,11 +21,12 @@ pub(crate) struct Pipeline {
     pub hops: Vec<Hop>,
 }
 
+/// A step from one build to the next: an owner that the build renders, and which of its sources to follow.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Hop {
     pub owner: GitOpsOwner,
-    /// The index in an Application's `sources`.
-    pub source: usize,
+    /// The index in an Application's `sources`; 0 for other owners.
+    pub source_index: usize,
 }
 
 /// A build that renders an owner.
@@ -50,8 +51,9 @@ impl Pipeline {
     }
 
     /// This pipeline with one more hop.
-    pub(crate) fn then(&self, owner: GitOpsOwner, source: usize) -> Self {
-        Self { root: self.root.clone(), hops: self.hops.iter().cloned().chain([Hop { owner, source }]).collect() }
+    pub(crate) fn then(&self, owner: GitOpsOwner, source_index: usize) -> Self {
+        let hops = self.hops.iter().cloned().chain([Hop { owner, source_index }]).collect();
+        Self { root: self.root.clone(), hops }
     }
 
     pub(crate) fn starts_with(&self, other: &Self) -> bool {
@@ -59,8 +61,8 @@ impl Pipeline {
     }
 
     /// The index in the last owner's sources. Only pipelines with the same index are alternatives.
-    pub(crate) fn source(&self) -> usize {
-        self.hops.last().map_or(0, |hop| hop.source)
+    pub(crate) fn source_index(&self) -> usize {
+        self.hops.last().map_or(0, |hop| hop.source_index)
     }
 
     pub(crate) fn label(&self) -> String {
@@ -70,8 +72,8 @@ impl Pipeline {
         }
     }
 
-    /// Renders the parent stages. Fails if a stage does not render the owner of the next one; the error says why that
-    /// stage's render is incomplete, if it is.
+    /// Renders the parent stages. Fails if a stage does not lead to the next build: with a reason if the owner is
+    /// missing from an incomplete render, and with `None` if the pipeline does not exist.
     pub(crate) fn resolve(
         &self,
         catalog: &Catalog,
@@ -83,11 +85,12 @@ impl Pipeline {
             let generated = || generated_owners(snapshot.files, &output.objects).find(|object| hop.owner.is(object));
             let owner = output.objects.iter().find(|object| hop.owner.is(object)).cloned().or_else(generated);
             let mut owner = owner.ok_or_else(|| output.incomplete_reason.clone())?;
+            // The manifest may omit the namespace, which the next build can depend on.
             if let Some(namespace) = &hop.owner.namespace {
                 owner["metadata"]["namespace"] = namespace.as_str().into();
             }
-            let next = catalog.sources.builds(snapshot.files, &owner, &output.objects).into_iter().nth(hop.source);
-            let next = next.flatten().ok_or(None)?;
+            let builds = catalog.sources.builds(snapshot.files, &owner, &output.objects);
+            let next = builds.into_iter().nth(hop.source_index).flatten().ok_or(None)?;
             parents.push(ParentStage { build: std::mem::replace(&mut build, next), output, owner });
         }
         Ok(ResolvedPipeline { parents, leaf: build })
@@ -109,8 +112,8 @@ impl ParentStage {
         };
         let is_only_for_owner =
             |object| reads(&self.owner, object) && objects.iter().filter(|reader| reads(reader, object)).count() == 1;
-        let literal = objects.iter().filter(|object| !is_owner(object) && !is_only_for_owner(object)).cloned();
-        literal.chain(generated_owners(files, objects).filter(|object| !is_owner(object))).collect()
+        let rendered = objects.iter().filter(|object| !is_owner(object) && !is_only_for_owner(object)).cloned();
+        rendered.chain(generated_owners(files, objects).filter(|object| !is_owner(object))).collect()
     }
 }
 
@@ -125,7 +128,8 @@ impl ResolvedPipeline {
     }
 }
 
-/// Reduces a directory of independent entries to those that read one of `focus` or a remote base.
+/// Reduces a directory of independent entries to those that read one of the `focus` files or a remote base. A build
+/// whose owner adds kustomization fields or components is unchanged.
 pub(crate) fn narrow(catalog: &Catalog, build: &Build, focus: &BTreeSet<&str>) -> Build {
     let mut build = build.clone();
     if let Build::Manifests(manifests) = &mut build

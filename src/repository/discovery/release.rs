@@ -32,12 +32,13 @@ impl<'a> InstalledValues<'a> {
     /// The files that may be the release's only values file.
     pub(crate) fn matching_files(&self) -> Vec<&'a str> {
         let (stable, all_paths) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
-        let required = if stable.is_empty() { &all_paths } else { &stable };
-        let overlaps = |values: &Value| required.iter().any(|path| !json::get(values, path).is_null());
-        self.find_files(required, |values| overlaps(values) && self.matches(values))
+        let paths = if stable.is_empty() { &all_paths } else { &stable };
+        let overlaps = |values: &Value| paths.iter().any(|path| !json::get(values, path).is_null());
+        self.find_files(paths, |values| overlaps(values) && self.matches(values))
     }
 
-    /// Whether `values` match only because every installed value is volatile, as any environment's file would.
+    /// Whether a match proves nothing: every installed value is volatile, so any environment's file would match, and
+    /// `values` differ from the release in a field other than CPU or memory.
     pub(crate) fn is_weak_match(&self, values: &Value) -> bool {
         let differs =
             |(path, value): (&JsonPath, &&Value)| !is_resource(path) && json::get(self.config, path) != *value;

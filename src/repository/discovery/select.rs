@@ -1,4 +1,5 @@
-//! The candidate pipelines of a live workload, and how far the cluster confirms the selected one.
+//! The search for a live workload's candidate pipelines, and the checks of the selected one against the cluster.
+//! `candidates.rs` renders the candidates and chooses among them.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,9 @@ use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
 use crate::repository::render::helm::{is_name_with_version, user_values};
 use crate::repository::render::objects;
+
+/// The source index of a `HelmRelease`, which has only one source.
+const HELM_RELEASE_SOURCE: usize = 0;
 
 /// One workload to find in the repository.
 #[derive(Clone, Copy)]
@@ -43,7 +47,7 @@ impl<'a> Lookup<'a> {
     pub(crate) fn select(&self) -> Result<SelectedSource, PlacementError> {
         let owner = self.live.owner();
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
-        let is_declared = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
+        let is_owner_known = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
         let has_explicit_path = self.options.path().is_some();
         let unverified_reason = match self.select_among(owned) {
             Ok(selected) => {
@@ -52,13 +56,13 @@ impl<'a> Lookup<'a> {
             }
             // With --file or --values-file, continue even if the source cannot be traced from the owner.
             Err(PlacementError::Unrenderable { reason, .. }) if has_explicit_path => Some(reason),
-            Err(PlacementError::Absent { .. }) if has_explicit_path || !is_declared => {
+            Err(PlacementError::Absent { .. }) if has_explicit_path || !is_owner_known => {
                 owner.map(|owner| format!("the source of {owner} was not found"))
             }
             Err(error) => return Err(error),
         };
         let selected = self.select_among(self.unowned_pipelines()).map_err(|error| match error {
-            PlacementError::Absent { .. } => self.split_values().unwrap_or(error),
+            PlacementError::Absent { .. } => self.split_values_error().unwrap_or(error),
             error => error,
         })?;
         if matches!(selected.resolved.leaf, Build::Helm(_))
@@ -95,7 +99,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The refusal for a release whose values are spread over several files.
-    fn split_values(&self) -> Option<PlacementError> {
+    fn split_values_error(&self) -> Option<PlacementError> {
         let installed = self.installed_values().filter(|installed| installed.matching_files().is_empty())?;
         let files = installed.suppliers(&installed.stable_paths()).into_iter().map(str::to_owned).collect::<Vec<_>>();
         let release = self.release_name().to_owned();
@@ -126,6 +130,7 @@ impl<'a> Lookup<'a> {
         find(Some(&self.workload.namespace)).or_else(|| find(None))
     }
 
+    /// The files that may define the workload.
     pub(crate) fn definitions(&self) -> BTreeSet<&'a str> {
         self.catalog.definitions(self.workload.kind.name(), &self.workload.name)
     }
@@ -149,13 +154,14 @@ impl<'a> Lookup<'a> {
     /// Why the build's values file may not be the only one that the release was installed with.
     fn values_mismatch(&self, leaf: &Build) -> Option<String> {
         let (installed, Build::Helm(helm)) = (self.installed_values()?, leaf) else { return None };
-        let named = self.options.values_file.as_ref();
-        let file = named.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
+        let explicit = self.options.values_file.as_ref();
+        let file = explicit.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
         let values = user_values(self.snapshot, &HelmBuild { files: vec![file.clone()], ..HelmBuild::default() });
         if let Some(other) = installed.other_layer(&values) {
             return Some(format!("the installed release also has values from {other}, so {file} may be shared"));
         }
-        (!installed.matches(&values) || named.is_none() && installed.is_weak_match(&values))
+        let is_weak_guess = explicit.is_none() && installed.is_weak_match(&values);
+        (!installed.matches(&values) || is_weak_guess)
             .then(|| format!("the values of the installed release differ from {file}"))
     }
 
@@ -191,23 +197,24 @@ impl<'a> Lookup<'a> {
             if parents.is_empty() {
                 parents = self.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
             }
-            return parents.iter().map(|parent| parent.then(owner.clone(), 0)).collect();
+            return parents.iter().map(|parent| parent.then(owner.clone(), HELM_RELEASE_SOURCE)).collect();
         }
         let is_owner =
             |declared: &&DeclaredOwner| declared.pipeline.hops.last().is_some_and(|hop| hop.owner.matches(owner));
         let declared = self.catalog.owners.iter().filter(is_owner);
         let pipelines = |declared| self.catalog.with_unrendered(declared);
         let Some(live) = live else { return declared.flat_map(pipelines).collect() };
-        let builds =
+        // Keep the declared owners that deploy the same files as the live one. If none does, use the live one's builds.
+        let live_builds =
             self.catalog.sources.builds(self.snapshot.files, live, &[]).into_iter().flatten().collect::<Vec<_>>();
         let same_files = |left: &Build, right: &Build| match (left, right) {
             (Build::Manifests(left), Build::Manifests(right)) => left.path == right.path,
             (Build::Helm(left), Build::Helm(right)) => left.files == right.files && left.namespace == right.namespace,
             _ => left == right,
         };
-        let declared = declared.filter(|declared| builds.iter().any(|build| same_files(build, &declared.leaf)));
+        let declared = declared.filter(|declared| live_builds.iter().any(|build| same_files(build, &declared.leaf)));
         let declared = declared.flat_map(pipelines).collect::<Vec<_>>();
-        if declared.is_empty() { builds.into_iter().map(Pipeline::of).collect() } else { declared }
+        if declared.is_empty() { live_builds.into_iter().map(Pipeline::of).collect() } else { declared }
     }
 
     /// The declared owners that deploy one of the files, and the outermost kustomizations that none deploys.
@@ -230,6 +237,8 @@ impl<'a> Lookup<'a> {
         if self.live.release_name().is_none() || self.options.file.is_some() {
             pipelines = self.pipelines_deploying(&self.definitions());
         }
+        // If --file names a kustomization that no candidate starts from, it becomes the only candidate, provided that
+        // another kustomization includes it or nothing else was found.
         let named =
             self.options.file.as_ref().filter(|path| !pipelines.iter().any(|pipeline| pipeline.root.label() == **path));
         let named = named.and_then(|path| {
@@ -238,7 +247,7 @@ impl<'a> Lookup<'a> {
         if let Some(file) = named.filter(|file| self.catalog.readers(file).next().is_some() || pipelines.is_empty()) {
             return vec![Pipeline::of(Build::of_file(&file))];
         }
-        pipelines.extend(self.installed_charts().into_iter().map(Pipeline::of));
+        pipelines.extend(self.installed_chart_builds().into_iter().map(Pipeline::of));
         pipelines
     }
 
@@ -249,7 +258,7 @@ impl<'a> Lookup<'a> {
             releases.iter().filter_map(GitOpsOwner::identity).filter(|owner| owner.kind == OwnerKind::HelmRelease);
         let parents = self.pipelines_deploying(&[file].into());
         let mut pipelines = releases
-            .flat_map(|release| parents.iter().map(move |parent| parent.then(release.clone(), 0)))
+            .flat_map(|release| parents.iter().map(move |parent| parent.then(release.clone(), HELM_RELEASE_SOURCE)))
             .collect::<Vec<_>>();
         let is_chart = |build: &Build| matches!(build, Build::Helm(_));
         let declared = self.catalog.owners.iter().filter(|owner| owner.reads(file) && is_chart(&owner.leaf));
@@ -276,7 +285,8 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// The workload's release with one values file.
+    /// The build of the workload's release with one values file. The chart is the one that contains the file, unless
+    /// only others have the name of the workload's chart; otherwise it is the only chart with that name.
     fn helm_build(&self, file: &str) -> Build {
         let (enclosing, same_name) = (self.snapshot.files.chart_of(file), self.local_charts());
         let chart = enclosing.filter(|chart| same_name.is_empty() || same_name.contains(chart));
@@ -293,7 +303,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The builds that may have installed the workload's chart.
-    fn installed_charts(&self) -> Vec<Build> {
+    fn installed_chart_builds(&self) -> Vec<Build> {
         let charts = self.local_charts();
         let Some(installed) = self.installed_values() else {
             let builds = charts

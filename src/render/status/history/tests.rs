@@ -1,4 +1,4 @@
-//! Tests of a history with every kind of outcome.
+//! Tests of the history table, the run details and the deny-list, as text and as JSON.
 
 use rstest::rstest;
 
@@ -8,6 +8,8 @@ use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::status::history::history_entries;
 use crate::render::record_fixtures::{self, RecordBuilder};
 
+/// Four runs on 11 pods: failed, validated, incompletely rolled back, and active. The digit that is passed to `start`
+/// becomes the first character of the run's revision.
 fn record_with_every_outcome() -> RecordBuilder {
     let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
     record_fixtures::failed(&mut builder, &pods[..2]);
@@ -65,11 +67,11 @@ fn the_runs_of_a_namespace_name_their_workload() {
 #[case("validated", 1)]
 #[case("incomplete", 2)]
 #[case("going_on", 3)]
-fn details(#[case] name: &str, #[case] at: usize) {
+fn details(#[case] name: &str, #[case] run_index: usize) {
     let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
     let entries = history_entries(&builder.record, &record_fixtures::held(), now);
-    let text = detail(&record_fixtures::reference(), &entries[at], &builder.record, 80, now);
+    let text = detail(&record_fixtures::reference(), &entries[run_index], &builder.record, 80, now);
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!(format!("history_run_{name}"), text);
 }
@@ -77,6 +79,7 @@ fn details(#[case] name: &str, #[case] at: usize) {
 #[test]
 fn every_takeover_is_listed() {
     let mut builder = record_with_every_outcome();
+    // Ana started the run. A resume counts as a takeover only if the user changes.
     for by in ["ana@laptop", "bob@desk", "bob@desk", "ana@laptop"] {
         builder.advance(60);
         builder.write_as(by, vec![crate::core::journal::Entry::Resumed]);
@@ -89,11 +92,11 @@ fn every_takeover_is_listed() {
     let entries = history_entries(&builder.record, &record_fixtures::held(), now);
     let text = detail(&record_fixtures::reference(), &entries[3], &builder.record, 80, now);
     let at = |seconds_ago: u64| text::time(record_fixtures::at(builder.now - seconds_ago));
-    let names = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)]
+    let takeovers = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)]
         .map(|(by, seconds_ago)| format!("{by}, {}", at(seconds_ago)));
     let lines = text.lines().skip_while(|line| !line.starts_with("taken over")).take(4).collect::<Vec<_>>();
-    for (line, name) in lines.iter().zip(&names) {
-        assert!(line.ends_with(name), "{line:?} should name {name:?}\n{text}");
+    for (line, takeover) in lines.iter().zip(&takeovers) {
+        assert!(line.ends_with(takeover), "{line:?} should end with {takeover:?}\n{text}");
     }
     assert!(lines[3].starts_with("reason"), "{text}");
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::render::record_fixtures::{self, RecordBuilder};
 
-fn listed(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> StatusRow {
+fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> StatusRow {
     StatusRow {
         context: None,
         workload: WorkloadRef { name: name.into(), ..record_fixtures::reference() },
@@ -20,10 +20,10 @@ fn every_record_has_a_row() {
     record_fixtures::failed(&mut failed, &record_fixtures::pods(2));
     let now = record_fixtures::at(active.now);
     let rows = [
-        listed("payments", Ok(active.record), record_fixtures::held()),
-        listed("front", Ok(failed.record), LeaseHolder::Vacant),
-        listed("cart", Err("invalid gzip header\x1b[2J".into()), LeaseHolder::Vacant),
-        listed("fresh", Ok(Record::default()), LeaseHolder::Vacant),
+        status_row("payments", Ok(active.record), record_fixtures::held()),
+        status_row("front", Ok(failed.record), LeaseHolder::Vacant),
+        status_row("cart", Err("invalid gzip header\x1b[2J".into()), LeaseHolder::Vacant),
+        status_row("fresh", Ok(Record::default()), LeaseHolder::Vacant),
     ];
     let (one_namespace, all_namespaces) = (table(&rows, false, false, 80, now), table(&rows, true, false, 80, now));
     record_fixtures::assert_fits(&one_namespace, 80);

@@ -65,7 +65,7 @@ fn a_validated_run_is_shown_as_not_persisted() {
 
 /// An earlier run's values can be persisted only once the last run is fully rolled back.
 #[test]
-fn a_rollback_that_is_incomplete_is_finished_first() {
+fn an_incomplete_rollback_suggests_rollback_instead_of_adopt() {
     let cause = || Cause::Requested { by: "ana@laptop".into() };
     let next_verbs_after = |outcome: RunOutcome| {
         let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
