@@ -40,20 +40,22 @@ async fn the_server_authenticates_and_impersonates() {
     assert_eq!(user_name(&connection.write).await.unwrap(), "kapr-bob");
 }
 
-/// Polls, because a new binding can take seconds to reach the authorizer.
+/// Waits until `user` lacks exactly the `expected` permissions. A new binding can take seconds to reach the
+/// authorizer.
 async fn wait_missing(kubeconfig: &std::path::Path, namespace: &str, user: &str, expected: &[&str]) {
-    let matches = async || (missing(kubeconfig, namespace, user).await == expected).then_some(());
+    let matches = async || (missing_for(kubeconfig, namespace, user).await == expected).then_some(());
     crate::support::eventually::eventually(&format!("{user} to lack exactly {expected:?}"), matches).await;
 }
 
-async fn missing(kubeconfig: &std::path::Path, namespace: &str, user: &str) -> Vec<String> {
+/// The permissions that a rollout needs and `user` lacks.
+async fn missing_for(kubeconfig: &std::path::Path, namespace: &str, user: &str) -> Vec<String> {
     let connection = connect(kubeconfig, |options| options.impersonate.user = Some(user.to_owned())).await;
     let missing =
         missing_permissions(&connection.read, namespace, &permissions_for(RbacFeature::Rollout)).await.unwrap();
     missing.iter().map(ToString::to_string).collect()
 }
 
-/// Permissions that a namespaced role cannot grant.
+/// Permissions that are checked cluster-wide, so a `RoleBinding` cannot grant them.
 const CLUSTER_SCOPED: [&str; 11] = [
     "get nodes",
     "list pods",
@@ -68,7 +70,7 @@ const CLUSTER_SCOPED: [&str; 11] = [
     "list mutatingwebhookconfigurations.admissionregistration.k8s.io",
 ];
 /// No built-in role grants this unless the VPA is installed.
-const VPA: &str = "list verticalpodautoscalers.autoscaling.k8s.io";
+const LIST_VPAS: &str = "list verticalpodautoscalers.autoscaling.k8s.io";
 
 async fn bind(admin: &Connection, namespace: &str, role: &str, user: &str) {
     let binding = json!({
@@ -84,31 +86,25 @@ async fn bind(admin: &Connection, namespace: &str, role: &str, user: &str) {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 async fn rbac_yaml_grants_the_resize_that_a_namespace_admin_lacks() {
     let kubeconfig = kubeconfig();
-    let admin = connect(&kubeconfig, |_| ()).await;
+    let cluster_admin = connect(&kubeconfig, |_| ()).await;
     let name = format!("kapr-edge-{}", std::process::id());
-    let namespaces: Api<Namespace> = Api::all(admin.write.clone());
+    let namespaces: Api<Namespace> = Api::all(cluster_admin.write.clone());
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     namespaces.create(&PostParams::default(), &serde_json::from_value(namespace).unwrap()).await.unwrap();
 
-    assert!(missing(&kubeconfig, &name, "kapr-ann").await.contains(&"list pods".to_owned()));
-    bind(&admin, &name, "admin", "kapr-ann").await;
-    wait_missing(
-        &kubeconfig,
-        &name,
-        "kapr-ann",
-        &[&["patch pods/resize", "get rollouts.argoproj.io", VPA, "list rollouts.argoproj.io"], &CLUSTER_SCOPED[..]]
-            .concat(),
-    )
-    .await;
+    assert!(missing_for(&kubeconfig, &name, "kapr-ann").await.contains(&"list pods".to_owned()));
+    bind(&cluster_admin, &name, "admin", "kapr-ann").await;
+    let not_in_admin_role = ["patch pods/resize", "get rollouts.argoproj.io", LIST_VPAS, "list rollouts.argoproj.io"];
+    wait_missing(&kubeconfig, &name, "kapr-ann", &[&not_in_admin_role[..], &CLUSTER_SCOPED[..]].concat()).await;
 
     let roles: Vec<ClusterRole> = serde_saphyr::from_multiple(include_str!("../../docs/rbac.yaml")).unwrap();
-    let api: Api<ClusterRole> = Api::all(admin.write.clone());
+    let api: Api<ClusterRole> = Api::all(cluster_admin.write.clone());
     for role in roles {
         let role_name = role.metadata.name.clone().unwrap();
         api.patch(&role_name, &PatchParams::apply("kapr-test").force(), &Patch::Apply(role)).await.unwrap();
     }
     // docs/rbac.yaml is sufficient without the admin role.
-    bind(&admin, &name, "kapr-rollout", "kapr-eve").await;
+    bind(&cluster_admin, &name, "kapr-rollout", "kapr-eve").await;
     wait_missing(&kubeconfig, &name, "kapr-eve", &CLUSTER_SCOPED).await;
 
     namespaces.delete(&name, &DeleteParams::default()).await.unwrap();

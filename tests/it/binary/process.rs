@@ -1,4 +1,4 @@
-//! The harness that runs the binary in an isolated environment and checks its output.
+//! The harness that runs the binary in an isolated environment, serves a sandbox cluster to it, and checks its output.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::{Command, Output, Stdio};
@@ -98,6 +98,7 @@ impl CommandOutput {
 /// Asserts that the text has no control or invisible characters other than newlines.
 #[track_caller]
 pub fn assert_printable(text: &str) {
+    // The ranges are zero-width characters, line separators and bidirectional controls.
     let control_char = text.chars().find(|c| {
         c.is_control() && *c != '\n'
             || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
@@ -116,7 +117,7 @@ impl Cluster {
         Self::with(workdir, str::to_owned).await
     }
 
-    /// Starts with a modified manifest.
+    /// Starts with the manifest that `change` returns for the default one. It must still give `web` three pods.
     pub async fn with(workdir: &TestDir, change: impl Fn(&str) -> String) -> Self {
         Self::with_config(workdir, SandboxConfig::default(), change).await
     }
@@ -135,7 +136,7 @@ impl Cluster {
         Self { sandbox, served }
     }
 
-    /// Asserts that no pod was resized and that no record or lease exists.
+    /// Asserts that every pod still requests the manifest's 100m of CPU, and that no record or lease exists.
     #[track_caller]
     pub fn assert_untouched(&self) {
         let view = self.sandbox.view();

@@ -7,7 +7,8 @@ use wiremock::{Mock, MockServer, ResponseTemplate};
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
-/// `web` with three pods, `api` with a JVM, and `new` without history.
+/// The namespace `shop` with three Deployments: `web` has three pods, `api` runs a JVM, and `new` has only two hours of
+/// usage history.
 struct Shop {
     directory: TestDir,
     cluster: Cluster,
@@ -34,6 +35,7 @@ impl Shop {
             deployment("web", 3, "7d", "server"),
         ];
         let cluster = Cluster::with(&directory, |_| manifest.concat()).await;
+        // The empty name prefix matches the pods of all three Deployments.
         let ready =
             cluster.sandbox.wait_until(std::time::Duration::from_secs(30), |view| view.ready_pods("shop", "") == 5);
         assert!(ready.await.is_ok());
@@ -41,10 +43,10 @@ impl Shop {
     }
 
     fn run(&self, line: &str) -> CommandOutput {
-        self.run_with(&format!("http://{}/prometheus", self.cluster.served.address()), line)
+        self.run_with_prometheus(&format!("http://{}/prometheus", self.cluster.served.address()), line)
     }
 
-    fn run_with(&self, url: &str, line: &str) -> CommandOutput {
+    fn run_with_prometheus(&self, url: &str, line: &str) -> CommandOutput {
         self.directory.run(&line.split(' ').chain(["-n=shop", "--prometheus-url", url]).collect::<Vec<_>>())
     }
 
@@ -93,6 +95,7 @@ async fn one_workload_gets_reasons_and_charts() {
         assert!(output.stdout.contains(expected), "{output:?}");
     }
     let selected = shop.json("recommend -A -l=app=web");
+    // Each of the three pods requests 75m and 396Mi less.
     assert_eq!(selected["total"], json!({"millicores": -225, "bytes": -3 * (396 << 20)}));
     assert_eq!(selected["workloads"][0]["containers"][0]["usage"]["memoryPeak"], 200 << 20);
     shop.run("recommend deploy/gone").assert_error(7, &["not found"]);
@@ -121,17 +124,20 @@ async fn a_plan_batches_its_workloads_and_splits_at_a_sample_limit() {
     shop.directory.put("shop.yaml", shop.run("recommend -o=yaml").stdout);
     let empty = json!({"status": "success", "data": {"resultType": "matrix", "result": []}});
     Mock::given(any()).respond_with(ResponseTemplate::new(200).set_body_json(empty)).mount(&server).await;
-    let queries = async || {
+    let queries_per_plan = async || {
         let before = server.received_requests().await.unwrap().len();
-        let plan = shop.run_with(&server.uri(), "plan -f=shop.yaml --history=7d --parallel=2");
+        let plan = shop.run_with_prometheus(&server.uri(), "plan -f=shop.yaml --history=7d --parallel=2");
         assert!(plan.code == Some(0) && plan.stdout.contains("usage is unknown"), "{plan:?}");
         server.received_requests().await.unwrap().len() - before
     };
-    assert_eq!(queries().await, 4);
+    // `--history` needs four queries, and each covers both workloads.
+    assert_eq!(queries_per_plan().await, 4);
     let error = json!({"status": "error", "errorType": "execution", "error": "query processing would load too many samples into memory"});
+    // Matches the URL-encoded pod name pattern `api-|web-`.
     let both_workloads = Mock::given(body_string_contains("api-%7Cweb-"));
     both_workloads.respond_with(ResponseTemplate::new(422).set_body_json(error)).with_priority(1).mount(&server).await;
-    assert_eq!(queries().await, 4 + 2 * 4);
+    // The four batched queries fail, and each is repeated for the two workloads separately.
+    assert_eq!(queries_per_plan().await, 4 + 2 * 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -141,6 +147,7 @@ async fn an_unreadable_record_skips_only_its_workload() {
     assert_eq!(rollout.code, Some(0), "{rollout:?}");
     let name = shop.cluster.sandbox.view().list("configmaps", "shop")[0]["metadata"]["name"].clone();
     let path = format!("/api/v1/namespaces/shop/configmaps/{}", name.as_str().unwrap());
+    // Overwrites the record's first write with data that is not gzip.
     let damage = json!({"binaryData": {"e00000001": "AAAA"}}).to_string();
     shop.cluster.sandbox.request("PATCH", &path, "application/merge-patch+json", damage.into()).await.unwrap();
     let workloads = shop.json("recommend")["workloads"].take();

@@ -6,7 +6,8 @@ use serde_json::Value;
 
 use super::process::{Cluster, TestDir, assert_printable};
 
-const QUICK: [&str; 5] = ["--steps=1,100%", "--pause=0s", "--min-ready=1s", "--yes", "--reason=<script>"];
+/// Flags for a quick rollout. The reason checks that the HTML report escapes user input.
+const ROLLOUT_FLAGS: [&str; 5] = ["--steps=1,100%", "--pause=0s", "--min-ready=1s", "--yes", "--reason=<script>"];
 
 /// A second Deployment, of two pods with a sidecar.
 const API: &str = "apiVersion: apps/v1
@@ -23,14 +24,15 @@ spec:
       - {name: proxy, image: 'kapr.test/busybox:1', resources: {requests: {cpu: 50m}}}
 ";
 
-async fn two_runs(workdir: &TestDir) -> Cluster {
+async fn cluster_with_two_runs(workdir: &TestDir) -> Cluster {
     let cluster = Cluster::start(workdir).await;
     cluster.sandbox.apply_yaml(API).await.unwrap();
     let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "api") == 2);
     assert!(ready.await.is_ok(), "the pods are ready");
     let runs = [("web", "--set=app=requests.cpu=150m"), ("api", "--set=app=requests.cpu=100m,requests.memory=512Mi")];
     for (name, values) in runs {
-        let output = workdir.run(&[&["rollout", "-n", "shop", &format!("deploy/{name}"), values], &QUICK[..]].concat());
+        let workload = format!("deploy/{name}");
+        let output = workdir.run(&[&["rollout", "-n", "shop", workload.as_str(), values], &ROLLOUT_FLAGS[..]].concat());
         assert_eq!(output.code, Some(0), "{output:?}");
     }
     cluster
@@ -52,13 +54,14 @@ fn request_totals(history: &Value) -> [u64; 4] {
     };
     let run = history["runs"].as_array().unwrap().last().unwrap();
     let mut sums = [0; 4];
-    for before in run["before"].as_array().unwrap() {
-        for (name, resources) in before["values"].as_object().unwrap() {
-            for (index, key) in [(0, "cpu"), (2, "memory")] {
+    // Each group is a number of pods that had the same values before the run.
+    for group in run["before"].as_array().unwrap() {
+        for (container, resources) in group["values"].as_object().unwrap() {
+            for (before_index, key) in [(0, "cpu"), (2, "memory")] {
                 let old = amount(resources, key).unwrap_or(0);
-                let pods = before["pods"].as_u64().unwrap();
-                sums[index] += old * pods;
-                sums[index + 1] += amount(&run["target"][name], key).unwrap_or(old) * pods;
+                let pods = group["pods"].as_u64().unwrap();
+                sums[before_index] += old * pods;
+                sums[before_index + 1] += amount(&run["target"][container], key).unwrap_or(old) * pods;
             }
         }
     }
@@ -68,9 +71,9 @@ fn request_totals(history: &Value) -> [u64; 4] {
 #[tokio::test(flavor = "multi_thread")]
 async fn totals_are_the_sum_of_the_histories() {
     let workdir = TestDir::new();
-    let _cluster = two_runs(&workdir).await;
+    let _cluster = cluster_with_two_runs(&workdir).await;
     let histories = ["deploy/web", "deploy/api"].map(|name| request_totals(&json(&workdir, &["history", name])));
-    // The scheduler also reserves the requests of the two proxy containers.
+    // `history` omits the two unchanged proxy containers (50m each), but the report counts whole pods.
     let proxies = [100, 100, 0, 0];
     let want = [0, 1, 2, 3].map(|index| histories[0][index] + histories[1][index] + proxies[index]);
     let report = json(&workdir, &["report"]);
@@ -82,7 +85,7 @@ async fn totals_are_the_sum_of_the_histories() {
 
     let page = workdir.run(&["report", "deploy/web", "-n", "shop", "--cpu-price=25", "--currency=EUR"]);
     assert!(page.code == Some(0) && page.stdout.starts_with("<!doctype html>"), "{page:?}");
-    // 3 pods, 50m more each.
+    // 3 pods request 50m more each, at 25 EUR per core. The last phrase is the escaped `--reason`.
     for phrase in
         ["0.15 cores added", "3.75 EUR more", "kubectl kapr rollback deployment/web -n shop", "&#60;script&#62;"]
     {

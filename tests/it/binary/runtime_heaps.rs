@@ -5,17 +5,17 @@ use serde_json::{Value, json};
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
-const IMAGE: &str = "        image: kapr.test/busybox:1\n";
+const IMAGE_LINE: &str = "        image: kapr.test/busybox:1\n";
 
-const NO_ANALYSIS: &str = "lower values are not checked against metrics; add --analyze auto";
+const NO_ANALYSIS_NOTE: &str = "lower values are not checked against metrics; add --analyze auto";
 
-/// Adds these lines to the container, whose memory limit is 128Mi.
-async fn cluster_with(workdir: &TestDir, container: &str) -> Cluster {
-    Cluster::with(workdir, |manifest| manifest.replace(IMAGE, &format!("{IMAGE}{container}"))).await
+/// Starts a cluster with these YAML lines added to container `app`, whose memory limit is 128Mi.
+async fn cluster_with_container_lines(workdir: &TestDir, lines: &str) -> Cluster {
+    Cluster::with(workdir, |manifest| manifest.replace(IMAGE_LINE, &format!("{IMAGE_LINE}{lines}"))).await
 }
 
-fn run(workdir: &TestDir, verb: &str, limit: &str, extra_args: &[&str]) -> CommandOutput {
-    let set = format!("--set=app=limits.memory={limit},requests.memory=32Mi");
+fn run(workdir: &TestDir, verb: &str, memory_limit: &str, extra_args: &[&str]) -> CommandOutput {
+    let set = format!("--set=app=limits.memory={memory_limit},requests.memory=32Mi");
     workdir.run(&[&[verb, "deploy/web", "-n", "shop", &set], extra_args].concat())
 }
 
@@ -23,7 +23,7 @@ fn run(workdir: &TestDir, verb: &str, limit: &str, extra_args: &[&str]) -> Comma
 async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     let workdir = TestDir::new();
     let options = "        env: [{name: JAVA_TOOL_OPTIONS, value: \"-Dtoken=hunter2 -Xmx100m\"}]\n";
-    let cluster = cluster_with(&workdir, options).await;
+    let cluster = cluster_with_container_lines(&workdir, options).await;
 
     let expected = [
         "container app would have limits.memory 64Mi, but the heap of the JVM may grow to 100Mi",
@@ -43,6 +43,7 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
     }]);
     assert_eq!(plan["runtimes"], want);
     assert_eq!(plan["objections"], json!([]));
+    // Other text in the variable may be secret, so it is never printed.
     for output in [refused, planned, json_plan] {
         assert!(!format!("{output:?}").contains("hunter2"), "{output:?}");
     }
@@ -52,12 +53,12 @@ async fn a_heap_that_the_new_limit_cannot_hold_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_raised_limit_does_not_grow_the_heap() {
     let workdir = TestDir::new();
-    let cluster = cluster_with(&workdir, "        args: [\"--max-old-space-size=64\"]\n").await;
+    let cluster = cluster_with_container_lines(&workdir, "        args: [\"--max-old-space-size=64\"]\n").await;
     let planned = run(&workdir, "plan", "256Mi", &["-o", "json"]);
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
     let want = "container app: Node.js will not use the higher limit: the heap stays at 64Mi \
                 (--max-old-space-size)";
-    assert_eq!(plan["notes"], json!([want, NO_ANALYSIS]));
+    assert_eq!(plan["notes"], json!([want, NO_ANALYSIS_NOTE]));
     cluster.assert_untouched();
 }
 
@@ -68,7 +69,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
                valueFrom: {secretKeyRef: {name: hidden, key: options, optional: true}}\n";
     let map = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: shop}\ndata: {GOMEMLIMIT: 100MiB}\n";
     let cluster = Cluster::with(&workdir, |manifest| {
-        let manifest = manifest.replace(IMAGE, &format!("{IMAGE}{env}"));
+        let manifest = manifest.replace(IMAGE_LINE, &format!("{IMAGE_LINE}{env}"));
         // The ConfigMap must exist before the pods start.
         manifest.replacen("---\n", &format!("{map}---\n"), 1)
     });
@@ -79,7 +80,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     let want = "container app: _JAVA_OPTIONS comes from a Secret, which is never read: it is unknown whether the heap of the JVM \
                 fits limits.memory 126Mi";
     let plan: Value = serde_json::from_str(&planned.stdout).unwrap();
-    assert_eq!(plan["notes"], json!([want, kapr::core::startup::preflight::NOT_TESTED, NO_ANALYSIS]));
+    assert_eq!(plan["notes"], json!([want, kapr::core::startup::preflight::NOT_TESTED, NO_ANALYSIS_NOTE]));
     // `plan` works without permission to read ConfigMaps.
     cluster.sandbox.deny(vec![DenyRule::new("get", "", "configmaps", "")]);
     let planned = run(&workdir, "plan", "126Mi", &[]);

@@ -27,8 +27,8 @@ fn assert_no_secret(output: &CommandOutput) {
     }
 }
 
-/// A kubeconfig with one user.
-fn config(cluster: &str, user: &str) -> String {
+/// A kubeconfig with one cluster and one user. `cluster` holds flow-style YAML fields, and `user` indented YAML lines.
+fn kubeconfig(cluster: &str, user: &str) -> String {
     format!(
         "apiVersion: v1\nkind: Config\ncurrent-context: dev\n\
          contexts: [{{name: dev, context: {{cluster: one, user: ann, namespace: shop}}}}]\n\
@@ -37,6 +37,7 @@ fn config(cluster: &str, user: &str) -> String {
     )
 }
 
+/// The `user` lines for an exec credential plugin that runs this shell script.
 fn plugin(script: &str) -> String {
     let mut text =
         String::from("    exec:\n      apiVersion: client.authentication.k8s.io/v1\n      interactiveMode: Never\n");
@@ -58,8 +59,8 @@ async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case
     let cluster = Cluster::start(&workdir).await;
     let tls = TlsTerminator::start(cluster.served.address()).await;
     let (address, authority) = (tls.address, tls.authority.data());
-    workdir
-        .put("config", config(&format!("server: 'https://{address}', certificate-authority-data: {authority}"), user));
+    let cluster_fields = format!("server: 'https://{address}', certificate-authority-data: {authority}");
+    workdir.put("config", kubeconfig(&cluster_fields, user));
     workdir.put(
         "web.yaml",
         "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {kind: Deployment, name: web}\n  \
@@ -79,7 +80,8 @@ async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case
             &["check"],
             &["plan", "deploy/web", "--set=app=requests.cpu=160m", "-o", "json"],
         ] {
-            if verbosity > 0 && verbosity < 9 && line[0] != "status" {
+            // The intermediate levels are checked with `status` only.
+            if (1..9).contains(&verbosity) && line[0] != "status" {
                 continue;
             }
             let output = workdir.run(&[line, &[&level], flags].concat());
@@ -129,7 +131,7 @@ fn decompressed(object: &Value) -> String {
 #[case::plugin_with_a_wrong_certificate(&plugin("echo '{\"status\":{\"clientCertificateData\":\"hunter2\",\"clientKeyData\":\"hunter2\"}}'"))]
 fn invalid_credentials_are_not_quoted_in_errors(#[case] user: &str) {
     let workdir = TestDir::new();
-    workdir.put("config", config("server: 'https://127.0.0.1:1'", user));
+    workdir.put("config", kubeconfig("server: 'https://127.0.0.1:1'", user));
     for verbosity in [0, 6, 9] {
         let level = format!("-v={verbosity}");
         let output = workdir.run(&["status", &level]);
@@ -145,11 +147,11 @@ fn invalid_credentials_are_not_quoted_in_errors(#[case] user: &str) {
 #[case::slash_in_the_password("http://ann:hunt/er2hunter2@127.0.0.1:1")]
 fn an_address_is_shown_without_its_secrets(#[case] server: &str) {
     let workdir = TestDir::new();
-    workdir.put("config", config(&format!("server: '{server}'"), BEARER));
+    workdir.put("config", kubeconfig(&format!("server: '{server}'"), BEARER));
     for line in [&["status", "-v=9"][..], &["check", "-v=9"], &["check", "-o", "json"]] {
         assert_no_secret(&workdir.run(line));
     }
-    workdir.put("proxied", config("server: 'http://one.invalid'", BEARER));
+    workdir.put("proxied", kubeconfig("server: 'http://one.invalid'", BEARER));
     let mut command = workdir.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
     assert_no_secret(&command.env("HTTPS_PROXY", "http://ann:hunter2@127.0.0.1:1").output().unwrap().into());
     let mut command = workdir.command(&["status", "-v=9", "--kubeconfig=proxied", "--server=https://one.invalid"]);
@@ -199,11 +201,11 @@ async fn prometheus_credentials_are_used_but_never_stored() {
     let cluster = Cluster::start(&workdir).await;
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
     let address = cluster.served.address().to_string();
-    workdir.put("config", config(&format!("server: 'http://{address}'"), BEARER));
+    workdir.put("config", kubeconfig(&format!("server: 'http://{address}'"), BEARER));
     workdir.put("key", "hunter2-file\n");
     let source = basic_auth_server().await;
-    let file = source.uri().replace("http://", "http://ann:hunter2@") + "/web.yaml?token=hunter2";
-    let prometheus = format!("--prometheus-url=http://ann:hunter2-url@{address}/prometheus?token=hunter2-query");
+    let source_url = source.uri().replace("http://", "http://ann:hunter2@") + "/web.yaml?token=hunter2";
+    let url_flag = format!("--prometheus-url=http://ann:hunter2-url@{address}/prometheus?token=hunter2-query");
     let run = |args: &[&str]| {
         let output = workdir.run(args);
         assert_no_secret(&output);
@@ -211,28 +213,31 @@ async fn prometheus_credentials_are_used_but_never_stored() {
     };
     wait_for_samples(&format!("http://{address}/prometheus")).await;
     let rollout: [&[&str]; 3] = [
-        &["rollout", "-f", &file, "--yes", "--steps=100%", "--pause=20s", "--min-ready=0s", "--timeout=6s"],
-        &["--analyze=memory-headroom", "--lookback=4s", "--collection-lag=1s", &prometheus, "-v=9"],
+        &["rollout", "-f", &source_url, "--yes", "--steps=100%", "--pause=20s", "--min-ready=0s", "--timeout=6s"],
+        &["--analyze=memory-headroom", "--lookback=4s", "--collection-lag=1s", &url_flag, "-v=9"],
         &["--prometheus-header=X-Api-Key=hunter2-header", "--prometheus-header-file=X-Other-Key=key"],
     ];
     let output = run(&rollout.concat());
-    assert_eq!(output.code, Some(5), "{output:?}");
+    assert_eq!(output.code, Some(5), "--timeout leaves the run unfinished: {output:?}");
     let warning = "the Prometheus password or token is not stored with the run; to read it from a file, use \
         --prometheus-user USER with --prometheus-password-file FILE, ";
     assert!(output.stderr.contains(warning), "{}", output.stderr);
     assert!(output.stderr.contains("--prometheus-header-file X-Api-Key=FILE"), "{}", output.stderr);
 
+    // `resume` is refused (exit code 7) until it is given every secret again. Then it runs until its timeout (5).
     let resume = ["resume", "deploy/web", "--yes", "--timeout=1s"];
     let expected = ["its password or token was not stored with the run: pass --prometheus-user USER", "X-Api-Key=FILE"];
     run(&resume).assert_error(7, &expected);
-    let flags = [prometheus.as_str(), "--prometheus-header-file=x-api-key=key"];
+    let flags = [url_flag.as_str(), "--prometheus-header-file=x-api-key=key"];
     assert_eq!(run(&[&resume[..], &flags, &["-v=9"]].concat()).code, Some(5));
-    let files = ["--prometheus-user=ann", "--prometheus-password-file=key", "--prometheus-header-file=x-api-key=key"];
-    run(&[&resume[..], &files].concat()).assert_error(7, &["--prometheus-url with its full query string"]);
+    let from_files =
+        ["--prometheus-user=ann", "--prometheus-password-file=key", "--prometheus-header-file=x-api-key=key"];
+    run(&[&resume[..], &from_files].concat()).assert_error(7, &["--prometheus-url with its full query string"]);
     let full_url = format!("--prometheus-url=http://{address}/prometheus?token=hunter2-query");
-    assert_eq!(run(&[&resume[..], &files, &[full_url.as_str()]].concat()).code, Some(5));
+    assert_eq!(run(&[&resume[..], &from_files, &[full_url.as_str()]].concat()).code, Some(5));
     run(&["resume", "deploy/web", "--yes", "--prometheus-header=hunter2"]).assert_error(2, &["expected NAME=VALUE"]);
     run(&["check", "--prometheus-service=http://ann:hunter2@p"]).assert_error(2, &["expected NAMESPACE/NAME:PORT"]);
+    // A token passed as a file name is not printed either. `run` asserts that; the exit code does not matter.
     run(&["check", &format!("--prometheus-url=http://{address}/prometheus"), "--prometheus-token-file=hunter2"]);
 
     for line in [
@@ -240,7 +245,7 @@ async fn prometheus_credentials_are_used_but_never_stored() {
         &["status", "-o", "json"],
         &["history", "deploy/web", "--run=1"],
         &["history", "deploy/web", "-o", "json"],
-        &["check", &prometheus, "--prometheus-header=X-Api-Key=hunter2", "-v=9"],
+        &["check", &url_flag, "--prometheus-header=X-Api-Key=hunter2", "-v=9"],
         &["check", "--prometheus-url=http://ann:hunt/er2hunter2@127.0.0.1:1", "-v=9"],
         &["check", "--prometheus-url=http://ann:hunter2@127.0.0.1:1/x?token=hunter2", "-o", "json"],
         &["rollback", "deploy/web", "--yes", "-v=9"],

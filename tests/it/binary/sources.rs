@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::process::{Cluster, TestDir};
 
-const AUTOSCALER: &str = "
+const VPA: &str = "
 apiVersion: autoscaling.k8s.io/v1
 kind: VerticalPodAutoscaler
 metadata: {name: web, namespace: shop}
@@ -22,7 +22,8 @@ status:
 async fn a_vertical_pod_autoscaler_is_a_source() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    cluster.sandbox.apply_yaml(AUTOSCALER).await.unwrap();
+    cluster.sandbox.apply_yaml(VPA).await.unwrap();
+    // Creation ignores the manifest's status, so it is patched separately below.
     workdir.run(&["plan", "-n", "shop", "--from", "vpa/web"]).assert_error(7, &["no recommendation in its status yet"]);
     let status = r#"{"status": {"recommendation": {"containerRecommendations": [
         {"containerName": "app", "target": {"cpu": "150m", "memory": "96Mi"}}, {"containerName": "istio-proxy", "target": {"cpu": "10m"}}]}}}"#;
@@ -31,10 +32,10 @@ async fn a_vertical_pod_autoscaler_is_a_source() {
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let planned = run(&["plan", "--from", "vpa/web", "-o", "json"]);
     assert_eq!(planned.code, Some(0), "{planned:?}");
-    // The limit stays at twice the request.
+    // The limit stays at twice the request: 192Mi, or 201326592 bytes.
     assert!(planned.stdout.contains("201326592") || planned.stdout.contains("192Mi"), "{}", planned.stdout);
     assert_eq!(planned.stderr, "skipped from vpa/web:1: containers not found in deployment/web: istio-proxy\n");
-    workdir.put("vpa.yaml", AUTOSCALER);
+    workdir.put("vpa.yaml", VPA);
     assert_eq!(run(&["plan", "-f", "vpa.yaml", "-o", "json"]).stdout, planned.stdout);
     run(&["plan", "--from", "vpa/api"])
         .assert_error(7, &["VerticalPodAutoscaler \"api\" not found in namespace \"shop\""]);
@@ -53,7 +54,8 @@ async fn values_of_an_autoscaler_are_fitted_into_the_limit_range() {
     let range = "{apiVersion: v1, kind: LimitRange, metadata: {name: most, namespace: shop}, \
                  spec: {limits: [{type: Container, default: {cpu: '1'}, max: {cpu: '1', memory: 160Mi}}]}}";
     cluster.sandbox.apply_yaml(range).await.unwrap();
-    workdir.put("vpa.yaml", AUTOSCALER.split("    - {containerName: istio").next().unwrap());
+    let (without_istio_proxy, _) = VPA.split_once("    - {containerName: istio").unwrap();
+    workdir.put("vpa.yaml", without_istio_proxy);
     let planned = workdir.run(&["plan", "-f", "vpa.yaml", "-n", "shop", "-o", "json"]);
     assert_eq!(
         planned.stderr,
@@ -84,6 +86,7 @@ async fn follow_supersedes_a_run_when_the_source_changes() {
         })
     };
     assert!(wait_for_cpu("150m").await.is_ok(), "no pod got the first recommendation");
+    // A partly written file must not stop the run.
     workdir.put("web.yaml", "half: [writ");
     workdir.put("web.yaml", file("170m"));
     assert!(wait_for_cpu("170m").await.is_ok(), "no pod got the new recommendation");

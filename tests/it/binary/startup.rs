@@ -26,8 +26,8 @@ async fn unsafe_modes_are_refused_before_any_write() {
     kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup -y"))
         .assert_error(7, &["Recreate", "--verify-startup=replace"]);
     kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup=replace -y")).assert_error(7, &["--persist=adopt"]);
-    for fleet in ["", " --parallel=2"] {
-        let plan = kapr(&workdir, &format!("plan {LOWER_LIMIT} --verify-startup --exit-code{fleet}"));
+    for fleet_flag in ["", " --parallel=2"] {
+        let plan = kapr(&workdir, &format!("plan {LOWER_LIMIT} --verify-startup --exit-code{fleet_flag}"));
         assert_eq!(plan.code, Some(7));
         assert_contains(&plan.stdout, &["Recreate"]);
     }
@@ -60,6 +60,7 @@ async fn outputs_say_what_was_checked_and_crashes_block_persistence() {
         kapr(&workdir, line).assert_error(7, &[&pod, "OOMKilled", "kapr rollback", "--allow-unhealthy"]);
     }
     workdir.put("web.yaml", crate::runs::harness::WEB);
+    // Commands that only print the values warn instead of refusing.
     for line in ["export deployment/web -n shop", "inject --proven -f web.yaml"] {
         let printed = kapr(&workdir, line);
         assert_contains(&printed.stdout, &["100Mi"]);
@@ -77,10 +78,11 @@ async fn a_requested_check_is_never_skipped_silently() {
     let _cluster = Cluster::start(&workdir).await;
     let interrupted = kapr(&workdir, &format!("rollout {LOWER_LIMIT} --steps=1,100% --pause=10m --timeout=5s -y"));
     assert_eq!(interrupted.code, Some(5), "{interrupted:?}");
-    let checked = format!("rollout {LOWER_LIMIT} --verify-startup -y");
-    kapr(&workdir, &checked).assert_error(7, &["was started without --verify-startup", "kapr rollback"]);
+    let verified_rollout = format!("rollout {LOWER_LIMIT} --verify-startup -y");
+    kapr(&workdir, &verified_rollout).assert_error(7, &["was started without --verify-startup", "kapr rollback"]);
 
     assert_eq!(kapr(&workdir, "rollback deployment/web -n shop -y").code, Some(0));
-    assert_contains(&kapr(&workdir, &checked).stdout, &["startup: passed"]);
-    assert_contains(&kapr(&workdir, &checked).stderr, &["was not repeated", "kapr adopt"]);
+    assert_contains(&kapr(&workdir, &verified_rollout).stdout, &["startup: passed"]);
+    // The same rollout again has nothing to change, so it warns that the check did not run.
+    assert_contains(&kapr(&workdir, &verified_rollout).stderr, &["was not repeated", "kapr adopt"]);
 }

@@ -1,4 +1,4 @@
-//! Usability for kubectl users: familiar command forms, `demo` and `sandbox`.
+//! Usability for kubectl users: familiar command forms, Events, `demo` and `sandbox`.
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
@@ -12,8 +12,9 @@ fn stdout_of(output: CommandOutput) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn kubectl_style_commands_inspect_a_run() {
     let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
+    let _cluster = Cluster::start(&workdir).await;
     let run = |line: &str| workdir.run(&[&["-n", "shop"], &line.split(' ').collect::<Vec<_>>()[..]].concat());
+    // No node has 500 cores, so this leaves a failed run and a denied revision to inspect.
     assert_eq!(run("rollout deploy/web --set=requests.cpu=500 --yes").code, Some(3));
 
     assert_eq!(stdout_of(run("rollout status deploy/web -o name")), "deployment.apps/web\n");
@@ -39,7 +40,6 @@ async fn kubectl_style_commands_inspect_a_run() {
     elsewhere.assert_error(7, &["there is no namespace nowhere", "kubectl get namespaces"]);
     assert!(stdout_of(run("check -o yaml")).contains("kind: Check\n"));
     run("rollout deploy/web --set=requests.cpu=1 -o yaml").assert_error(2, &["allowed formats are: table,wide,json\n"]);
-    drop(cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,6 +61,7 @@ async fn runs_emit_events_on_the_workload() {
     assert!(events.iter().all(|event| event["involvedObject"]["uid"] == *uid));
 }
 
+/// The commands that run an embedded cluster: `demo` and `sandbox`.
 #[cfg(unix)]
 mod embedded {
     use std::io::{BufRead as _, BufReader, Read as _};
@@ -69,7 +70,7 @@ mod embedded {
     use super::super::process::TestDir;
 
     /// Waits for `marker` on stderr, runs `meanwhile`, then sends SIGINT. Returns stderr and the exit code.
-    fn interrupted(mut child: Child, marker: &str, meanwhile: impl FnOnce()) -> (String, Option<i32>) {
+    fn interrupt_after(mut child: Child, marker: &str, meanwhile: impl FnOnce()) -> (String, Option<i32>) {
         let (mut output, mut stderr) = (String::new(), BufReader::new(child.stderr.take().unwrap()));
         while !output.contains(marker) {
             assert!(stderr.read_line(&mut output).unwrap() > 0, "exited before {marker:?}: {output}");
@@ -84,17 +85,17 @@ mod embedded {
     #[test]
     fn an_interrupted_demo_suggests_no_resume() {
         let workdir = TestDir::new();
-        let (output, code) = interrupted(workdir.command(&["demo"]).spawn().unwrap(), "run 1", || ());
-        let (_, last) = output.split_once("run 1").unwrap();
-        assert!(last.contains("the embedded cluster has shut down"), "{output}");
-        assert!(!last.contains("kubectl kapr") && code == Some(130), "{code:?} {output}");
+        let (output, code) = interrupt_after(workdir.command(&["demo"]).spawn().unwrap(), "run 1", || ());
+        let (_, after_start) = output.split_once("run 1").unwrap();
+        assert!(after_start.contains("the embedded cluster has shut down"), "{output}");
+        assert!(!after_start.contains("kubectl kapr") && code == Some(130), "{code:?} {output}");
     }
 
     #[test]
     fn a_sandbox_starts_with_a_workload_and_usage_hints() {
         let workdir = TestDir::new();
         let sandbox = workdir.command(&["sandbox", "--write-kubeconfig", "config"]).spawn().unwrap();
-        let (output, code) = interrupted(sandbox, "kubectl kapr rollout deployment/web", || {
+        let (output, code) = interrupt_after(sandbox, "kubectl kapr rollout deployment/web", || {
             let planned = workdir.run(&["plan", "deployment/web", "-n", "shop", "--set", "requests.cpu=250m"]);
             assert!(planned.stdout.ends_with("8 to change, 0 at target, 0 refused\n"), "{planned:?}");
         });

@@ -1,4 +1,5 @@
-//! Records of each format, as the binary of commit `b6f6671` wrote them: the ConfigMap's values, decompressed.
+//! Reads records of formats 1 to 4, as the binary of commit `b6f6671` wrote them. Each fixture holds the decompressed
+//! values of one ConfigMap.
 
 use std::collections::BTreeMap;
 
@@ -25,12 +26,13 @@ fn round_trip<T: Serialize + DeserializeOwned>(stored: &Value) -> T {
 fn a_stored_record_is_read_completely(#[case] format: u32, #[case] outcomes: &[&str], #[case] denied: usize) {
     let text = std::fs::read_to_string(format!("tests/fixtures/records/format-{format}.json")).unwrap();
     let mut data = serde_json::from_str::<BTreeMap<String, Value>>(&text).unwrap();
-    let folded = data.remove("folded").as_ref().map(round_trip::<CompactedHistory>).unwrap_or_default();
+    let compacted = data.remove("folded").as_ref().map(round_trip::<CompactedHistory>).unwrap_or_default();
     let appends = data.values().map(round_trip::<Append>).collect::<Vec<_>>();
+    // Writing the same entries again must select the same format.
     let rewritten = appends.iter().map(|append| Append::new(append.at, append.by.clone(), append.entries.clone()));
     assert_eq!(rewritten.map(|append| append.schema).max(), Some(format));
 
-    let record = Record::replay(folded, appends).unwrap();
+    let record = Record::replay(compacted, appends).unwrap();
     let runs = history_entries(&record, &LeaseHolder::Vacant, jiff::Timestamp::UNIX_EPOCH);
     assert_eq!(runs.iter().map(|run| run.state).collect::<Vec<_>>(), outcomes);
     assert_eq!(record.compacted.denied.len(), denied);

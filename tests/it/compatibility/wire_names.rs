@@ -14,6 +14,10 @@ use syn::{Attribute, Fields, Ident};
 
 const PINNED: &str = "tests/fixtures/wire-names.txt";
 
+/// A `match` with fewer string results than this is not treated as a table of codes.
+const MIN_CODE_TABLE_ROWS: usize = 4;
+
+/// The names of one group, which is one line of the pinned file.
 type Names = BTreeSet<String>;
 
 #[derive(Default)]
@@ -59,7 +63,7 @@ fn field_names(fields: &Fields, rule: Option<&str>) -> Names {
     serialized.filter_map(|field| Some(wire_name(field.ident.as_ref()?, &field.attrs, rule))).collect()
 }
 
-fn string(expression: &syn::Expr) -> Option<String> {
+fn string_literal(expression: &syn::Expr) -> Option<String> {
     let syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) = expression else { return None };
     Some(text.value())
 }
@@ -77,6 +81,7 @@ impl Visit<'_> for Collector {
         }
     }
 
+    /// Collects the variants as `TAG=name`, and the fields of each struct variant as a separate group.
     fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
         if !has_argument(&item.attrs, "derive", "Serialize") || has_argument(&item.attrs, "serde", "untagged") {
             return;
@@ -98,6 +103,7 @@ impl Visit<'_> for Collector {
         }
     }
 
+    /// Collects the keys of a `json!` object, as `key=value` where the value is a one-word string literal.
     fn visit_macro(&mut self, call: &syn::Macro) {
         if self.is_output_file && call.path.segments.last().is_some_and(|last| last.ident == "json") {
             let (entry, text) = (Regex::new(r#""(\w+)" :(?: "(\w+)")?"#).unwrap(), call.tokens.to_string());
@@ -111,7 +117,7 @@ impl Visit<'_> for Collector {
     /// Collects the key of `out["key"] = …`.
     fn visit_expr_assign(&mut self, assign: &syn::ExprAssign) {
         if let (true, syn::Expr::Index(target)) = (self.is_output_file, &*assign.left) {
-            self.groups.insert(string(&target.index).into_iter().collect());
+            self.groups.insert(string_literal(&target.index).into_iter().collect());
         }
         visit::visit_expr_assign(self, assign);
     }
@@ -124,11 +130,9 @@ impl Visit<'_> for Collector {
         });
         let rows = rows.collect::<Vec<_>>();
         for column in 0..rows.iter().map(Vec::len).max().unwrap_or_default() {
-            let codes = rows.iter().filter_map(|row| string(row.get(column)?)).collect::<Names>();
-            if !self.is_output_file
-                && codes.len() >= 4
-                && codes.iter().all(|code| !code.is_empty() && !code.contains(' '))
-            {
+            let codes = rows.iter().filter_map(|row| string_literal(row.get(column)?)).collect::<Names>();
+            let are_single_words = codes.iter().all(|code| !code.is_empty() && !code.contains(' '));
+            if !self.is_output_file && codes.len() >= MIN_CODE_TABLE_ROWS && are_single_words {
                 self.groups.insert(codes);
             }
         }

@@ -1,4 +1,4 @@
-//! The contract test fixture: a namespace per case, and helpers to create pods and wait.
+//! The contract test fixture: a namespace per case, raw API requests, and helpers to build, inspect and wait for pods.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,6 +15,8 @@ use crate::support::eventually::eventually;
 
 /// Timeout for any wait.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
+/// The server-side timeout of a watch. Longer than [`TIMEOUT`], so that the server never ends a watch first.
+pub const WATCH_TIMEOUT_SECONDS: u32 = 280;
 
 pub struct Cluster {
     pub client: kube::Client,
@@ -86,7 +88,7 @@ impl Cluster {
     }
 
     /// Creates a pod with these resources and waits until it is ready.
-    pub async fn pod(&self, name: &str, resources: Value) -> Value {
+    pub async fn start_pod(&self, name: &str, resources: Value) -> Value {
         self.create_ready_pod(pod(name, resources)).await
     }
 
@@ -111,8 +113,9 @@ impl Cluster {
         format!("/{base}/{api}/namespaces/{}/{kind}s", self.namespace)
     }
 
-    pub fn pod_path(&self, rest: &str) -> String {
-        format!("/api/v1/namespaces/{}/pods/{rest}", self.namespace)
+    /// The path of a pod. `resource` is its name, optionally followed by a subresource and a query.
+    pub fn pod_path(&self, resource: &str) -> String {
+        format!("/api/v1/namespaces/{}/pods/{resource}", self.namespace)
     }
 
     /// Sends one request and parses an error response.
@@ -154,22 +157,24 @@ impl Cluster {
         self.send("PATCH", &path, "application/strategic-merge-patch+json", patch).await
     }
 
-    pub async fn get(&self, name: &str) -> Value {
+    pub async fn get_pod(&self, name: &str) -> Value {
         serde_json::to_value(self.pods().get(name).await.expect("the pod exists")).expect("JSON")
     }
 
     /// Waits until a pod satisfies the predicate.
     pub async fn wait(&self, name: &str, predicate: impl Fn(&Value) -> bool) -> Value {
+        // Resource version "0" starts the watch with the pod's current state.
         let (pod, _) = self.follow(name, "0", predicate).await;
         pod
     }
 
-    /// Watches a pod from `version` until it satisfies the predicate. Returns the final state and all observed states.
-    pub async fn follow(&self, name: &str, version: &str, predicate: impl Fn(&Value) -> bool) -> (Value, Vec<Value>) {
+    /// Watches a pod from the resource version `since` until it satisfies the predicate. Returns the final state and
+    /// all observed states.
+    pub async fn follow(&self, name: &str, since: &str, predicate: impl Fn(&Value) -> bool) -> (Value, Vec<Value>) {
         let observed = std::sync::Mutex::new(Vec::new());
         let wait = async {
-            let params = WatchParams::default().fields(&format!("metadata.name={name}")).timeout(280);
-            let mut stream = self.pods().watch(&params, version).await.expect("a watch").boxed();
+            let params = WatchParams::default().fields(&format!("metadata.name={name}")).timeout(WATCH_TIMEOUT_SECONDS);
+            let mut stream = self.pods().watch(&params, since).await.expect("a watch").boxed();
             while let Some(event) = stream.try_next().await.expect("a watch event") {
                 let (WatchEvent::Added(pod) | WatchEvent::Modified(pod)) = event else { continue };
                 let pod = serde_json::to_value(pod).expect("JSON");
@@ -213,12 +218,13 @@ impl ApiErrorResponse {
         self.status["message"].as_str().unwrap_or_default()
     }
 
+    /// The reason of the first entry in `details.causes`.
     pub fn cause(&self) -> &str {
         self.status["details"]["causes"][0]["reason"].as_str().unwrap_or_default()
     }
 
     /// The code, reason and message.
-    pub fn all(&self) -> (u16, &str, &str) {
+    pub fn summary(&self) -> (u16, &str, &str) {
         (self.code, self.reason(), self.message())
     }
 }
@@ -245,12 +251,13 @@ pub fn burstable() -> Value {
 
 /// A patch of the resources of container `app`.
 #[expect(clippy::needless_pass_by_value, reason = "called with json!")]
-pub fn to(resources: Value) -> Value {
+pub fn app_patch(resources: Value) -> Value {
     json!({"spec": {"containers": [{"name": "app", "resources": resources}]}})
 }
 
-pub fn cpu(amount: &str) -> Value {
-    to(json!({"requests": {"cpu": amount}}))
+/// A patch of the CPU request of container `app`.
+pub fn cpu_patch(amount: &str) -> Value {
+    app_patch(json!({"requests": {"cpu": amount}}))
 }
 
 pub fn ready(pod: &Value) -> bool {
@@ -278,6 +285,6 @@ pub fn applied(pod: &Value, cpu: &str) -> bool {
         && ready(pod)
 }
 
-pub fn version(object: &Value) -> &str {
-    object["metadata"]["resourceVersion"].as_str().expect("a version")
+pub fn resource_version(object: &Value) -> &str {
+    object["metadata"]["resourceVersion"].as_str().expect("a resource version")
 }

@@ -40,7 +40,8 @@ fn real_url() -> String {
     std::env::var("KAPR_TEST_PROMETHEUS").expect("tests/e2e.sh sets KAPR_TEST_PROMETHEUS")
 }
 
-/// A pod named as if it belonged to the StatefulSet `work`, running `script` with these limits.
+/// A pod named as if it belonged to the StatefulSet `work`, with these limits. A real container runs `script`; the
+/// sandbox simulates the CPU usage `demand` instead.
 fn worker(name: &str, script: &str, demand: &str, limits: &Value) -> Value {
     let requests = json!({"cpu": "10m", "memory": "8Mi"});
     json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name,
@@ -55,7 +56,7 @@ fn throttling() -> Box<dyn Evaluator> {
     evaluators(&AnalysisPolicy { evaluators: selected, ..AnalysisPolicy::default() }).remove(0)
 }
 
-fn queries(cluster: &Cluster) -> Vec<String> {
+fn throttling_queries(cluster: &Cluster) -> Vec<String> {
     let workload = workload(cluster);
     let source = PrometheusSource::default();
     throttling().queries(&SeriesSelector {
@@ -70,15 +71,15 @@ fn workload(cluster: &Cluster) -> WorkloadRef {
 }
 
 /// Each pod's sample state at `end`, by name.
-async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> BTreeMap<String, SampleState> {
+async fn states_at(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> BTreeMap<String, SampleState> {
     let pods = cluster.pods().list(&kube::api::ListParams::default()).await.expect("pods");
-    let names = StringInterner::default();
+    let interner = StringInterner::default();
     let partial = |pod| serde_json::from_value::<PartialPod>(serde_json::to_value(pod).expect("json")).expect("a pod");
-    let views = pods.items.iter().filter_map(|pod| pod_view(&partial(pod), &names));
+    let views = pods.items.iter().filter_map(|pod| pod_view(&partial(pod), &interner));
     let views = views.map(|view| (view.uid.clone(), view)).collect::<BTreeMap<PodUid, PodView>>();
     let no_restarts = BTreeMap::new();
-    let canary = |view: &'_ PodView| (view.uid.clone(), view.name.to_string());
-    let named = views.values().map(canary).collect::<Vec<_>>();
+    let uid_and_name = |view: &'_ PodView| (view.uid.clone(), view.name.to_string());
+    let named = views.values().map(uid_and_name).collect::<Vec<_>>();
     let canaries = named
         .iter()
         .map(|(uid, name)| {
@@ -86,30 +87,31 @@ async fn states(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -> B
         })
         .collect();
     let targeted = ["app".into()].into();
+    // Every pod is a canary, so the control group is empty.
     let expected = ExpectedPods::new(&workload(cluster), &targeted, &canaries, &[].into(), &views);
     let lag = Duration::from_secs(3);
     let window = Window { end, lookback: LOOKBACK, interval: Duration::from_secs(1), lag };
-    let result = prometheus.query_all(&queries(cluster), end).await.expect("an answer");
+    let result = prometheus.query_all(&throttling_queries(cluster), end).await.expect("an answer");
     let samples = read_samples(&*throttling(), &expected, &result, &window);
     samples.into_iter().map(|sample| (sample.name.to_string(), sample.state)).collect()
 }
 
 /// Polls every second until the states satisfy the predicate. Returns that time and the states.
-async fn wait(
+async fn wait_for_states(
     cluster: &Cluster,
     prometheus: &Prometheus,
     predicate: impl Fn(&BTreeMap<String, SampleState>) -> bool,
 ) -> (Timestamp, BTreeMap<String, SampleState>) {
     eventually("the expected sample states", async || {
         let end = now(prometheus).await;
-        let states = states(cluster, prometheus, end).await;
+        let states = states_at(cluster, prometheus, end).await;
         predicate(&states).then_some((end, states))
     })
     .await
 }
 
 /// The measured throttling ratio of pod `work-0`.
-fn value(states: &BTreeMap<String, SampleState>) -> Option<Decimal> {
+fn throttled_ratio(states: &BTreeMap<String, SampleState>) -> Option<Decimal> {
     Some(states["work-0"].measured()?.value)
 }
 
@@ -125,10 +127,10 @@ pub async fn prometheus_errors(cluster: &Cluster) {
     let prometheus = prometheus(cluster);
     let at = now(&prometheus).await;
     for query in ["up{", "", "up[300s"] {
-        let problem = prometheus.instant_query(query, at).await.expect_err("an invalid query").kind;
+        let error = prometheus.instant_query(query, at).await.expect_err("an invalid query").kind;
         assert!(
-            matches!(&problem, MetricsErrorKind::BadQuery(text) if text.contains("invalid parameter \"query\"")),
-            "{problem}"
+            matches!(&error, MetricsErrorKind::BadQuery(text) if text.contains("invalid parameter \"query\"")),
+            "{error}"
         );
     }
     let nothing = prometheus.instant_query("there_is_no_such_metric[1m]", at).await.expect("an answer");
@@ -144,12 +146,13 @@ pub async fn prometheus_counters(cluster: &Cluster) {
     cluster.create_ready_pod(worker("work-1", cpu_load::LIGHT, "20m", &limit("400m"))).await;
     cluster.create_ready_pod(worker("work-2", cpu_load::LIGHT, "20m", &json!({"memory": "16Mi"}))).await;
     cluster.create_ready_pod(worker("work-3", "exec sleep 100000", "0", &limit("40m"))).await;
-    let measured = |states: &BTreeMap<String, SampleState>| {
+    let are_settled = |states: &BTreeMap<String, SampleState>| {
         ["work-0", "work-1"].iter().all(|pod| states[*pod].measured().is_some())
+            && states["work-3"] == SampleState::Idle
     };
-    let (_, states) =
-        wait(cluster, &prometheus, |states| measured(states) && states["work-3"] == SampleState::Idle).await;
+    let (_, states) = wait_for_states(cluster, &prometheus, are_settled).await;
     let SampleState::Measured(throttled) = &states["work-0"] else { panic!("{states:?}") };
+    // `whole` is the number of CFS periods in the window. `limit` and `usage` are in millicores.
     assert!(throttled.value > decimal("0.3") && throttled.whole > 150, "{throttled:?}");
     assert_eq!(throttled.limit, Some(20));
     assert!(throttled.usage.is_some_and(|usage| usage <= 25), "{throttled:?}");
@@ -158,7 +161,7 @@ pub async fn prometheus_counters(cluster: &Cluster) {
     assert_eq!(states["work-2"], SampleState::NotApplicable);
     assert_eq!(states["work-3"], SampleState::Idle);
     // A container without a CPU limit has a usage counter but no CFS period counters.
-    let result = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
+    let result = prometheus.query_all(&throttling_queries(cluster), now(&prometheus).await).await.expect("an answer");
     let metrics = result.series.iter().filter(|series| &*series.labels.pod == "work-2");
     let metrics = metrics.map(|series| series.labels.metric.to_string()).collect::<Vec<_>>();
     assert_eq!(metrics, ["container_cpu_usage_seconds_total"]);
@@ -169,14 +172,14 @@ pub async fn prometheus_over_a_resize(cluster: &Cluster) {
     cluster
         .create_ready_pod(worker("work-0", &cpu_load::bursts(80), "120m", &json!({"cpu": "500m", "memory": "16Mi"})))
         .await;
-    let (before, _) = wait(cluster, &prometheus, |states| value(states).is_some()).await;
+    let (before, _) = wait_for_states(cluster, &prometheus, |states| throttled_ratio(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "40m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
     // The series continues, and samples from before the resize gradually leave the window.
-    wait(cluster, &prometheus, |states| value(states) > Some(decimal("0.3"))).await;
+    wait_for_states(cluster, &prometheus, |states| throttled_ratio(states) > Some(decimal("0.3"))).await;
     // A query at the earlier time still returns the old value.
-    let past = states(cluster, &prometheus, before).await;
-    assert!(value(&past) < Some(decimal("0.1")) && value(&past).is_some(), "{past:?}");
+    let past = states_at(cluster, &prometheus, before).await;
+    assert!(throttled_ratio(&past) < Some(decimal("0.1")) && throttled_ratio(&past).is_some(), "{past:?}");
 }
 
 pub async fn prometheus_after_a_restart(cluster: &Cluster) {
@@ -185,13 +188,14 @@ pub async fn prometheus_after_a_restart(cluster: &Cluster) {
     pod["spec"]["containers"][0]["resizePolicy"] =
         json!([{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]);
     cluster.create_ready_pod(pod).await;
-    wait(cluster, &prometheus, |states| value(states).is_some()).await;
+    wait_for_states(cluster, &prometheus, |states| throttled_ratio(states).is_some()).await;
     let patch = json!({"spec": {"containers": [{"name": "app", "resources": {"limits": {"cpu": "200m"}}}]}});
     cluster.resize("work-0", &patch).await.expect("the resize is accepted");
-    wait(cluster, &prometheus, |states| states["work-0"] == SampleState::Restarted).await;
+    wait_for_states(cluster, &prometheus, |states| states["work-0"] == SampleState::Restarted).await;
     // The restarted container gets its own series after the next scrape.
     eventually("a series for the restarted container", async || {
-        let result = prometheus.query_all(&queries(cluster), now(&prometheus).await).await.expect("an answer");
+        let result =
+            prometheus.query_all(&throttling_queries(cluster), now(&prometheus).await).await.expect("an answer");
         let periods = result.series.iter().filter(|series| &*series.labels.metric == "container_cpu_cfs_periods_total");
         let ids = periods.map(|series| &series.labels.id).collect::<std::collections::BTreeSet<_>>();
         (ids.len() == 2).then_some(())
@@ -223,6 +227,6 @@ pub async fn prometheus_through_a_port_forward(cluster: &Cluster) {
     assert!(!result.series.is_empty());
     let wrong = connect(&source(format!("{}/relay:grpc", cluster.namespace)), &connection, &cluster.namespace)
         .expect("valid settings");
-    let problem = wrong.time().await.expect_err("no such port").kind;
-    assert!(matches!(&problem, MetricsErrorKind::Settings(text) if text.contains("has no such port")), "{problem}");
+    let error = wrong.time().await.expect_err("no such port").kind;
+    assert!(matches!(&error, MetricsErrorKind::Settings(text) if text.contains("has no such port")), "{error}");
 }

@@ -1,6 +1,6 @@
 //! The contract suite: the Kubernetes behavior that kapr relies on, tested against the sandbox and against real
-//! clusters. A difference is a bug in the sandbox. The table below says where each case runs; a case never skips
-//! itself.
+//! clusters. A difference is a bug in the sandbox. The table below lists the cases by module, under the Kubernetes
+//! versions on which they run. A case never skips itself.
 
 mod cluster;
 mod driven;
@@ -16,16 +16,16 @@ mod templates;
 
 /// Generates `CASE::sandbox::VERSION` and `CASE::real::VERSION` for each case.
 macro_rules! contract {
-    ($(sandbox $sandbox:tt real $real:tt { $($subject:ident: $($case:ident),+;)+ })+) => {
-        $($($(contract!(@case $subject $case $sandbox $real);)+)+)+
+    ($(sandbox $sandbox:tt real $real:tt { $($module:ident: $($case:ident),+;)+ })+) => {
+        $($($(contract!(@case $module $case $sandbox $real);)+)+)+
     };
-    (@case $subject:ident $case:ident [$($sandbox:ident),*] [$($real:ident),*]) => {
+    (@case $module:ident $case:ident [$($sandbox:ident),*] [$($real:ident),*]) => {
         #[expect(non_snake_case, reason = "tests/e2e.sh selects tests by the version in their name")]
         mod $case {
             mod sandbox {
                 $(#[tokio::test(start_paused = true)]
                 async fn $sandbox() {
-                    let (version, case) = (kapr::sandbox::Version::$sandbox, crate::contract::$subject::$case);
+                    let (version, case) = (kapr::sandbox::Version::$sandbox, crate::contract::$module::$case);
                     crate::contract::cluster::on_sandbox(version, stringify!($case), case).await;
                 })*
             }
@@ -33,7 +33,7 @@ macro_rules! contract {
                 $(#[tokio::test]
                 #[ignore = "needs a cluster: tests/e2e.sh"]
                 async fn $real() {
-                    let (version, case) = (kapr::sandbox::Version::$real, crate::contract::$subject::$case);
+                    let (version, case) = (kapr::sandbox::Version::$real, crate::contract::$module::$case);
                     crate::contract::cluster::on_real(version, stringify!($case), case).await;
                 })*
             }
@@ -49,7 +49,7 @@ contract! {
             pod_level_resources, events, managed_fields;
         faults: memory_limit_below_usage;
         objects: config_map_compare_and_swap, lease_conflict, pagination, watch_from_a_version, watch_with_a_selector,
-            label_selector, deployment_generations, delete_preconditions, delete_with_a_body_ignores_the_query,
+            selectors, deployment_generations, delete_preconditions, delete_with_a_body_ignores_the_query,
             metadata_only, access_review, not_found_errors, stateful_set_reuses_pod_names;
         persistence: a_template_update_gets_the_values, a_template_does_not_default_requests;
         templates: a_deployment_matches_replica_sets_by_template, a_stateful_set_matches_pods_by_revision_label,
@@ -60,7 +60,7 @@ contract! {
     }
     // Mutating admission policies require 1.36.
     sandbox [V1_37, V1_38] real [V1_37, V1_38] { persistence: new_pods_get_the_values; }
-    // These need the lifecycle API without its controllers, which a real 1.38 always runs.
+    // These need the lifecycle API without its controllers. A real 1.38 always runs them.
     sandbox [V1_37, V1_38] real [V1_37] {
         lifecycle: eviction_requests, first_status_of_an_eviction, reports_of_a_responder, responder_state_transitions,
             field_managers, evictions_are_garbage_collected;

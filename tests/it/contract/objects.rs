@@ -1,23 +1,25 @@
-//! Generic API behavior that kapr relies on: compare-and-swap, create conflicts, lists, watches and deletion.
+//! Generic API behavior that kapr relies on: compare-and-swap, create conflicts, lists, watches, deletion, access
+//! reviews, and how a Deployment and a StatefulSet name their pods.
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::api::{Api, ListParams, WatchEvent, WatchParams};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, TIMEOUT, burstable, container, cpu, version};
+use super::cluster::{Cluster, TIMEOUT, WATCH_TIMEOUT_SECONDS, burstable, container, cpu_patch, resource_version};
 use crate::support::eventually::eventually;
 
+/// A ConfigMap with the label `n=NAME` and `value` under the key `k`.
 fn config_map(name: &str, value: &str) -> Value {
     json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": {"n": name}}, "data": {"k": value}})
 }
 
 pub async fn config_map_compare_and_swap(cluster: &Cluster) {
     let created = cluster.create(config_map("c", "1")).await.expect("a ConfigMap");
-    let old = version(&created).to_owned();
+    let old = resource_version(&created).to_owned();
     let swap = |version: &str, value: &str| json!({"metadata": {"resourceVersion": version}, "data": {"k": value}});
     let second = cluster.patch_config_map("c", swap(&old, "2")).await.expect("the version is right");
-    assert_ne!(version(&second), old);
+    assert_ne!(resource_version(&second), old);
     let stale = cluster.patch_config_map("c", swap(&old, "3")).await;
     let expected = "Operation cannot be fulfilled on configmaps \"c\": the object has been modified; please apply your changes to the latest version and try again";
     assert!(
@@ -27,11 +29,11 @@ pub async fn config_map_compare_and_swap(cluster: &Cluster) {
     let mut replacement = config_map("c", "4");
     replacement["metadata"]["resourceVersion"] = old.into();
     let refusal = cluster.send("PUT", &path, "application/json", &replacement).await.expect_err("stale");
-    assert_eq!(refusal.all(), (409, "Conflict", expected));
+    assert_eq!(refusal.summary(), (409, "Conflict", expected));
     let unchanged = cluster.patch_config_map("c", json!({"data": {"k": "2"}})).await.expect("no change");
-    assert_eq!(version(&unchanged), version(&second), "a patch that changes nothing writes nothing");
+    assert_eq!(resource_version(&unchanged), resource_version(&second), "a patch that changes nothing writes nothing");
     let refusal = cluster.create(config_map("c", "5")).await.expect_err("the name is in use");
-    assert_eq!(refusal.all(), (409, "AlreadyExists", "configmaps \"c\" already exists"));
+    assert_eq!(refusal.summary(), (409, "AlreadyExists", "configmaps \"c\" already exists"));
 }
 
 fn object_of_kind(kind: &str) -> Value {
@@ -44,9 +46,9 @@ pub async fn lease_conflict(cluster: &Cluster) {
     let created = cluster.create(lease.clone()).await.expect("a Lease");
     assert_eq!(created["spec"]["renewTime"], "2026-01-01T00:00:00.123456Z");
     let refusal = cluster.create(lease).await.expect_err("the name is in use");
-    assert_eq!(refusal.all(), (409, "AlreadyExists", "leases.coordination.k8s.io \"l\" already exists"));
+    assert_eq!(refusal.summary(), (409, "AlreadyExists", "leases.coordination.k8s.io \"l\" already exists"));
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases/l", cluster.namespace);
-    let patch = json!({"metadata": {"resourceVersion": version(&created)}, "spec": {"holderIdentity": "b"}});
+    let patch = json!({"metadata": {"resourceVersion": resource_version(&created)}, "spec": {"holderIdentity": "b"}});
     let acquired = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect("taken over");
     assert_eq!(acquired["spec"]["holderIdentity"], "b");
     let refusal = cluster.send("PATCH", &path, "application/merge-patch+json", &patch).await.expect_err("stale");
@@ -73,12 +75,12 @@ pub async fn pagination(cluster: &Cluster) {
     let first = maps.list(&ListParams::default().limit(2)).await.expect("a page");
     assert_eq!(first.items.len(), 2);
     assert!(first.metadata.remaining_item_count.is_some_and(|n| n >= 3));
-    let (mut names, mut token, at) =
+    let (mut names, mut token, list_version) =
         (Vec::new(), first.metadata.continue_.clone(), first.metadata.resource_version.clone());
     names.extend(first.items.into_iter().filter_map(|m| m.metadata.name));
     while let Some(next) = token.filter(|t| !t.is_empty()) {
         let page = maps.list(&ListParams::default().limit(2).continue_token(&next)).await.expect("a page");
-        assert_eq!(page.metadata.resource_version, at, "every page is of the same version");
+        assert_eq!(page.metadata.resource_version, list_version, "every page is of the same version");
         names.extend(page.items.into_iter().filter_map(|m| m.metadata.name));
         token = page.metadata.continue_;
     }
@@ -89,9 +91,10 @@ pub async fn pagination(cluster: &Cluster) {
     assert_eq!(refusal.code, 400);
 }
 
-async fn events(cluster: &Cluster, params: WatchParams, version: &str, count: usize) -> Vec<(String, String, Value)> {
+/// The first `count` ConfigMap watch events after the resource version `since`, as (type, name, object).
+async fn events(cluster: &Cluster, params: WatchParams, since: &str, count: usize) -> Vec<(String, String, Value)> {
     let maps: Api<ConfigMap> = cluster.api();
-    let stream = maps.watch(&params.timeout(280), version).await.expect("a watch");
+    let stream = maps.watch(&params.timeout(WATCH_TIMEOUT_SECONDS), since).await.expect("a watch");
     let take = stream.take(count).map_ok(|event| {
         let (kind, object) = match event {
             WatchEvent::Added(o) => ("ADDED", o),
@@ -111,10 +114,10 @@ pub async fn watch_from_a_version(cluster: &Cluster) {
     let path = format!("{}/w", cluster.collection(&object_of_kind("ConfigMap")));
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
     let params = WatchParams::default().fields("metadata.name=w");
-    let received = events(cluster, params, version(&created), 2).await;
+    let received = events(cluster, params, resource_version(&created), 2).await;
     assert_eq!((received[0].0.as_str(), &received[0].2["data"]["k"]), ("MODIFIED", &json!("2")));
     assert_eq!((received[1].0.as_str(), &received[1].2["data"]["k"]), ("DELETED", &json!("2")));
-    assert_ne!(version(&received[1].2), version(&received[0].2), "a deletion has a version of its own");
+    assert_ne!(resource_version(&received[1].2), resource_version(&received[0].2), "a deletion has its own version");
 }
 
 pub async fn watch_with_a_selector(cluster: &Cluster) {
@@ -123,12 +126,13 @@ pub async fn watch_with_a_selector(cluster: &Cluster) {
         let patch = json!({"metadata": {"labels": {"on": on}}});
         cluster.patch_config_map("s", patch).await.expect("a patch");
     }
-    let received = events(cluster, WatchParams::default().labels("on=yes"), version(&created), 2).await;
+    let received = events(cluster, WatchParams::default().labels("on=yes"), resource_version(&created), 2).await;
     let kinds: Vec<&str> = received.iter().map(|(kind, ..)| kind.as_str()).collect();
     assert_eq!(kinds, ["ADDED", "DELETED"], "an object that stops matching is deleted for this watch");
 }
 
-pub async fn label_selector(cluster: &Cluster) {
+/// Label selectors filter a list, and an unsupported field selector is rejected.
+pub async fn selectors(cluster: &Cluster) {
     for name in ["a", "b", "c"] {
         cluster.create(config_map(name, "")).await.expect("a ConfigMap");
     }
@@ -142,7 +146,7 @@ pub async fn label_selector(cluster: &Cluster) {
     }
     let path = format!("{}?fieldSelector=foo%3Dbar", cluster.collection(&object_of_kind("Pod")));
     let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("no such field");
-    assert_eq!(refusal.all(), (400, "BadRequest", "field label not supported: foo"));
+    assert_eq!(refusal.summary(), (400, "BadRequest", "field label not supported: foo"));
 }
 
 /// A workload named `web` whose pods request 10m of CPU.
@@ -159,6 +163,7 @@ pub async fn wait_for(cluster: &Cluster, path: &str, predicate: impl Fn(&Value) 
     eventually(path, async || Some(get().await).filter(&predicate)).await
 }
 
+/// Only a spec change bumps the generation. The ReplicaSet and its pods are named after the template hash.
 pub async fn deployment_generations(cluster: &Cluster) {
     let created = cluster.create(workload("Deployment", 2)).await.expect("a Deployment");
     assert_eq!(created["metadata"]["generation"], 1);
@@ -192,12 +197,12 @@ pub async fn stateful_set_reuses_pod_names(cluster: &Cluster) {
     cluster.create(set).await.expect("a StatefulSet");
     let path = format!("/apis/apps/v1/namespaces/{}/statefulsets/web", cluster.namespace);
     let set = wait_for(cluster, &path, |s| s["status"]["readyReplicas"] == 2).await;
-    let first = cluster.get("web-0").await;
+    let first = cluster.get_pod("web-0").await;
     assert_eq!(first["metadata"]["labels"]["controller-revision-hash"], set["status"]["updateRevision"]);
     let uid = first["metadata"]["uid"].clone();
     cluster.send("DELETE", &cluster.pod_path("web-0"), "application/json", &Value::Null).await.expect("a deletion");
     let recreated = cluster.wait("web-0", |p| p["metadata"]["uid"] != uid && super::cluster::ready(p)).await;
-    let mut patch = cpu("20m");
+    let mut patch = cpu_patch("20m");
     patch["metadata"] = json!({"uid": uid});
     let refusal = cluster.resize("web-0", &patch).await.expect_err("the patch has the deleted pod's UID");
     assert!(refusal.message().contains("metadata.uid: Invalid value"), "{refusal:?}");
@@ -260,11 +265,11 @@ pub async fn not_found_errors(cluster: &Cluster) {
         (format!("/api/v1/namespaces/{ns}/nope"), "the server could not find the requested resource"),
     ] {
         let refusal = cluster.send("GET", &path, "application/json", &Value::Null).await.expect_err("not found");
-        assert_eq!(refusal.all(), (404, "NotFound", expected));
+        assert_eq!(refusal.summary(), (404, "NotFound", expected));
     }
     let refusal = cluster.send("GET", "/apis/nope.example/v1", "application/json", &Value::Null).await;
     assert_eq!(refusal.expect_err("not found").code, 404);
     let path = "/api/v1/namespaces/no-such-namespace/configmaps";
     let refusal = cluster.send("POST", path, "application/json", &config_map("x", "")).await.expect_err("not found");
-    assert_eq!(refusal.all(), (404, "NotFound", "namespaces \"no-such-namespace\" not found"));
+    assert_eq!(refusal.summary(), (404, "NotFound", "namespaces \"no-such-namespace\" not found"));
 }

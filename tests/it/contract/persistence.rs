@@ -11,6 +11,8 @@ use crate::support::eventually::eventually;
 const MERGE: &str = "application/merge-patch+json";
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const POLICIES: &str = "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies";
+const BINDINGS: &str = "/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicybindings";
+const REVISION: &str = "7777777777";
 
 fn base_resources() -> Value {
     json!({"limits": {"memory": "64Mi"}, "requests": {"cpu": "100m", "memory": "64Mi"}})
@@ -29,7 +31,7 @@ fn web(replicas: u32, resources: Value) -> Value {
 
 /// A patch of the resources of container `app`, and of its image unless `image` is empty.
 #[expect(clippy::needless_pass_by_value, reason = "called with json!")]
-fn app_patch(resources: Value, image: &str) -> Value {
+fn template_patch(resources: Value, image: &str) -> Value {
     let mut container = json!({"name": "app", "resources": resources});
     if !image.is_empty() {
         container["image"] = image.into();
@@ -38,7 +40,7 @@ fn app_patch(resources: Value, image: &str) -> Value {
 }
 
 /// The policies that kapr generates for `app=requests.cpu=50m`. Without `new_pod`, they mutate the next template
-/// change. With it, they mutate new pods that are owned by `owner_uid`.
+/// change, and `owner_uid` may be empty. With an example of a new pod, they mutate the pods that `owner_uid` creates.
 fn generate_policies(
     cluster: &Cluster,
     workload: &Value,
@@ -53,7 +55,7 @@ fn generate_policies(
             name: "web".into(),
         },
         uid: workload["metadata"]["uid"].as_str().unwrap().to_owned(),
-        revision: "7".repeat(10),
+        revision: REVISION.to_owned(),
         mode: if new_pod.is_some() { Persist::Pods } else { Persist::AdmissionOnNextPodTemplateChange },
         warn: false,
         by: "ann@test".to_owned(),
@@ -72,14 +74,14 @@ fn generate_policies(
 /// Creates a policy and its binding.
 async fn create_policy(cluster: &Cluster, draft: &PolicyManifest) {
     let documents: Vec<Value> = serde_saphyr::from_multiple(&draft.text).unwrap();
-    for (path, document) in [POLICIES.to_owned(), POLICIES.replace("policies", "policybindings")].iter().zip(&documents)
-    {
+    for (path, document) in [POLICIES, BINDINGS].into_iter().zip(&documents) {
         cluster.send("POST", path, "application/json", document).await.expect("a valid policy or binding");
     }
 }
 
+/// Best-effort cleanup: policies are cluster-scoped, so they outlive the test's namespace.
 async fn delete_policy(cluster: &Cluster, draft: &PolicyManifest) {
-    for path in [POLICIES.to_owned(), POLICIES.replace("policies", "policybindings")] {
+    for path in [POLICIES, BINDINGS] {
         let _ = cluster.send("DELETE", &format!("{path}/{}", draft.name), "application/json", &Value::Null).await;
     }
 }
@@ -105,50 +107,50 @@ pub async fn a_template_update_gets_the_values(cluster: &Cluster) {
     let patch = async |kind: &str, body: &Value| cluster.send("PATCH", &path, kind, body).await.expect("a patch");
     let probe = format!("{path}?dryRun=All");
     let dry_run = async || {
-        cluster.send("PATCH", &probe, STRATEGIC, &app_patch(base_resources(), "probe")).await.expect("a dry run")
+        cluster.send("PATCH", &probe, STRATEGIC, &template_patch(base_resources(), "probe")).await.expect("a dry run")
     };
     eventually("the policy to take effect", async || {
         (resources_and_revision(&dry_run().await).0 == target_resources()).then_some(())
     })
     .await;
-    let revision = Some("7777777777");
-    let labels = patch(MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await;
-    assert_eq!(resources_and_revision(&labels), (base_resources(), None), "the template does not change");
-    let image = patch(STRATEGIC, &app_patch(json!({}), "kapr.test/busybox:2")).await;
-    assert_eq!(resources_and_revision(&image), (target_resources(), revision));
-    assert_eq!(image["metadata"]["annotations"]["kapr.dev/persisted-revision"], "7777777777");
-    let stale = patch(STRATEGIC, &app_patch(base_resources(), "")).await;
+    let revision = Some(REVISION);
+    let relabeled = patch(MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await;
+    assert_eq!(resources_and_revision(&relabeled), (base_resources(), None), "the template does not change");
+    let new_image = patch(STRATEGIC, &template_patch(json!({}), "kapr.test/busybox:2")).await;
+    assert_eq!(resources_and_revision(&new_image), (target_resources(), revision));
+    assert_eq!(new_image["metadata"]["annotations"]["kapr.dev/persisted-revision"], REVISION);
+    let stale = patch(STRATEGIC, &template_patch(base_resources(), "")).await;
     assert_eq!(
         resources_and_revision(&stale),
         (target_resources(), revision),
         "an old manifest does not revert the values"
     );
-    assert_eq!(stale["metadata"]["generation"], image["metadata"]["generation"], "an old manifest starts no rollout");
-    let stale = patch(STRATEGIC, &app_patch(base_resources(), "kapr.test/busybox:1")).await;
+    assert_eq!(stale["metadata"]["generation"], new_image["metadata"]["generation"], "no rollout starts");
+    let stale = patch(STRATEGIC, &template_patch(base_resources(), "kapr.test/busybox:1")).await;
     assert_eq!(resources_and_revision(&stale), (target_resources(), revision), "a new image keeps the values too");
     let mut declared = base_resources();
     declared["requests"]["cpu"] = "70m".into();
     assert_eq!(
-        resources_and_revision(&patch(STRATEGIC, &app_patch(declared.clone(), "")).await),
+        resources_and_revision(&patch(STRATEGIC, &template_patch(declared.clone(), "")).await),
         (declared, None),
         "a user's own values win"
     );
     assert_eq!(
-        resources_and_revision(&patch(STRATEGIC, &app_patch(base_resources(), "")).await),
+        resources_and_revision(&patch(STRATEGIC, &template_patch(base_resources(), "")).await),
         (target_resources(), revision),
         "the old values are replaced with the target"
     );
     patch(MERGE, &json!({"metadata": {"annotations": {"kapr.dev/persist": "off"}}})).await;
     assert_eq!(
-        resources_and_revision(&patch(STRATEGIC, &app_patch(base_resources(), "")).await).0,
+        resources_and_revision(&patch(STRATEGIC, &template_patch(base_resources(), "")).await).0,
         base_resources(),
         "opted out"
     );
 
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("the Deployment is deleted");
     eventually("the name to be free", async || cluster.create(web(0, base_resources())).await.ok()).await;
-    let image = patch(STRATEGIC, &app_patch(json!({}), "kapr.test/busybox:2")).await;
-    assert_eq!(resources_and_revision(&image), (base_resources(), None), "the policy ignores a recreated workload");
+    let new_image = patch(STRATEGIC, &template_patch(json!({}), "kapr.test/busybox:2")).await;
+    assert_eq!(resources_and_revision(&new_image), (base_resources(), None), "the policy ignores a recreated workload");
     delete_policy(cluster, &draft).await;
 }
 
@@ -173,12 +175,12 @@ pub async fn new_pods_get_the_values(cluster: &Cluster) {
         {
             return Some(pod.clone());
         }
-        let name = format!("{path}/{}", pod["metadata"]["name"].as_str().unwrap());
-        let _ = cluster.send("DELETE", &name, "application/json", &json!({"gracePeriodSeconds": 0})).await;
+        let pod_path = format!("{path}/{}", pod["metadata"]["name"].as_str().unwrap());
+        let _ = cluster.send("DELETE", &pod_path, "application/json", &json!({"gracePeriodSeconds": 0})).await;
         None
     })
     .await;
-    assert_eq!(pod["metadata"]["annotations"]["kapr.dev/revision"], "7777777777");
+    assert_eq!(pod["metadata"]["annotations"]["kapr.dev/revision"], REVISION);
     delete_policy(cluster, &draft.unwrap()).await;
 }
 

@@ -5,12 +5,19 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::cluster::{ApiErrorResponse, Cluster, applied, condition, cpu, ready, version};
+use super::cluster::{ApiErrorResponse, Cluster, applied, condition, cpu_patch, ready, resource_version};
 use super::objects::{wait_for, workload};
 use crate::support::eventually::eventually;
 
 const STRATEGIC: &str = "application/strategic-merge-patch+json";
-const HASH: &str = "controller-revision-hash";
+const HASH_LABEL: &str = "controller-revision-hash";
+
+#[derive(PartialEq, Debug)]
+struct PodSummary {
+    uid: String,
+    cpu_request: String,
+    image: String,
+}
 
 /// The workload `web`, whose pods request 10m until they are resized to 20m.
 struct Web<'a> {
@@ -41,6 +48,10 @@ impl<'a> Web<'a> {
     async fn patch(&self, patch: Value) -> Value {
         let written = self.try_patch(&patch).await.expect("a patch");
         self.until(|web| web["status"]["observedGeneration"] == written["metadata"]["generation"]).await
+    }
+
+    async fn get(&self) -> Value {
+        self.until(|_| true).await
     }
 
     async fn until(&self, predicate: impl Fn(&Value) -> bool) -> Value {
@@ -74,7 +85,7 @@ impl<'a> Web<'a> {
     }
 
     /// The workload's ReplicaSets or `ControllerRevisions`, newest last.
-    async fn templates(&self, plural: &str) -> Vec<Value> {
+    async fn revisions(&self, plural: &str) -> Vec<Value> {
         let mut list = self.list(&format!("/apis/apps/v1/namespaces/{}/{plural}", self.cluster.namespace)).await;
         let number = |object: &Value| {
             let annotation = &object["metadata"]["annotations"]["deployment.kubernetes.io/revision"];
@@ -84,22 +95,26 @@ impl<'a> Web<'a> {
         list
     }
 
-    /// Pods by name, with UID, CPU request and image.
-    async fn pods(&self) -> BTreeMap<String, [String; 3]> {
+    /// The workload's pods by name.
+    async fn pods(&self) -> BTreeMap<String, PodSummary> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let pods = self.list(self.cluster.pod_path("").trim_end_matches('/')).await;
         let summaries = pods.iter().map(|pod| {
             let app = &pod["spec"]["containers"][0];
-            let fields = [&pod["metadata"]["uid"], &app["resources"]["requests"]["cpu"], &app["image"]];
-            (text(&pod["metadata"]["name"]), fields.map(text))
+            let summary = PodSummary {
+                uid: text(&pod["metadata"]["uid"]),
+                cpu_request: text(&app["resources"]["requests"]["cpu"]),
+                image: text(&app["image"]),
+            };
+            (text(&pod["metadata"]["name"]), summary)
         });
         summaries.collect()
     }
 
     /// Resizes the pods that request 10m, and returns all pods.
-    async fn resize(&self) -> BTreeMap<String, [String; 3]> {
-        for (name, _) in self.pods().await.into_iter().filter(|(_, [_, cpu, _])| cpu == "10m") {
-            self.cluster.resize(&name, &cpu("20m")).await.expect("a resize");
+    async fn resize(&self) -> BTreeMap<String, PodSummary> {
+        for (name, _) in self.pods().await.into_iter().filter(|(_, pod)| pod.cpu_request == "10m") {
+            self.cluster.resize(&name, &cpu_patch("20m")).await.expect("a resize");
             self.cluster.wait(&name, |pod| applied(pod, "20m")).await;
         }
         self.pods().await
@@ -112,19 +127,19 @@ impl<'a> Web<'a> {
             .send("DELETE", &self.cluster.pod_path(name), "application/json", &Value::Null)
             .await
             .expect("the pod is deleted");
-        let is_new = |(_, [uid, ..]): &(String, [String; 3])| before.values().all(|[old, ..]| old != uid);
-        let (name, [_, cpu, _]) = eventually("a new pod", async || self.pods().await.into_iter().find(is_new)).await;
-        (cpu, self.cluster.wait(&name, ready).await["metadata"]["labels"].clone())
+        let is_new = |(_, pod): &(String, PodSummary)| before.values().all(|old| old.uid != pod.uid);
+        let (name, pod) = eventually("a new pod", async || self.pods().await.into_iter().find(is_new)).await;
+        (pod.cpu_request, self.cluster.wait(&name, ready).await["metadata"]["labels"].clone())
     }
 
-    async fn label(&self, name: &str, hash: &Value) {
-        let patch = json!({"metadata": {"labels": {HASH: hash}}});
+    async fn set_revision_label(&self, name: &str, hash: &Value) {
+        let patch = json!({"metadata": {"labels": {HASH_LABEL: hash}}});
         self.cluster.send("PATCH", &self.cluster.pod_path(name), STRATEGIC, &patch).await.expect("a label");
     }
 
     /// The distinct CPU requests and images of the pods.
     async fn distinct_specs(&self) -> Vec<[String; 2]> {
-        let mut specs: Vec<_> = self.pods().await.into_values().map(|[_, cpu, image]| [cpu, image]).collect();
+        let mut specs: Vec<_> = self.pods().await.into_values().map(|pod| [pod.cpu_request, pod.image]).collect();
         specs.dedup();
         specs
     }
@@ -141,46 +156,48 @@ const IMAGE_2: &str = "kapr.test/busybox:2";
 
 pub async fn a_deployment_matches_replica_sets_by_template(cluster: &Cluster) {
     let web = Web::create(cluster, "Deployment", 2).await;
-    let old = web.resize().await;
-    let read = web.until(|_| true).await;
-    let held = json!({"paused": true, "template": template("20m", IMAGE_1)});
-    let held = web.patch(json!({"metadata": {"resourceVersion": version(&read)}, "spec": held})).await;
-    let late = json!({"metadata": {"resourceVersion": version(&read)}, "spec": {"paused": null}});
-    assert_eq!(web.try_patch(&late).await.expect_err("the resourceVersion is stale").code, 409);
+    let original_pods = web.resize().await;
+    let before_hold = web.get().await;
+    let pause = json!({"paused": true, "template": template("20m", IMAGE_1)});
+    let held = web.patch(json!({"metadata": {"resourceVersion": resource_version(&before_hold)}, "spec": pause})).await;
+    let stale = json!({"metadata": {"resourceVersion": resource_version(&before_hold)}, "spec": {"paused": null}});
+    assert_eq!(web.try_patch(&stale).await.expect_err("the resourceVersion is stale").code, 409);
     assert_eq!((&held["status"]["updatedReplicas"], &held["status"]["readyReplicas"]), (&Value::Null, &json!(2)));
     let progress = condition(&held, "Progressing").expect("a condition");
     assert_eq!((&progress["status"], &progress["reason"]), (&json!("Unknown"), &json!("DeploymentPaused")));
-    assert_eq!(web.templates("replicasets").await.len(), 1, "a paused Deployment creates no ReplicaSet");
+    assert_eq!(web.revisions("replicasets").await.len(), 1, "a paused Deployment creates no ReplicaSet");
 
     web.patch(json!({"spec": {"replicas": 3}})).await;
     web.until(|web| web["status"]["readyReplicas"] == 3).await;
-    let new_pod = web.pods().await.into_iter().find(|(name, _)| !old.contains_key(name)).expect("a new pod");
-    assert_eq!(new_pod.1[1], "10m", "a new pod uses the existing ReplicaSet's template");
+    let added = web.pods().await.into_iter().find(|(name, _)| !original_pods.contains_key(name));
+    let (new_name, new_pod) = added.expect("a new pod");
+    assert_eq!(new_pod.cpu_request, "10m", "a new pod uses the existing ReplicaSet's template");
     let pods = web.resize().await;
 
-    let set = web.templates("replicasets").await.remove(0);
+    let set = web.revisions("replicasets").await.remove(0);
     let name = set["metadata"]["name"].as_str().expect("a name");
     let path = format!("/apis/apps/v1/namespaces/{}/replicasets/{name}", cluster.namespace);
+    // The Deployment's template in other units (20m and 32Mi). The controller must still match this ReplicaSet.
     let mut equivalent = template("0.02", IMAGE_1);
     equivalent["spec"]["containers"][0]["resources"]["limits"] = json!({"memory": "0.03125Gi"});
     cluster.send("PATCH", &path, STRATEGIC, &json!({"spec": {"template": equivalent}})).await.expect("a patch");
     web.until(|web| web["status"]["updatedReplicas"] == 3).await;
-    assert_eq!(web.replace(&new_pod.0).await.0, "20m");
+    assert_eq!(web.replace(&new_name).await.0, "20m");
     web.patch(json!({"spec": {"paused": null}})).await;
     let done = web.rolled_out().await;
     assert_eq!(done["status"]["collisionCount"], Value::Null);
     let now = web.pods().await;
-    assert!(old.keys().all(|name| now[name] == pods[name]), "{old:?} {now:?}");
-    assert_eq!(web.templates("replicasets").await.len(), 1);
+    assert!(original_pods.keys().all(|name| now[name] == pods[name]), "{original_pods:?} {now:?}");
+    assert_eq!(web.revisions("replicasets").await.len(), 1);
 
     web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     web.rolled_out().await;
     assert_eq!(web.distinct_specs().await, [["20m", IMAGE_2]]);
-    let undone = web.templates("replicasets").await.remove(0)["spec"]["template"]["spec"].clone();
+    let undone = web.revisions("replicasets").await.remove(0)["spec"]["template"]["spec"].clone();
     web.patch(json!({"spec": {"template": {"spec": undone}}})).await;
     web.rolled_out().await;
     assert_eq!(web.distinct_specs().await, [["20m", IMAGE_1]]);
-    let sets = web.templates("replicasets").await;
+    let sets = web.revisions("replicasets").await;
     assert_eq!((sets.len(), &sets[1]["metadata"]["name"]), (2, &set["metadata"]["name"]), "undo reuses the old set");
 
     web.patch(json!({"spec": {"template": template("10m", IMAGE_1)}})).await;
@@ -199,16 +216,16 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     assert_eq!(held["status"]["currentReplicas"], 2);
     web.patch(json!({"spec": {"replicas": 3}})).await;
     web.until(|web| web["status"]["readyReplicas"] == 3).await;
-    assert_eq!(web.pods().await["web-2"][1], "10m", "a new pod below the partition uses the old revision");
+    assert_eq!(web.pods().await["web-2"].cpu_request, "10m", "a new pod below the partition uses the old revision");
     let pods = web.resize().await;
-    web.label("web-0", update).await;
+    web.set_revision_label("web-0", update).await;
     let partial = web.until(|web| web["status"]["updatedReplicas"] == 1).await;
     assert_eq!(partial["status"]["currentReplicas"], 2);
     let (cpu, labels) = web.replace("web-1").await;
-    assert_eq!((cpu.as_str(), &labels[HASH]), ("10m", current), "a replacement below the partition is not updated");
+    assert_eq!((cpu.as_str(), &labels[HASH_LABEL]), ("10m", current), "a replacement below the partition stays old");
     web.resize().await;
     for name in ["web-1", "web-2"] {
-        web.label(name, update).await;
+        web.set_revision_label(name, update).await;
     }
     let done = web.rolled_out().await;
     assert_eq!(&done["status"]["currentRevision"], update, "relabeling completes the update despite the partition");
@@ -225,44 +242,45 @@ pub async fn a_stateful_set_matches_pods_by_revision_label(cluster: &Cluster) {
     web.patch(json!({"spec": {"template": template("20m", IMAGE_1)}})).await;
     assert_eq!(&web.rolled_out().await["status"]["updateRevision"], update, "the earlier revision is reused");
     let numbers: Vec<Value> =
-        web.templates("controllerrevisions").await.iter().map(|revision| revision["revision"].clone()).collect();
+        web.revisions("controllerrevisions").await.iter().map(|revision| revision["revision"].clone()).collect();
     assert_eq!(numbers, [1, 3, 4], "a reused revision gets the highest number");
 
     web.patch(json!({"spec": {"updateStrategy": {"$retainKeys": ["type"], "type": "OnDelete"}}})).await;
     let held = web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     assert_eq!(&held["status"]["currentRevision"], update);
-    assert_eq!(web.replace("web-1").await.1[HASH], held["status"]["updateRevision"]);
-    assert_eq!(web.pods().await["web-2"][2], IMAGE_1, "OnDelete does not replace the other pods");
+    assert_eq!(web.replace("web-1").await.1[HASH_LABEL], held["status"]["updateRevision"]);
+    assert_eq!(web.pods().await["web-2"].image, IMAGE_1, "OnDelete does not replace the other pods");
 }
 
 pub async fn a_daemon_set_matches_pods_by_revision_label(cluster: &Cluster) {
+    // A DaemonSet ignores the replica count.
     let web = Web::create(cluster, "DaemonSet", 0).await;
     let pods = web.resize().await;
     let name = pods.keys().next().expect("one pod");
-    let original = web.until(|_| true).await["spec"]["updateStrategy"].clone();
-    let held = json!({"$retainKeys": ["type"], "type": "OnDelete", "rollingUpdate": null});
-    let held = web.patch(json!({"spec": {"updateStrategy": held, "template": template("20m", IMAGE_1)}})).await;
+    let original = web.get().await["spec"]["updateStrategy"].clone();
+    let on_delete = json!({"$retainKeys": ["type"], "type": "OnDelete", "rollingUpdate": null});
+    let held = web.patch(json!({"spec": {"updateStrategy": on_delete, "template": template("20m", IMAGE_1)}})).await;
     assert_eq!(held["spec"]["updateStrategy"], json!({"type": "OnDelete"}));
     web.until(|web| web["status"]["updatedNumberScheduled"].as_u64().unwrap_or(0) == 0).await;
-    let revisions = web.templates("controllerrevisions").await;
+    let revisions = web.revisions("controllerrevisions").await;
     assert_eq!(revisions.len(), 2);
-    let hash = &revisions[1]["metadata"]["labels"][HASH];
-    web.label(name, hash).await;
+    let hash = &revisions[1]["metadata"]["labels"][HASH_LABEL];
+    web.set_revision_label(name, hash).await;
     web.rolled_out().await;
     web.patch(json!({"spec": {"updateStrategy": original}})).await;
     web.rolled_out().await;
     assert_eq!(web.pods().await, pods);
     let (cpu, labels) = web.replace(name).await;
-    assert_eq!((cpu.as_str(), &labels[HASH]), ("20m", hash));
+    assert_eq!((cpu.as_str(), &labels[HASH_LABEL]), ("20m", hash));
 
     web.patch(json!({"spec": {"template": template("20m", IMAGE_2)}})).await;
     web.rolled_out().await;
     assert_eq!(web.distinct_specs().await, [["20m", IMAGE_2]]);
-    let held = json!({"$retainKeys": ["type"], "type": "OnDelete"});
-    web.patch(json!({"spec": {"updateStrategy": held, "template": template("10m", IMAGE_1)}})).await;
+    let on_delete = json!({"$retainKeys": ["type"], "type": "OnDelete"});
+    web.patch(json!({"spec": {"updateStrategy": on_delete, "template": template("10m", IMAGE_1)}})).await;
     let pods = web.pods().await;
     let (cpu, labels) = web.replace(pods.keys().next().expect("one pod")).await;
-    let newest = web.templates("controllerrevisions").await.pop().expect("revisions");
+    let newest = web.revisions("controllerrevisions").await.pop().expect("revisions");
     assert_eq!((&newest["revision"], cpu.as_str()), (&json!(4), "10m"), "the first revision is reused and renumbered");
-    assert_eq!(labels[HASH], newest["metadata"]["labels"][HASH]);
+    assert_eq!(labels[HASH_LABEL], newest["metadata"]["labels"][HASH_LABEL]);
 }

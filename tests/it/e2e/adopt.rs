@@ -15,6 +15,11 @@ fn restarts_by_uid(ns: &TestNamespace) -> Vec<(String, u64)> {
     ns.pods("web").iter().map(|pod| (pod.uid.clone(), pod.restarts("app"))).collect()
 }
 
+/// Whether this event reports that the workload is held and kapr waits for the new manifest.
+fn is_held(event: &Value) -> bool {
+    event["on"]["reason"] == "Delivery"
+}
+
 fn with_cpu_and_image(manifest: &Value, cpu: &str, image: &str) -> Value {
     let mut manifest = manifest.clone();
     let app = &mut manifest["spec"]["template"]["spec"]["containers"][0];
@@ -53,9 +58,9 @@ fn a_template_is_adopted_and_rolled_back(
     #[values(V1_38, V1_34)] version: Version,
 ) {
     let ns = TestNamespace::open(version, "adopt");
-    let pods = if kind == "DaemonSet" { 1 } else { 3 };
-    let manifest = workload(kind, "web", pods, vec![container("app")]);
-    ns.start(&manifest, pods);
+    let replicas = if kind == "DaemonSet" { 1 } else { 3 };
+    let manifest = workload(kind, "web", replicas, vec![container("app")]);
+    ns.start(&manifest, replicas);
     let web = Workload { ns: &ns, name: format!("{}/web", kind.to_lowercase()) };
     let before = restarts_by_uid(&ns);
 
@@ -82,13 +87,13 @@ fn a_template_is_adopted_and_rolled_back(
     let deleted = ns.pods("web").remove(0);
     ns.kubectl(&["delete", "pod", &deleted.name, "--wait=false"]);
     wait_for("the deleted pod to disappear", || ns.pods("web").iter().all(|pod| pod.uid != deleted.uid).then_some(()));
-    ns.ready_pods("web", pods);
+    ns.ready_pods("web", replicas);
     ns.assert_all_at("web", "requests.cpu", "25m");
     ns.kubectl(&["set", "image", &web.name, "app=kapr.test/busybox:2"]);
     web.assert_settled("25m");
     ns.kubectl(&["rollout", "undo", &web.name]);
     web.assert_settled("25m");
-    let pods = ns.ready_pods("web", pods);
+    let pods = ns.ready_pods("web", replicas);
     assert!(pods.iter().all(|pod| pod.json["spec"]["containers"][0]["image"] == "kapr.test/busybox:1"));
     ns.assert_all_at("web", "requests.cpu", "25m");
 }
@@ -99,7 +104,7 @@ fn a_later_apply_may_change_the_strategy(
     #[values("StatefulSet", "DaemonSet")] kind: &str,
     #[values(V1_37)] version: Version,
 ) {
-    let ns = TestNamespace::open(version, "owner");
+    let ns = TestNamespace::open(version, "strategy");
     let manifest = workload(kind, "web", 1, vec![container("app")]);
     ns.start(&manifest, 1);
     ns.rollout(&format!("{}/web", kind.to_lowercase()), SET, &[&AT_ONCE[..], &["--persist=adopt"]].concat()).expect(0);
@@ -114,7 +119,7 @@ fn a_later_apply_may_change_the_strategy(
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_earlier_replica_set_with_the_same_template_replaces_no_pod(#[values(V1_38, V1_34)] version: Version) {
-    let ns = TestNamespace::open(version, "twin");
+    let ns = TestNamespace::open(version, "same-template");
     let manifest = deployment("web", 2);
     ns.start(&with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:1"), 2);
     ns.apply(&manifest);
@@ -137,7 +142,7 @@ fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Versio
     let before = restarts_by_uid(&ns);
     ns.rollout("web", SET, &AT_ONCE).expect(0);
     let mut held = ns.spawn(&["adopt", "deployment/web", "--hold", "--yes", "-o=json"]);
-    held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
+    held.wait_event("the workload is held", is_held);
     ns.kubectl(&["scale", "deployment/web", "--replicas=3"]);
     ns.ready_pods("web", 3);
     let mut delivered = with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:1");
@@ -155,20 +160,21 @@ fn a_workload_is_scaled_while_it_is_held(#[values(V1_38, V1_34)] version: Versio
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
-    let ns = TestNamespace::open(version, "letgo");
+    let ns = TestNamespace::open(version, "release");
     let manifest = deployment("web", 2);
     ns.start(&manifest, 2);
     ns.rollout("web", SET, &AT_ONCE).expect(0);
     let web = Workload { ns: &ns, name: "deployment/web".to_owned() };
     let adopt =
         |extra_args: &[&str]| ns.spawn(&[&["adopt", "deployment/web", "--yes", "-o=json"], extra_args].concat());
+    // A timeout, a failed deploy command and SIGINT each leave the template unchanged.
     adopt(&["--hold", "--hold-timeout=2s"]).wait().expect(5);
     web.assert_settled(CPU);
     let failed = adopt(&["--", "false"]).wait().expect(1);
     assert!(failed.stderr.contains("false failed: exit status: 1"), "{failed:?}");
     web.assert_settled(CPU);
     let mut held = adopt(&["--hold"]);
-    held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
+    held.wait_event("the workload is held", is_held);
     held.signal("INT");
     held.wait().expect(130);
     web.assert_settled(CPU);
@@ -177,7 +183,7 @@ fn every_exit_path_releases_the_workload(#[values(V1_37)] version: Version) {
     // A manifest that changes more than the values causes a normal rollout.
     let before = restarts_by_uid(&ns);
     let mut held = adopt(&["--hold"]);
-    held.wait_event("the workload is held", |event| event["on"]["reason"] == "Delivery");
+    held.wait_event("the workload is held", is_held);
     ns.apply(&with_cpu_and_image(&manifest, "25m", "kapr.test/busybox:2"));
     let output = held.wait().expect(0);
     assert!(output.stdout.contains("a normal rollout replaces the pods"), "{output:?}");

@@ -45,7 +45,7 @@ impl Repository {
         repository.git(&["init", "-q"]);
         repository.git(&["config", "user.name", "ann"]);
         repository.git(&["config", "user.email", "ann@example.com"]);
-        repository.commit("Begin");
+        repository.commit("Add the workloads");
         repository
     }
 
@@ -103,26 +103,48 @@ fn validate(ns: &TestNamespace) {
     }
 }
 
+/// Adopts the values of every workload, with `command` as the deploy command.
 fn adopt(ns: &TestNamespace, command: &[&str]) {
     let workloads = workload_names().map(|(workload, ..)| workload).collect::<Vec<_>>();
     let workloads = workloads.iter().map(String::as_str).collect::<Vec<_>>();
     ns.spawn(&[&["adopt"], &workloads[..], &["--yes", "--"], command].concat()).wait().expect(0);
 }
 
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Tool {
+    ArgoCd,
+    Flux,
+}
+
+impl Tool {
+    /// The file in the cluster's state directory that shows that the tool is installed.
+    const fn marker_file(self) -> &'static str {
+        match self {
+            Self::ArgoCd => "argocd",
+            Self::Flux => "flux-url",
+        }
+    }
+
+    /// The kind and namespace of the object that syncs a repository.
+    const fn sync_object(self) -> (&'static str, &'static str) {
+        match self {
+            Self::ArgoCd => ("application", "argocd"),
+            Self::Flux => ("kustomization", "flux-system"),
+        }
+    }
+}
+
 /// Whether the tool reports this commit as synced and healthy.
-fn is_synced(ns: &TestNamespace, tool: &str, commit: &str) -> bool {
-    let name = &ns.namespace;
-    let get = |kind: &str, namespace: &str| -> Value {
-        let text = ns.kubectl(&["get", kind, name, "-n", namespace, "-o", "json"]);
-        serde_json::from_str(&text).unwrap()
-    };
-    if tool == "argocd" {
-        let status = get("application", "argocd")["status"].clone();
+fn is_synced(ns: &TestNamespace, tool: Tool, commit: &str) -> bool {
+    let (kind, namespace) = tool.sync_object();
+    let text = ns.kubectl(&["get", kind, &ns.namespace, "-n", namespace, "-o", "json"]);
+    let object: Value = serde_json::from_str(&text).unwrap();
+    let status = &object["status"];
+    if tool == Tool::ArgoCd {
         return status["sync"]["revision"] == commit
             && status["sync"]["status"] == "Synced"
             && status["health"]["status"] == "Healthy";
     }
-    let status = get("kustomization", "flux-system")["status"].clone();
     let ready = status["conditions"].as_array().into_iter().flatten().find(|condition| condition["type"] == "Ready");
     let is_applied = status["lastAppliedRevision"].as_str().is_some_and(|revision| revision.ends_with(commit));
     is_applied && ready.is_some_and(|ready| ready["status"] == "True")
@@ -131,20 +153,21 @@ fn is_synced(ns: &TestNamespace, tool: &str, commit: &str) -> bool {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn argo_cd_replaces_no_pod(#[values(V1_37)] version: Version) {
-    sync_replaces_no_pod(version, "argocd");
+    sync_replaces_no_pod(version, Tool::ArgoCd);
 }
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
-    sync_replaces_no_pod(version, "flux-url");
+    sync_replaces_no_pod(version, Tool::Flux);
 }
 
-fn sync_replaces_no_pod(version: Version, tool: &str) {
+fn sync_replaces_no_pod(version: Version, tool: Tool) {
     let ns = TestNamespace::open(version, "sync");
-    assert!(ns.has(tool), "the cluster has no {tool}");
+    assert!(ns.has(tool.marker_file()), "the cluster has no {tool:?}");
     let repository = Repository::new(&ns);
     let path = repository.path.to_str().unwrap();
+    // Passes the repository's current commit to the GitOps tool.
     let deliver = || ns.cluster(&["deliver", path]);
     let wait_for_sync = |description: &str| {
         let commit = repository.git(&["rev-parse", "HEAD"]);
@@ -161,7 +184,7 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
     let clone = repository.clone_on_branch("resize");
     let committed = ns.spawn(&["commit", "--repo", clone.path.to_str().unwrap(), "--strict", "--yes"]).wait().expect(0);
     assert!(committed.stderr.contains("gh pr merge resize --merge"), "{committed:?}");
-    assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "one commit for each workload");
+    assert_eq!(clone.git(&["rev-list", "--count", "HEAD"]).trim(), "4", "the first commit, and one per workload");
     clone.git(&["push", "-qu", "origin", "resize"]);
     let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";
     let merge = r#"git -C "$1" merge -q resize && "$0" deliver "$1" --dir "$2""#;
@@ -187,8 +210,8 @@ fn sync_replaces_no_pod(version: Version, tool: &str) {
     wait_for_sync("the sync of other values");
     let after = restarts_by_uid(&ns);
     assert!(after.iter().all(|(uid, _)| before.iter().all(|(old, _)| old != uid)), "every pod was replaced");
-    let kind = if tool == "argocd" { ["application", "argocd"] } else { ["kustomization", "flux-system"] };
-    ns.kubectl(&["delete", kind[0], &ns.namespace, "-n", kind[1], "--wait=false"]);
+    let (kind, namespace) = tool.sync_object();
+    ns.kubectl(&["delete", kind, &ns.namespace, "-n", namespace, "--wait=false"]);
 }
 
 #[rstest]

@@ -19,8 +19,13 @@ use crate::support::cpu_load;
 const ANALYSIS_FLAGS: [&str; 3] = ["--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s"];
 
 const LOOKBACK_SECONDS: i32 = 30;
-/// The lookback plus the collection lag. The settle gate also adds the scrape interval.
+/// The lookback plus the collection lag. The settle gate, which delays the first measurement after a resize, waits this
+/// long plus one scrape interval.
 const SETTLE_SECONDS: u32 = 33;
+/// Seconds of data before a rollout that is compared with the pods' baseline.
+const BASELINE_SECONDS: u32 = SETTLE_SECONDS + 5;
+/// Seconds of data before a rollout that needs no baseline, only a few scrapes.
+const WARMUP_SECONDS: u32 = 8;
 
 /// Pods with this CPU limit that work in bursts of 20 ms, about four times a second. A limit of 20m throttles most
 /// periods, even on a contended node; 400m never does.
@@ -30,8 +35,8 @@ fn busy_deployment(pods: usize, limit: &str) -> Value {
     workload("Deployment", "web", pods, vec![app])
 }
 
-/// Starts a workload and waits until Prometheus has `seconds` of data for each container. An overloaded node misses
-/// scrapes.
+/// Starts a workload and waits until Prometheus has `seconds` of data for each container. It polls instead of sleeping,
+/// because an overloaded node misses scrapes.
 fn start(ns: &TestNamespace, manifest: &Value, pods: usize, seconds: u32) {
     ns.start(manifest, pods);
     let prometheus = by_url(&ns.prometheus(), |_| {});
@@ -80,12 +85,12 @@ fn number(value: &Value) -> f64 {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "lowered");
-    start(&ns, &busy_deployment(3, "400m"), 3, SETTLE_SECONDS + 5);
+    start(&ns, &busy_deployment(3, "400m"), 3, BASELINE_SECONDS);
     let output = analyze(&ns, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(3);
     let measurements = measurements_in(&output.events());
     assert_eq!(verdicts(&measurements), ["Fail", "Fail"], "{measurements:#?}");
-    let at = measurements.iter().map(|measurement| time(&measurement["at"])).collect::<Vec<_>>();
-    assert!(at[1].duration_since(at[0]).as_secs() >= i64::from(LOOKBACK_SECONDS), "windows overlap: {at:?}");
+    let times = measurements.iter().map(|measurement| time(&measurement["at"])).collect::<Vec<_>>();
+    assert!(times[1].duration_since(times[0]).as_secs() >= i64::from(LOOKBACK_SECONDS), "windows overlap: {times:?}");
     for measurement in &measurements {
         assert_eq!(
             (&measurement["canary"]["pods"], &measurement["control"]["pods"]),
@@ -100,18 +105,18 @@ fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) 
     let result = output.result();
     assert_eq!((&result["outcome"], &result["cause"]["reason"]), (&json!("RolledBack"), &json!("Analysis")));
     ns.assert_all_at("web", "limits.cpu", "400m");
-    // One pod was resized and rolled back.
+    // One pod was resized and rolled back, which took its generation from 1 to 3.
     let resized = ns.pods("web").iter().filter(|pod| pod.json["metadata"]["generation"] == 3).count();
     assert_eq!(resized, 1);
     assert_eq!(ns.holder("web"), None);
-    assert_failure_recorded(&ns, &at);
+    assert_failure_recorded(&ns, &times);
     // The denied revision is refused.
     let rerun = analyze(&ns, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(7);
     assert!(rerun.stderr.contains("denied"), "{}", rerun.stderr);
 }
 
 /// Checks a failure's samples, query, times and threshold in the record and in `history`.
-fn assert_failure_recorded(ns: &TestNamespace, at: &[Timestamp]) {
+fn assert_failure_recorded(ns: &TestNamespace, times: &[Timestamp]) {
     let record = ns.record("deployment-web");
     assert_eq!(record.compacted.denied.len(), 1);
     let run = record.run.as_ref().unwrap();
@@ -119,7 +124,7 @@ fn assert_failure_recorded(ns: &TestNamespace, at: &[Timestamp]) {
         panic!("{:?}", run.stage)
     };
     let Cause::Analysis { evaluator, message, query, seen } = cause else { panic!("{cause:?}") };
-    assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", at));
+    assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", times));
     assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("(cutoff 0.25)"), "{message}");
     let selector = format!("namespace=\"{}\"", ns.namespace);
     assert!(query.contains(&selector) && query.ends_with("[30s]"), "{query}");
@@ -129,6 +134,7 @@ fn assert_failure_recorded(ns: &TestNamespace, at: &[Timestamp]) {
     let recorded = &history["runs"][0]["steps"][0]["looks"];
     assert_eq!(verdicts(recorded.as_array().unwrap()), ["Fail", "Fail"]);
     let pod = &recorded[0]["pods"][0];
+    // `whole` is the number of CFS periods in the window.
     assert!(number(&pod["value"]) > 0.3 && pod["whole"].as_u64() >= Some(100), "{pod}");
     let text = ns.kapr(&["history", "deploy/web", "--run=1"]).expect(0).stdout;
     assert!(text.contains("cpu-throttling") && text.contains("yes, by this run"), "{text}");
@@ -138,7 +144,7 @@ fn assert_failure_recorded(ns: &TestNamespace, at: &[Timestamp]) {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "raised");
-    start(&ns, &busy_deployment(2, "20m"), 2, SETTLE_SECONDS + 5);
+    start(&ns, &busy_deployment(2, "20m"), 2, BASELINE_SECONDS);
     let output = analyze(&ns, "app=limits.cpu=400m", &["--steps=1"]).wait().expect(0);
     let measurements = measurements_in(&output.events());
     assert_eq!(verdicts(&measurements), ["Pass"], "{measurements:#?}");
@@ -152,9 +158,9 @@ fn a_raised_limit_passes(#[values(V1_38)] version: Version) {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "before");
+    let ns = TestNamespace::open(version, "throttled");
     // Throttling is far above the threshold both before and after this harmless change.
-    start(&ns, &busy_deployment(4, "20m"), 4, SETTLE_SECONDS + 5);
+    start(&ns, &busy_deployment(4, "20m"), 4, BASELINE_SECONDS);
     let output = analyze(&ns, "app=limits.memory=20Mi", &["--steps=2,100%"]).wait().expect(0);
     let measurements = measurements_in(&output.events());
     // Only the first step has a control group. Node contention may make a measurement inconclusive, but none may fail.
@@ -170,7 +176,7 @@ fn an_already_throttled_workload_that_stays_the_same_passes(#[values(V1_38)] ver
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn without_a_limit_the_evaluator_is_skipped_with_a_warning(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "unlimited");
-    start(&ns, &deployment("web", 2), 2, 8);
+    start(&ns, &deployment("web", 2), 2, WARMUP_SECONDS);
     let output = analyze(&ns, "app=requests.cpu=25m", &["--steps=1"]).wait().expect(0);
     assert!(output.stderr.contains("cpu-throttling applies to none of the current pods"), "{}", output.stderr);
     let measurements = measurements_in(&output.events());
@@ -185,7 +191,7 @@ fn without_a_limit_the_evaluator_is_skipped_with_a_warning(#[values(V1_38)] vers
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "short");
-    start(&ns, &busy_deployment(1, "400m"), 1, 8);
+    start(&ns, &busy_deployment(1, "400m"), 1, WARMUP_SECONDS);
     let refused = |flags: &[&str]| analyze(&ns, "app=limits.cpu=200m", flags).wait().expect(7).stderr;
     let lag = refused(&["--collection-lag=30s"]);
     assert!(lag.contains("use --lookback 2m or more"), "{lag}");
@@ -201,10 +207,10 @@ fn windows_that_are_too_short_are_refused_before_anything_is_changed(#[values(V1
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_threshold_alone_fails_on_the_first_measurement(#[values(V1_38)] version: Version) {
-    let ns = TestNamespace::open(version, "plain");
-    start(&ns, &busy_deployment(2, "400m"), 2, 8);
-    let plain = ["--steps=1", "--control=none", "--looks=1"];
-    let output = analyze(&ns, "app=limits.cpu=20m", &plain).wait().expect(3);
+    let ns = TestNamespace::open(version, "threshold");
+    start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
+    let threshold_only = ["--steps=1", "--control=none", "--looks=1"];
+    let output = analyze(&ns, "app=limits.cpu=20m", &threshold_only).wait().expect(3);
     let measurements = measurements_in(&output.events());
     assert_eq!(
         (verdicts(&measurements), &measurements[0]["control"]),
@@ -232,64 +238,67 @@ fn resume_after_a_kill_repeats_no_wait(
     #[values(V1_38)] version: Version,
 ) {
     let ns = TestNamespace::open(version, "killed-analysis");
-    start(&ns, &busy_deployment(2, "400m"), 2, 8);
+    start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
     let pause = if kill_point == KillPoint::Pause { "--pause=75s" } else { "--pause=1s" };
     let mut running = analyze(&ns, "app=limits.cpu=20m", &["--steps=1", pause]);
-    let reason = |event: &Value, reason: &str| event["kind"] == "Waiting" && event["on"]["reason"] == reason;
+    let waits_for = |event: &Value, reason: &str| event["kind"] == "Waiting" && event["on"]["reason"] == reason;
     running.wait_event(&format!("{kill_point:?}"), |event| match kill_point {
-        KillPoint::Pause => reason(event, "Pause"),
-        KillPoint::SettleGate => reason(event, "Settling"),
-        KillPoint::BetweenMeasurements => reason(event, "SecondLook"),
+        KillPoint::Pause => waits_for(event, "Pause"),
+        KillPoint::SettleGate => waits_for(event, "Settling"),
+        KillPoint::BetweenMeasurements => waits_for(event, "SecondLook"),
     });
     let killed = running.kill();
-    let before = measurements_in(&killed.events());
+    let before_kill = measurements_in(&killed.events());
     let at_target = time(&killed.of_kind("StepAtTarget")[0]["at"]);
 
     let mut running = ns.spawn(&["resume", "deployment/web", "--yes", "-o=json"]);
     let taken_over = time(&running.wait_event("the takeover", |event| event["kind"] == "Started")["at"]);
-    let first = time(&running.wait_event("a measurement", |event| event["kind"] == "Looked")["look"]["at"]);
+    let measured = time(&running.wait_event("a measurement", |event| event["kind"] == "Looked")["look"]["at"]);
     match kill_point {
         // The pause ends on its original schedule. The settle gate ran concurrently and is open by then.
         KillPoint::Pause => {
-            let waited = seconds_between(at_target, first);
+            let waited = seconds_between(at_target, measured);
             assert!((74.0..75.0 + MAX_REACTION_SECONDS).contains(&waited), "{waited} s after the step was at target");
         }
         // The settle gate opened before the lease expired.
         KillPoint::SettleGate => {
             assert!(seconds_between(at_target, taken_over) > f64::from(SETTLE_SECONDS));
             assert!(
-                seconds_between(taken_over, first) < MAX_REACTION_SECONDS,
+                seconds_between(taken_over, measured) < MAX_REACTION_SECONDS,
                 "{} s",
-                seconds_between(taken_over, first)
+                seconds_between(taken_over, measured)
             );
         }
         KillPoint::BetweenMeasurements => {
             assert!(
-                seconds_between(taken_over, first) < MAX_REACTION_SECONDS,
+                seconds_between(taken_over, measured) < MAX_REACTION_SECONDS,
                 "{} s",
-                seconds_between(taken_over, first)
+                seconds_between(taken_over, measured)
             );
-            assert_eq!(verdicts(&before), ["Fail"]);
+            assert_eq!(verdicts(&before_kill), ["Fail"]);
             let resumed = running.wait().expect(3);
-            let after = measurements_in(&resumed.events());
-            assert_eq!(verdicts(&after), ["Fail"], "the measurement from before the kill is not repeated");
+            let after_resume = measurements_in(&resumed.events());
+            assert_eq!(verdicts(&after_resume), ["Fail"], "the measurement from before the kill is not repeated");
             let seen = &resumed.result()["cause"]["seen"];
-            assert_eq!(*seen, json!([before[0]["at"], after[0]["at"]]));
+            assert_eq!(*seen, json!([before_kill[0]["at"], after_resume[0]["at"]]));
             assert_eq!(ns.last_run("web").steps[0].measurements.len(), 2);
             ns.assert_all_at("web", "limits.cpu", "400m");
         }
     }
 }
 
-/// A host-network pod that relays to Prometheus, which listens only on the node's 127.0.0.1.
-fn relay(ns: &TestNamespace) -> String {
-    let prometheus = ns.prometheus().rsplit(':').next().unwrap().parse::<u16>().unwrap();
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let relay = script("app", &format!("exec nc -ll -p {port} -e nc 127.0.0.1 {prometheus}"));
+/// Starts a host-network pod and a Service for Prometheus, which listens only on the node's 127.0.0.1. The service
+/// proxy needs the port `relay`, which the pod relays to Prometheus; a port-forward reaches it directly on the port
+/// `web`. Returns the Service as `NAMESPACE/NAME`.
+fn start_relay(ns: &TestNamespace) -> String {
+    let prometheus_port = ns.prometheus().rsplit(':').next().unwrap().parse::<u16>().unwrap();
+    let relay_port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let relay = script("app", &format!("exec nc -ll -p {relay_port} -e nc 127.0.0.1 {prometheus_port}"));
     let mut relay_deployment = workload("Deployment", "relay", 1, vec![relay]);
     relay_deployment["spec"]["template"]["spec"]["hostNetwork"] = true.into();
     ns.start(&relay_deployment, 1);
-    let ports = json!([{"name": "relay", "port": 80, "targetPort": port}, {"name": "web", "port": 81, "targetPort": prometheus}]);
+    let ports = json!([{"name": "relay", "port": 80, "targetPort": relay_port},
+        {"name": "web", "port": 81, "targetPort": prometheus_port}]);
     ns.apply(&json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "relay"},
         "spec": {"selector": {"app": "relay"}, "ports": ports}}));
     format!("{}/relay", ns.namespace)
@@ -305,8 +314,8 @@ fn prometheus_is_reached_through_the_api_server(
     #[values(V1_38)] version: Version,
 ) {
     let ns = TestNamespace::open(version, "relay");
-    let service = format!("--prometheus-service={}:{port}", relay(&ns));
-    start(&ns, &busy_deployment(2, "400m"), 2, 8);
+    let service = format!("--prometheus-service={}:{port}", start_relay(&ns));
+    start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
     let via = format!("--prometheus-via={via}");
     let flags = [&ANALYSIS_FLAGS[..], &[&service, &via, "--steps=1"]].concat();
     let output = ns.rollout("web", "app=limits.memory=20Mi", &flags).expect(0);

@@ -42,7 +42,7 @@ impl Drop for Controller {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn an_argo_rollout_is_adopted_and_refused_during_an_update(#[values(V1_37)] version: Version) {
+fn an_argo_rollout_is_adopted_but_not_resized_during_an_update(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "argo");
     let _controller = Controller::start(&ns);
     let mut web = workload("Rollout", "web", 3, vec![container("app")]);
@@ -74,7 +74,8 @@ fn an_argo_rollout_is_adopted_and_refused_during_an_update(#[values(V1_37)] vers
     ns.kapr(&["rollback", "rollout/web", "--yes"]).expect(0);
     assert_settled(CPU);
 
-    let update = json!({"spec": {"template": {"metadata": {"annotations": {"news": "yes"}}}}});
+    // Any template change starts a canary update, which pauses at its second step.
+    let update = json!({"spec": {"template": {"metadata": {"annotations": {"example.com/update": "1"}}}}});
     ns.kubectl(&["patch", "rollouts.argoproj.io/web", "--type=merge", "--patch", &update.to_string()]);
     wait_for("the canary", || (rollout()["status"]["phase"] == "Paused").then_some(()));
     let refused = ns.rollout("rollout/web", "app=requests.cpu=25m", &[]).expect(7);

@@ -1,4 +1,5 @@
-//! Resizes that are deferred or fail for lack of capacity. These tests fill the node, so they run one at a time.
+//! Resizes that are deferred or fail for lack of node capacity, and a memory limit below usage. These tests fill the
+//! node, so they run one at a time.
 
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -15,8 +16,9 @@ fn blocker(cpu: &str) -> Value {
 }
 
 /// Fits on the node, but not together with the `blocker` pod.
-const LARGE: &str = "app=requests.cpu=900m";
+const LARGE_REQUEST: &str = "app=requests.cpu=900m";
 
+/// Waits until a pod's resize is deferred, and returns the kubelet's message.
 fn wait_deferred(running: &mut Running) -> String {
     let event = running.wait_event("Deferred", |event| event["kind"] == "Pod" && event["state"] == "Deferred");
     event["message"].as_str().unwrap().to_owned()
@@ -25,10 +27,10 @@ fn wait_deferred(running: &mut Running) -> String {
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn deferred_continues_when_capacity_is_freed(#[values(V1_38, V1_34)] version: Version) {
-    let ns = TestNamespace::open_exclusive(version, "room");
+    let ns = TestNamespace::open_exclusive(version, "freed");
     ns.start(&deployment("web", 1), 1);
     ns.start(&blocker("1200m"), 1);
-    let mut running = ns.spawn_rollout("web", LARGE, &[]);
+    let mut running = ns.spawn_rollout("web", LARGE_REQUEST, &[]);
     let message = wait_deferred(&mut running);
     assert!(message.contains("Node didn't have enough resource: cpu"), "{message}");
     let waiting =
@@ -48,7 +50,7 @@ fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version
     let ns = TestNamespace::open_exclusive(version, "deferred");
     ns.start(&deployment("web", 2), 2);
     ns.start(&blocker("1100m"), 1);
-    let output = ns.rollout("web", LARGE, &["--steps=100%", "--deferred-timeout=3s"]).expect(3);
+    let output = ns.rollout("web", LARGE_REQUEST, &["--steps=100%", "--deferred-timeout=3s"]).expect(3);
     assert!(
         output.pod_messages("Deferred")[0].contains("Node didn't have enough resource: cpu"),
         "{:?}",
@@ -57,7 +59,8 @@ fn deferred_for_too_long_is_rolled_back(#[values(V1_38, V1_34)] version: Version
     assert_eq!(output.result()["cause"]["reason"], "DeferredTooLong");
     assert_eq!(output.pod_messages("Restored").len(), 2);
     ns.assert_all_at("web", "requests.cpu", CPU);
-    ns.rollout("web", LARGE, &[]).expect(7);
+    // The failed revision is denied, so the same rollout is refused.
+    ns.rollout("web", LARGE_REQUEST, &[]).expect(7);
 }
 
 #[rstest]
@@ -80,7 +83,7 @@ fn deferred_for_too_long_can_be_skipped(#[values(V1_38, V1_34)] version: Version
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_rollback_without_capacity_leaves_no_pending_resize(#[values(V1_38, V1_34)] version: Version) {
-    let ns = TestNamespace::open_exclusive(version, "back");
+    let ns = TestNamespace::open_exclusive(version, "rollback");
     let mut app = container("app");
     app["resources"]["requests"]["cpu"] = json!("700m");
     ns.start(&workload("Deployment", "web", 2, vec![app]), 2);

@@ -19,6 +19,7 @@ pub enum Version {
 }
 
 impl Version {
+    /// The environment variable that names the state directory of this version's cluster.
     const fn variable(self) -> &'static str {
         match self {
             Self::V1_38 => "KAPR_E2E_138",
@@ -33,6 +34,7 @@ pub struct TestNamespace {
     pub namespace: String,
     pub kubeconfig: PathBuf,
     kubectl: PathBuf,
+    /// The cluster's state directory.
     dir: PathBuf,
 }
 
@@ -73,7 +75,7 @@ impl TestNamespace {
         ns
     }
 
-    /// Stops or starts a cluster component, such as `["stop", "etcd", "--kill"]`, with the script in `KAPR_KUBE_DIR`.
+    /// Runs the `cluster` script in `KAPR_KUBE_DIR` on this cluster, with arguments such as `["stop", "etcd"]`.
     pub fn cluster(&self, args: &[&str]) {
         let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
         let mut command = Command::new(PathBuf::from(folder).join("cluster"));
@@ -86,7 +88,7 @@ impl TestNamespace {
         self.dir.to_str().unwrap()
     }
 
-    /// Whether the cluster was started with this component.
+    /// Whether the cluster was started with a component, judged by its file in the state directory.
     pub fn has(&self, component: &str) -> bool {
         self.dir.join(component).exists()
     }
@@ -227,7 +229,8 @@ impl Pod {
         Self { name: text(&json["metadata"]["name"]), uid: text(&json["metadata"]["uid"]), ready, json: json.clone() }
     }
 
-    fn find(lists: [&Value; 2], container: &str) -> Value {
+    /// The entry of `container` in the lists of regular and init containers, or null.
+    fn find_container(lists: [&Value; 2], container: &str) -> Value {
         let mut entries = lists.into_iter().filter_map(Value::as_array).flatten();
         entries.find(|entry| entry["name"] == container).cloned().unwrap_or_default()
     }
@@ -236,7 +239,7 @@ impl Pod {
     pub fn values(&self, container: &str, key: &str) -> (Option<String>, Option<String>) {
         let (kind, resource) = key.split_once('.').unwrap();
         let spec = &self.json["spec"];
-        let desired = Self::find([&spec["containers"], &spec["initContainers"]], container);
+        let desired = Self::find_container([&spec["containers"], &spec["initContainers"]], container);
         let actual = self.status(container);
         let quantity = |value: &Value| value["resources"][kind][resource].as_str().map(str::to_owned);
         (quantity(&desired), quantity(&actual))
@@ -244,9 +247,10 @@ impl Pod {
 
     fn status(&self, container: &str) -> Value {
         let status = &self.json["status"];
-        Self::find([&status["containerStatuses"], &status["initContainerStatuses"]], container)
+        Self::find_container([&status["containerStatuses"], &status["initContainerStatuses"]], container)
     }
 
+    /// Whether both the spec and the status have this value.
     pub fn has(&self, container: &str, key: &str, value: &str) -> bool {
         self.values(container, key) == (Some(value.to_owned()), Some(value.to_owned()))
     }

@@ -1,4 +1,5 @@
-//! A proxy to a real API server that hangs at a chosen write, either before forwarding it or before responding.
+//! A proxy to a real API server that hangs at a chosen write, either before forwarding it or before responding. A test
+//! kills kapr there to simulate a crash. Requests are forwarded to `kubectl proxy`, which handles TLS and credentials.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -29,13 +30,13 @@ pub struct CrashProxy {
     /// Receives a message when the proxy reaches the crash point.
     pub reached: mpsc::Receiver<()>,
     _folder: TempDir,
-    _serving: tokio::runtime::Runtime,
-    proxy: Child,
+    _runtime: tokio::runtime::Runtime,
+    kubectl_proxy: Child,
 }
 
 impl CrashProxy {
     pub fn open(ns: &TestNamespace, crash_point: WriteCrashPoint) -> Self {
-        let mut proxy = Command::new(ns.kubectl_path())
+        let mut kubectl_proxy = Command::new(ns.kubectl_path())
             .arg("--kubeconfig")
             .arg(&ns.kubeconfig)
             .args(["proxy", "--port=0"])
@@ -44,26 +45,26 @@ impl CrashProxy {
             .unwrap();
         // kubectl prints "Starting to serve on 127.0.0.1:40123".
         let mut line = String::new();
-        let mut stdout = std::io::BufReader::new(proxy.stdout.take().unwrap());
+        let mut stdout = std::io::BufReader::new(kubectl_proxy.stdout.take().unwrap());
         std::io::BufRead::read_line(&mut stdout, &mut line).unwrap();
         let upstream = line.trim().rsplit(' ').next().unwrap().to_owned();
-        let serving = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let listener = serving.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let folder = tempfile::tempdir().unwrap();
         let kubeconfig = folder.path().join("kubeconfig");
         let address = listener.local_addr().unwrap();
         std::fs::write(&kubeconfig, kapr::sandbox::kubeconfig(address)).unwrap();
         let (sender, reached) = mpsc::channel();
         let state = Arc::new(CrashProxyState { upstream, crash_point, writes: AtomicUsize::new(0), reached: sender });
-        serving.spawn(serve(listener, state));
-        Self { kubeconfig, reached, _folder: folder, _serving: serving, proxy }
+        runtime.spawn(serve(listener, state));
+        Self { kubeconfig, reached, _folder: folder, _runtime: runtime, kubectl_proxy }
     }
 }
 
 impl Drop for CrashProxy {
     fn drop(&mut self) {
-        let _ = self.proxy.kill();
-        let _ = self.proxy.wait();
+        let _ = self.kubectl_proxy.kill();
+        let _ = self.kubectl_proxy.wait();
     }
 }
 
@@ -93,13 +94,13 @@ async fn forward(
     // Access reviews and dry runs are not writes. Events are sent in the background, so they have no fixed position.
     let is_ignored = ["authorization.k8s.io", "dryRun=All", "/events"].iter().any(|part| path.contains(part));
     let is_write = request.method() != "GET" && !is_ignored;
-    let number = if is_write { state.writes.fetch_add(1, Ordering::SeqCst) + 1 } else { 0 };
-    if matches!(state.crash_point, WriteCrashPoint::Before(at) if at == number) {
+    let write_number = is_write.then(|| state.writes.fetch_add(1, Ordering::SeqCst) + 1);
+    if matches!(state.crash_point, WriteCrashPoint::Before(at) if write_number == Some(at)) {
         return signal_and_hang(&state).await;
     }
     *request.uri_mut() = format!("http://{}{path}", state.upstream).parse().expect("the upstream URL is valid");
     let response = client.request(request).await?;
-    if matches!(state.crash_point, WriteCrashPoint::After(at) if at == number) {
+    if matches!(state.crash_point, WriteCrashPoint::After(at) if write_number == Some(at)) {
         return signal_and_hang(&state).await;
     }
     Ok(response.map(BodyExt::boxed))

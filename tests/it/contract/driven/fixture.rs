@@ -18,11 +18,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::contract::cluster::{Cluster, TIMEOUT, burstable, pod};
-use crate::contract::lifecycle::{apply, named, path, report};
+use crate::contract::lifecycle::{force_apply, lifecycle_object, lifecycle_path, report};
 use crate::support::crashing_lifecycle::{CrashingLifecycle, run_evictions_until_stopped};
 
-/// A second requester.
-pub const SECOND: &str = "second.example.com/x";
+/// A requester besides kapr.
+pub const OTHER_REQUESTER: &str = "second.example.com/x";
 
 pub struct DriveFixture<'a> {
     pub cluster: &'a Cluster,
@@ -68,15 +68,16 @@ impl Clock for DriverClock {
     }
 }
 
-/// A pod named `web` with these responders.
-pub fn with_responders(names: &[(&str, i32)]) -> Value {
+/// A pod named `web` with these responders, each a name and a priority.
+pub fn pod_with_responders(responders: &[(&str, i32)]) -> Value {
     let responder = |(name, priority): &(&str, i32)| json!({"name": name, "priority": priority});
     let mut pod = pod("web", burstable());
-    pod["spec"]["evictionResponders"] = names.iter().map(responder).collect();
+    pod["spec"]["evictionResponders"] = responders.iter().map(responder).collect();
     pod
 }
 
 impl<'a> DriveFixture<'a> {
+    /// Creates the pod and starts recording Eviction states.
     pub async fn begin(cluster: &'a Cluster, pod: Value) -> Self {
         let pod = cluster.create_ready_pod(pod).await;
         let text = |value: &Value| value.as_str().expect("a string field").to_owned();
@@ -118,41 +119,45 @@ impl<'a> DriveFixture<'a> {
         Driver { stop, task, lifecycle }
     }
 
-    /// Waits until any recorded Eviction state satisfies the predicate.
+    /// Waits until any recorded Eviction state satisfies the predicate, and returns the latest such state.
     pub async fn until(&self, description: &str, predicate: impl Fn(&Value) -> bool) -> Value {
         // The sandbox's paused clock makes a long timeout free.
         let timeout = if self.cluster.sandbox.is_some() { TIMEOUT * 400 } else { TIMEOUT };
         let mut states = self.states.clone();
         let result = tokio::time::timeout(timeout, states.wait_for(|states| states.iter().any(&predicate))).await;
-        let Ok(Ok(states)) = result else { panic!("not seen: {description}; the Evictions were {:#?}", self.shapes()) };
+        let Ok(Ok(states)) = result else {
+            panic!("not seen: {description}; the Evictions were {:#?}", self.summaries())
+        };
         states.iter().rfind(|state| predicate(state)).cloned().expect("a matching state")
     }
 
-    /// Waits for an Eviction state with this [`shape`] summary, and returns that state.
-    pub async fn shape(&self, expected: &str) -> Value {
-        self.until(expected, |state| shape(state) == expected).await
+    /// Waits for an Eviction state with this [`summary`], and returns that state.
+    pub async fn wait_for(&self, expected: &str) -> Value {
+        self.until(expected, |state| summary(state) == expected).await
     }
 
     /// The summaries of the Eviction states observed so far, without consecutive duplicates.
-    pub fn shapes(&self) -> Vec<String> {
-        let mut shapes = self.states.borrow().iter().map(shape).collect::<Vec<_>>();
-        shapes.retain(|shape| shape.contains(' '));
-        shapes.dedup();
-        shapes
+    pub fn summaries(&self) -> Vec<String> {
+        let mut summaries = self.states.borrow().iter().map(summary).collect::<Vec<_>>();
+        // An Eviction without a status is summarized by its name alone. Skip those states.
+        summaries.retain(|line| line.contains(' '));
+        summaries.dedup();
+        summaries
     }
 
-    /// Waits until responder `name` is active, then reports `fields`. Returns the timestamp used.
+    /// Waits until responder `name` is active, then reports `fields` for the current time. Returns that time.
     pub async fn report_as(&self, name: &str, fields: impl Fn(&str) -> Value) -> String {
         let is_active = |state: &Value| {
             let responders = state["status"]["targetResponders"].as_array().into_iter().flatten();
             responders.into_iter().any(|responder| responder["name"] == name && responder["state"] == "Active")
         };
         let eviction = self.until(&format!("{name} to be active"), is_active).await;
-        let path = format!("{}/status", eviction["metadata"]["name"].as_str().expect("a name"));
-        // Forced, because kapr owns the evictor's entry.
-        let manager = format!("{}&force=true", name.replace('/', "-"));
+        let resource = format!("{}/status", eviction["metadata"]["name"].as_str().expect("a name"));
+        let manager = name.replace('/', "-");
         let now = whole_seconds(self.cluster.clock.now());
-        apply(self.cluster, &path, &manager, report(name, fields(&now))).await.expect("the responder is active");
+        let body = report(name, fields(&now));
+        // Forced, because kapr owns the evictor's entry.
+        force_apply(self.cluster, &resource, &manager, body).await.expect("the responder is active");
         now
     }
 
@@ -165,7 +170,7 @@ impl<'a> DriveFixture<'a> {
     pub async fn request(&self, name: &str, requester: &str, intent: &str) {
         let pod = json!({"name": self.target.name, "uid": self.target.uid});
         let spec = json!({"target": {"pod": pod}, "requester": requester, "intent": intent});
-        let request = named("EvictionRequest", name, json!({"spec": spec}));
+        let request = lifecycle_object("EvictionRequest", name, json!({"spec": spec}));
         self.cluster.create(request).await.expect("a request");
     }
 
@@ -187,7 +192,7 @@ impl<'a> DriveFixture<'a> {
     }
 
     fn request_path(&self, name: &str) -> String {
-        path(self.cluster, &format!("evictionrequests/{name}"))
+        lifecycle_path(self.cluster, &format!("evictionrequests/{name}"))
     }
 }
 
@@ -205,7 +210,7 @@ impl Driver {
     }
 }
 
-/// Truncates to seconds, as the API does.
+/// Formats a time in whole seconds, as the API does.
 fn whole_seconds(at: jiff::Timestamp) -> String {
     Timestamp::from_second(at.as_second()).expect("a time").to_string()
 }
@@ -217,7 +222,7 @@ pub fn seconds_between(from: &Value, to: &Value) -> i64 {
 
 /// Summarizes an Eviction, as in `pod-1-web DAI`: its name, one letter per responder (`I` inactive, `A` active, `D`
 /// completed, `X` interrupted, `C` canceled), then the final reason, if any.
-pub fn shape(eviction: &Value) -> String {
+pub fn summary(eviction: &Value) -> String {
     let letter = |responder: &Value| match responder["state"].as_str() {
         Some("Completed") => 'D',
         Some("Interrupted") => 'X',

@@ -1,5 +1,7 @@
 //! Drive-mode scenarios and the Eviction states that they produce. The API server must accept every write. Cases that
-//! take hours run only on the sandbox.
+//! take hours run only on the sandbox. [`summary`] explains the notation of states, such as `pod-1-web DAI`.
+//!
+//! Some cases add a second request, so that the Eviction is not garbage collected when kapr deletes its own.
 
 mod fixture;
 
@@ -9,25 +11,26 @@ use kapr::core::eviction::outcome::{Outcome, PodEvictionOutcome};
 use kapr::core::model::pod::PodUid;
 use serde_json::{Value, json};
 
-use self::fixture::{DriveFixture, SECOND, seconds_between, shape, with_responders};
+use self::fixture::{DriveFixture, OTHER_REQUESTER, pod_with_responders, seconds_between, summary};
 use super::cluster::Cluster;
 use super::lifecycle::{A, B, EVICTOR, apply};
 
+/// `A` has the higher priority, so it is activated first.
 const TWO_RESPONDERS: &[(&str, i32)] = &[(B, 1000), (A, 1001)];
 
 pub async fn a_plain_pod(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(&[])).await;
-    fixture.request("second", SECOND, "Eviction").await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(&[])).await;
+    fixture.request("second", OTHER_REQUESTER, "Eviction").await;
     let driver = fixture.drive();
-    let initial = fixture.shape("pod-1-web A").await;
+    let initial = fixture.wait_for("pod-1-web A").await;
     assert_eq!(initial["status"]["targetResponders"], json!([{"name": EVICTOR, "priority": 100, "state": "Active"}]));
     assert!(initial["status"]["responders"][0]["startTime"].is_string());
-    let labels = json!({EVICTOR: "responder", SECOND: "requester", "kapr.dev/cli": "requester"});
+    let labels = json!({EVICTOR: "responder", OTHER_REQUESTER: "requester", "kapr.dev/cli": "requester"});
     assert_eq!(initial["metadata"]["labels"], labels);
     assert_eq!(initial["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
-    let end = fixture.shape("pod-1-web D evicted").await;
-    assert_eq!(fixture.shapes(), ["pod-1-web A", "pod-1-web D evicted"]);
+    let end = fixture.wait_for("pod-1-web D evicted").await;
+    assert_eq!(fixture.summaries(), ["pod-1-web A", "pod-1-web D evicted"]);
     let report = &end["status"]["responders"][0];
     assert_eq!(report["expectedCompletionTime"], report["completionTime"]);
     assert!(report["message"].as_str().is_some_and(|message| message.contains("fully terminated")), "{report}");
@@ -46,9 +49,9 @@ pub async fn a_plain_pod(cluster: &Cluster) {
 pub async fn order_of_responders(cluster: &Cluster) {
     let names = ["z.acme.com/a", "acme.com/z", "a.acme.com/z", "a.acme.com/b", "acme.io/a", "acme.dev/a"];
     let responders = names.map(|name| (name, 5000)).into_iter().chain([(A, 1001), (B, 1002)]).collect::<Vec<_>>();
-    let fixture = DriveFixture::begin(cluster, with_responders(&responders)).await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(&responders)).await;
     let driver = fixture.drive();
-    let initial = fixture.shape("pod-1-web AIIIIIIII").await;
+    let initial = fixture.wait_for("pod-1-web AIIIIIIII").await;
     let order = initial["status"]["targetResponders"].as_array().expect("a list").iter();
     let expected =
         ["acme.com/z", "a.acme.com/b", "a.acme.com/z", "z.acme.com/a", "acme.dev/a", "acme.io/a", B, A, EVICTOR];
@@ -60,34 +63,35 @@ pub async fn order_of_responders(cluster: &Cluster) {
         fixture.complete(name).await;
     }
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
-    let shapes = fixture.shapes();
-    let expected_shapes = (0..9).map(|done| format!("pod-1-web {}A{}", "D".repeat(done), "I".repeat(8 - done)));
-    assert_eq!(shapes[..9], expected_shapes.collect::<Vec<_>>());
+    let summaries = fixture.summaries();
+    let expected_summaries = (0..9).map(|done| format!("pod-1-web {}A{}", "D".repeat(done), "I".repeat(8 - done)));
+    assert_eq!(summaries[..9], expected_summaries.collect::<Vec<_>>());
 }
 
 /// A responder is interrupted 20 minutes after its start or last heartbeat.
 pub async fn silent_responders_are_interrupted(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
     let driver = fixture.drive();
-    let second = fixture.shape("pod-1-web XAI").await;
-    let started = |index: usize| &second["status"]["responders"][index]["startTime"];
+    let b_active = fixture.wait_for("pod-1-web XAI").await;
+    let started = |index: usize| &b_active["status"]["responders"][index]["startTime"];
     assert_eq!(seconds_between(started(0), started(1)), 1200);
+    // One second before its deadline, `B` sends a heartbeat, which restarts the 20 minutes.
     tokio::time::advance(Duration::from_secs(1199)).await;
-    let now = fixture.report_as(B, |now| json!({"heartbeatTime": now})).await;
-    let last = fixture.shape("pod-1-web XXA").await;
-    assert_eq!(seconds_between(&json!(now), &last["status"]["responders"][2]["startTime"]), 1200);
+    let heartbeat = fixture.report_as(B, |now| json!({"heartbeatTime": now})).await;
+    let evictor_active = fixture.wait_for("pod-1-web XXA").await;
+    assert_eq!(seconds_between(&json!(heartbeat), &evictor_active["status"]["responders"][2]["startTime"]), 1200);
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
 }
 
 /// The active responder deletes the pod itself, then has five seconds for its final report.
 pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
     for (name, reports_completion) in [("reporting", true), ("silent", false)] {
-        let mut pod = with_responders(TWO_RESPONDERS);
+        let mut pod = pod_with_responders(TWO_RESPONDERS);
         pod["metadata"]["name"] = name.into();
         let fixture = DriveFixture::begin(cluster, pod).await;
-        fixture.request(name, SECOND, "Eviction").await;
+        fixture.request(name, OTHER_REQUESTER, "Eviction").await;
         let driver = fixture.drive();
-        fixture.shape(&format!("pod-1-{name} AII")).await;
+        fixture.wait_for(&format!("pod-1-{name} AII")).await;
         // The five seconds start when the pod terminates. On a busy cluster they could pass before the kubelet reports
         // that, or before the responder's report arrives.
         fixture.clock.slow_down();
@@ -107,45 +111,45 @@ pub async fn a_responder_deletes_the_pod(cluster: &Cluster) {
         }
         assert_eq!(driver.end().await.outcome, Outcome::Evicted);
         let first = if reports_completion { 'D' } else { 'X' };
-        fixture.shape(&format!("pod-1-{name} {first}II evicted")).await;
+        fixture.wait_for(&format!("pod-1-{name} {first}II evicted")).await;
     }
 }
 
 pub async fn a_pod_that_terminates_by_itself(cluster: &Cluster) {
-    let mut pod = with_responders(TWO_RESPONDERS);
+    let mut pod = pod_with_responders(TWO_RESPONDERS);
     pod["spec"]["restartPolicy"] = "Never".into();
     // Long enough for a busy cluster to report the pod as ready, and for the first responder to be activated.
     pod["spec"]["containers"][0]["command"] = json!(["sleep", "30"]);
     let fixture = DriveFixture::begin(cluster, pod).await;
-    fixture.request("second", SECOND, "Eviction").await;
+    fixture.request("second", OTHER_REQUESTER, "Eviction").await;
     let driver = fixture.drive();
-    fixture.shape("pod-1-web AII").await;
+    fixture.wait_for("pod-1-web AII").await;
     let result = driver.end().await;
     let message = "it had already terminated (Succeeded)".to_owned();
     assert_eq!(
         (result.outcome, &result.pods[0].outcome),
         (Outcome::Evicted, &PodEvictionOutcome::Terminated { message })
     );
-    let end = fixture.shape("pod-1-web XII evicted").await;
+    let end = fixture.wait_for("pod-1-web XII evicted").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "PodTerminal");
 }
 
 /// The backoff doubles with each rejection. The first attempt after the PDB is deleted succeeds.
 pub async fn backoff_while_a_budget_blocks(cluster: &Cluster) {
     let attempts = if cluster.sandbox.is_some() { 9 } else { 3 };
-    let fixture = DriveFixture::begin(cluster, with_responders(&[])).await;
-    fixture.request("second", SECOND, "Eviction").await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(&[])).await;
+    fixture.request("second", OTHER_REQUESTER, "Eviction").await;
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
     let driver = fixture.drive();
     let mut attempt_states = Vec::new();
     for number in 1..=attempts {
-        let prefix = format!("(attempts={number}): ");
+        let marker = format!("(attempts={number}): ");
         let has_message = |state: &Value| {
-            state["status"]["responders"][0]["message"].as_str().is_some_and(|message| message.contains(&prefix))
+            state["status"]["responders"][0]["message"].as_str().is_some_and(|message| message.contains(&marker))
         };
-        attempt_states.push(fixture.until(&prefix, has_message).await);
+        attempt_states.push(fixture.until(&marker, has_message).await);
     }
     // The first state with an attempt count has that attempt's time; later ones are heartbeats.
     let first = &attempt_states[0]["status"]["responders"][0]["startTime"];
@@ -154,7 +158,7 @@ pub async fn backoff_while_a_budget_blocks(cluster: &Cluster) {
     assert!((14..40).contains(&seconds_between(first, third)), "{first} {third}");
     let path = format!("/apis/policy/v1/namespaces/{}/poddisruptionbudgets/all", cluster.namespace);
     cluster.send("DELETE", &path, "application/json", &Value::Null).await.expect("a deletion");
-    let end = fixture.shape("pod-1-web D evicted").await;
+    let end = fixture.wait_for("pod-1-web D evicted").await;
     let last = &attempt_states[attempts - 1]["status"]["responders"][0]["heartbeatTime"];
     let wait = seconds_between(last, &end["status"]["responders"][0]["completionTime"]);
     // The backoff is 20 s after the third rejection, and has reached its 10-minute cap after the ninth.
@@ -163,9 +167,10 @@ pub async fn backoff_while_a_budget_blocks(cluster: &Cluster) {
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
 }
 
-/// If all responders complete and the pod still exists, a new Eviction starts.
+/// A responder declines by completing without removing the pod. If all of them do, a new Eviction starts.
 pub async fn all_responders_decline(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
+    // The PDB keeps the evictor from removing the pod.
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "all"},
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "contract"}}}});
     cluster.create(budget).await.expect("a budget");
@@ -173,10 +178,10 @@ pub async fn all_responders_decline(cluster: &Cluster) {
     for name in [A, B, EVICTOR] {
         fixture.complete(name).await;
     }
-    fixture.shape("pod-2-web AII").await;
+    fixture.wait_for("pod-2-web AII").await;
     driver.interrupt();
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
-    fixture.shape("pod-2-web CII CanceledDueToNoRequesters").await;
+    fixture.wait_for("pod-2-web CII CanceledDueToNoRequesters").await;
     let expected = [
         "pod-1-web AII",
         "pod-1-web DAI",
@@ -186,94 +191,94 @@ pub async fn all_responders_decline(cluster: &Cluster) {
         "pod-2-web AII",
         "pod-2-web CII CanceledDueToNoRequesters",
     ];
-    assert_eq!(fixture.shapes(), expected);
+    assert_eq!(fixture.summaries(), expected);
 }
 
 /// The eviction is canceled, in one write, only when the last requester withdraws.
 pub async fn requesters_come_and_go(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
     // A requester with a responder's name.
     fixture.request("second", A, "Eviction").await;
     let driver = fixture.drive();
     fixture.complete(A).await;
-    let shared = fixture.shape("pod-1-web DAI").await;
+    let shared = fixture.wait_for("pod-1-web DAI").await;
     assert_eq!(shared["metadata"]["labels"][A], "requester-responder");
     fixture.set_intent("second", "Withdrawn").await;
     let withdrawn = json!([{"name": "kapr.dev/cli", "intent": "Eviction"}, {"name": A, "intent": "Withdrawn"}]);
     let single = fixture.until("one requester", |state| state["status"]["requesters"] == withdrawn).await;
-    assert_eq!(shape(&single), "pod-1-web DAI");
+    assert_eq!(summary(&single), "pod-1-web DAI");
     driver.interrupt();
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
-    let end = fixture.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
+    let end = fixture.wait_for("pod-1-web DCI CanceledDueToNoRequesters").await;
     assert_eq!(end["status"]["conditions"][1]["reason"], "EvictionFailed");
-    let response = fixture.request_status("second").await;
-    assert_eq!((&response["observedGeneration"], &response["conditions"][0]["status"]), (&json!(2), &json!("True")));
+    let status = fixture.request_status("second").await;
+    assert_eq!((&status["observedGeneration"], &status["conditions"][0]["status"]), (&json!(2), &json!("True")));
 }
 
-/// After a withdrawal the next Eviction begins with the first responder, for old and new requesters.
+/// After a withdrawal the next Eviction begins with the first responder. Both requests own it.
 pub async fn requested_again_after_a_withdrawal(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
-    fixture.request("second", SECOND, "Withdrawn").await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
+    fixture.request("second", OTHER_REQUESTER, "Withdrawn").await;
     let driver = fixture.drive();
     fixture.complete(A).await;
-    fixture.shape("pod-1-web DAI").await;
+    fixture.wait_for("pod-1-web DAI").await;
     driver.interrupt();
     driver.end().await;
-    fixture.shape("pod-1-web DCI CanceledDueToNoRequesters").await;
+    fixture.wait_for("pod-1-web DCI CanceledDueToNoRequesters").await;
     fixture.set_intent("second", "Eviction").await;
     let driver = fixture.drive();
-    let second_eviction = fixture.shape("pod-2-web AII").await;
+    let second_eviction = fixture.wait_for("pod-2-web AII").await;
     assert_eq!(second_eviction["metadata"]["ownerReferences"].as_array().map(Vec::len), Some(2));
     fixture.complete(A).await;
-    fixture.shape("pod-2-web DAI").await;
-    let response = fixture.request_status("second").await;
-    assert_eq!((&response["observedGeneration"], &response["conditions"][0]["status"]), (&json!(2), &json!("False")));
+    fixture.wait_for("pod-2-web DAI").await;
+    let status = fixture.request_status("second").await;
+    assert_eq!((&status["observedGeneration"], &status["conditions"][0]["status"]), (&json!(2), &json!("False")));
     driver.interrupt();
     // The other requester has not withdrawn, so the responder stays active.
     assert_eq!(driver.end().await.outcome, Outcome::NotEvicted);
-    let mut second = fixture.shapes().into_iter().filter(|shape| shape.starts_with("pod-2-web "));
-    assert_eq!(second.next_back().as_deref(), Some("pod-2-web DAI"));
+    let mut states = fixture.summaries().into_iter().filter(|line| line.starts_with("pod-2-web "));
+    assert_eq!(states.next_back().as_deref(), Some("pod-2-web DAI"));
 }
 
 /// Deleting the only request withdraws the eviction. The responder's cancellation races with garbage collection, so it
 /// is tested in `core::eviction` instead.
 pub async fn deleted_request(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
     let driver = fixture.drive();
-    let initial = fixture.shape("pod-1-web AII").await;
+    let initial = fixture.wait_for("pod-1-web AII").await;
     fixture.delete_request(initial["metadata"]["ownerReferences"][0]["name"].as_str().expect("an owner")).await;
     let message = "its eviction request was withdrawn externally".to_owned();
     assert_eq!(driver.end().await.pods[0].outcome, PodEvictionOutcome::NotEvicted { message });
-    assert!(fixture.shapes().iter().all(|shape| shape.starts_with("pod-1-web ")), "{:?}", fixture.shapes());
-    assert!(cluster.get("web").await["metadata"]["deletionTimestamp"].is_null());
+    assert!(fixture.summaries().iter().all(|line| line.starts_with("pod-1-web ")), "{:?}", fixture.summaries());
+    assert!(cluster.get_pod("web").await["metadata"]["deletionTimestamp"].is_null());
 }
 
-/// An existing Eviction is adopted, and a duplicate is failed.
+/// kapr drives an Eviction that a user created, and marks a second one for the same pod as invalid.
 pub async fn manually_created_evictions(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
     let target = json!({"target": {"pod": {"name": "web", "uid": fixture.target.uid}}});
-    apply(cluster, "first", "hand", json!({"spec": target})).await.expect("an Eviction");
+    apply(cluster, "first", "user", json!({"spec": target})).await.expect("an Eviction");
     let driver = fixture.drive();
-    let adopted = fixture.shape("first AII").await;
-    assert_eq!(adopted["metadata"]["labels"]["kapr.dev/cli"], "requester");
-    apply(cluster, "second", "hand", json!({"spec": target})).await.expect("an Eviction");
-    let rejected = fixture.shape("second EvictionInvalid").await;
+    let driven = fixture.wait_for("first AII").await;
+    assert_eq!(driven["metadata"]["labels"]["kapr.dev/cli"], "requester");
+    apply(cluster, "second", "user", json!({"spec": target})).await.expect("an Eviction");
+    let rejected = fixture.wait_for("second EvictionInvalid").await;
     let expected = "Active Eviction already exists for the same target.";
     assert_eq!(rejected["status"]["conditions"][0]["message"], expected);
     driver.interrupt();
     driver.end().await;
-    assert!(fixture.shapes().iter().all(|shape| !shape.starts_with("pod-")), "{:?}", fixture.shapes());
+    assert!(fixture.summaries().iter().all(|line| !line.starts_with("pod-")), "{:?}", fixture.summaries());
 }
 
-/// `status.requesters` holds at most 100 entries, with active requesters first.
+/// `status.requesters` holds at most 100 entries, and withdrawn requesters are dropped first.
 pub async fn many_requesters(cluster: &Cluster) {
-    let fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
+    let fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
     for number in 0..101 {
         let intent = if number == 50 { "Withdrawn" } else { "Eviction" };
         fixture.request(&format!("r{number}"), &format!("r{number}.example.com/x"), intent).await;
     }
     let driver = fixture.drive();
-    let initial = fixture.shape("pod-1-web AII").await;
+    let initial = fixture.wait_for("pod-1-web AII").await;
     let names = initial["status"]["requesters"].as_array().expect("a list").iter();
     let names = names.map(|requester| requester["name"].as_str().expect("a name")).collect::<Vec<_>>();
     assert_eq!((names.len(), names.contains(&"r50.example.com/x")), (100, false));
@@ -283,9 +288,9 @@ pub async fn many_requesters(cluster: &Cluster) {
 
 /// Evicting a deleted pod creates no Eviction and leaves a new pod of the same name alone.
 pub async fn a_reused_pod_name(cluster: &Cluster) {
-    let mut fixture = DriveFixture::begin(cluster, with_responders(TWO_RESPONDERS)).await;
+    let mut fixture = DriveFixture::begin(cluster, pod_with_responders(TWO_RESPONDERS)).await;
     fixture.target.uid = PodUid::new("11111111-1111-4111-8111-111111111111");
     assert_eq!(fixture.drive().end().await.outcome, Outcome::Evicted);
-    assert_eq!(fixture.shapes(), Vec::<String>::new());
-    assert!(cluster.get("web").await["metadata"]["deletionTimestamp"].is_null());
+    assert_eq!(fixture.summaries(), Vec::<String>::new());
+    assert!(cluster.get_pod("web").await["metadata"]["deletionTimestamp"].is_null());
 }

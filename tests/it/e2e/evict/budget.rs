@@ -35,7 +35,7 @@ fn a_blocking_budget_is_reported(#[values(V1_38, V1_34)] version: Version) {
     assert!(ns.pods("web").iter().all(|pod| pod.uid != pods[0].uid));
 }
 
-/// Guards against kube's `evict`, which drops the dry-run option and deletes the pod.
+/// Fails if kapr uses kube's `Api::evict`, which drops the dry-run option and so deletes the pod.
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_dry_run_deletes_nothing(#[values(V1_38, V1_34)] version: Version) {
@@ -48,6 +48,6 @@ fn a_dry_run_deletes_nothing(#[values(V1_38, V1_34)] version: Version) {
     ns.apply(&budget(2));
     let output = ns.kapr(&["evict", "deployment/web", "--dry-run=server"]).expect(0);
     assert!(output.stdout.contains("web: 0 allowed, 2 healthy of 2 needed"), "{}", output.stdout);
-    let now = ns.pods("web");
-    assert!(now.iter().zip(&pods).all(|(now, before)| now.uid == before.uid) && now.len() == 2);
+    let remaining = ns.pods("web");
+    assert!(remaining.len() == 2 && remaining.iter().zip(&pods).all(|(after, before)| after.uid == before.uid));
 }

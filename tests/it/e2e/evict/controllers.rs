@@ -1,5 +1,5 @@
-//! The real Kubernetes 1.38 eviction controllers: drive mode must write what they write, and yield when they start.
-//! Each test starts the controllers, so these tests run exclusively.
+//! The eviction controllers of Kubernetes 1.38, run against a 1.37 cluster, which has none of its own. Drive mode must
+//! write what they write, and yield when they start. They act on the whole cluster, so these tests run exclusively.
 
 use std::collections::BTreeMap;
 
@@ -31,12 +31,12 @@ impl Drop for Controllers<'_> {
 }
 
 /// Evicts three pods: one without responders, one with two that complete, and one whose eviction is withdrawn. Returns
-/// the remaining objects by kind and name.
+/// the remaining Evictions and requests by kind and name.
 fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
     let pods = [("plain", &[][..]), ("two", &[A, B][..]), ("stays", &[C][..])];
     for (name, responders) in &pods {
         let mut manifest = pod(name, responders);
-        // The controllers act on the second request at once, and the pod must still exist when kapr starts.
+        // The controllers act on the other requester's request at once, so delay the deletion until kapr starts.
         manifest["spec"]["terminationGracePeriodSeconds"] = 10.into();
         ns.apply(&manifest);
     }
@@ -73,6 +73,7 @@ fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value
             owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
         };
         let name = |object: &Value| format!("{} {}", object["kind"], object["metadata"]["name"]);
+        // Each of the three pods keeps its Eviction and the other requester's request.
         (remaining.len() == 6 && remaining.iter().all(is_cleaned_up))
             .then(|| remaining.iter().map(|object| (name(object), comparable(object))).collect())
     })
@@ -82,14 +83,14 @@ fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
-    let ns = TestNamespace::open_exclusive(version, "theirs");
+    let ns = TestNamespace::open_exclusive(version, "controllers");
     let controllers = Controllers::start(&ns);
     let by_controllers = run_three_evictions(&ns, "--mode=request");
     drop(controllers);
-    let ns = TestNamespace::open_exclusive(version, "ours");
+    let ns = TestNamespace::open_exclusive(version, "drive");
     let by_kapr = run_three_evictions(&ns, "--mode=drive");
     for (name, expected) in &by_controllers {
-        assert_eq!(&by_kapr[name], expected, "{name}\nours:   {:#}\ntheirs: {expected:#}", by_kapr[name]);
+        assert_eq!(&by_kapr[name], expected, "{name}\nkapr: {:#}\ncontrollers: {expected:#}", by_kapr[name]);
     }
 }
 

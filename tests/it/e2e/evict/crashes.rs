@@ -17,8 +17,8 @@ use crate::e2e::Version::{self, V1_37};
 use crate::e2e::{TestNamespace, wait_for};
 use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
 
-/// The writes to crash after: the request, the Eviction, the first status, the deletion, the final report and the
-/// final status. Write 99 is never reached, so that eviction is not interrupted.
+/// The numbers of the writes to crash after, one pod each: the request, the Eviction, the first status, the deletion,
+/// the final report and the final status. Write 99 is never reached, which gives an uninterrupted eviction to compare.
 const CRASH_POINTS: [usize; 7] = [1, 2, 3, 4, 7, 9, 99];
 
 #[rstest]
@@ -47,6 +47,7 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
             let targets = std::slice::from_ref(target);
             let crashing = CrashingLifecycle::new(lifecycle.clone(), LifecycleCrashPoint::After(write));
             let result = match run_until_crash(&crashing, &clock, &ns.namespace, targets).await {
+                // It crashed, so a second process finishes the eviction.
                 None => process(&lifecycle, &clock, &ns.namespace, targets, Mode::Drive, &mut |_, _| {}).await,
                 Some(completed) => completed,
             };
