@@ -11,7 +11,8 @@ const CONTEXT: &str = "--context";
 /// The only boolean flag. Its value must follow an equals sign.
 pub(crate) const INSECURE_SKIP_TLS_VERIFY: &str = "--insecure-skip-tls-verify";
 
-/// The commands that messages suggest, up to where the flags go: kubectl accepts no flag before the name of a plugin.
+/// The prefixes of the commands that messages suggest. The flags are inserted after the prefix, because kubectl accepts
+/// no flag before the name of a plugin.
 ///
 /// Deploy commands match only as the argument of `adopt`, because messages also quote the user's own deploy command.
 /// `argocd` is absent, because it connects to the Argo CD server and not to the cluster.
@@ -70,7 +71,8 @@ impl ConnectionFlags {
         Self::new(context.map(str::to_owned), self.others.clone())
     }
 
-    /// The flags for the member of a fleet that is in `context`. The context is repeated only if the user named one.
+    /// The flags for a fleet member whose context is `context`. `--context` is included only if the user named a
+    /// context on the command line.
     pub(crate) fn for_member(&self, context: Option<&str>) -> Self {
         self.with_context(context.filter(|_| self.context.is_some()))
     }
@@ -86,8 +88,8 @@ impl ConnectionFlags {
         arguments.collect::<Vec<_>>().concat()
     }
 
-    /// Adds the flags to the commands that `text` suggests. A command that already has connection flags is unchanged,
-    /// so the context of a fleet member, which is added first, takes precedence.
+    /// Adds the flags to the commands that `text` suggests. A command that already has these flags or a context is
+    /// unchanged. In a fleet, the member's flags are added first, so its context takes precedence over the fleet's.
     pub(crate) fn add_to(&self, text: &str) -> String {
         let mut insertions = Vec::new();
         for (command, syntax) in COMMANDS {
@@ -97,7 +99,8 @@ impl ConnectionFlags {
                 let is_longer_word = rest.starts_with(char::is_alphanumeric);
                 let has_flags =
                     rest.starts_with(&arguments) || rest.starts_with(&format!(" {} ", syntax.name(CONTEXT)));
-                if !is_longer_word && !has_flags && !rest.starts_with(" completion") {
+                let needs_no_cluster = rest.starts_with(" completion");
+                if !is_longer_word && !has_flags && !needs_no_cluster {
                     insertions.push((end, arguments));
                 }
             }

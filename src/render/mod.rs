@@ -68,7 +68,7 @@ pub struct Streams {
     pub stderr: Box<dyn Write + Send>,
     /// Returns the size of the terminal behind stderr (`term::live::stderr_size`).
     pub size: Size,
-    /// Another process drives the run.
+    /// Set if this process only watches a run that another process drives.
     pub watching: bool,
     /// The flags that suggested commands repeat.
     pub flags: ConnectionFlags,
@@ -126,6 +126,7 @@ impl<E> Reporter<E> for TeeReporter<E> {
     }
 
     fn finish(&mut self) -> io::Result<()> {
+        // Finish both reporters even if the first one fails.
         let first = self.0.finish();
         self.1.finish().and(first)
     }
@@ -182,8 +183,9 @@ mod tests {
         let buffer = SharedBuffer::default();
         event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
         let text = term::text::wrap_hanging_lines(&buffer.text(), columns);
-        let wide = text.lines().filter(|line| term::text::width(line) > columns && !line.contains("  kubectl "));
-        assert_eq!(wide.collect::<Vec<_>>(), [""; 0]);
+        let prose = text.lines().filter(|line| !line.contains("  kubectl "));
+        let too_wide = prose.filter(|line| term::text::width(line) > columns);
+        assert_eq!(too_wide.collect::<Vec<_>>(), [""; 0]);
         insta::assert_snapshot!(format!("wrapped_summary_{name}_{columns}"), text);
     }
 

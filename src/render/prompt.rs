@@ -27,7 +27,7 @@ impl Prompt {
         self.fields(label, [value.into()])
     }
 
-    /// Adds one line per value, and nothing if there is none.
+    /// Adds one line per value. Only the first line has the label.
     #[must_use]
     pub fn fields(mut self, label: &'static str, values: impl IntoIterator<Item = String>) -> Self {
         let labels = std::iter::once(label).chain(std::iter::repeat(""));
@@ -41,7 +41,8 @@ impl Prompt {
         self
     }
 
-    /// Adds `flags` to the commands that the warnings suggest. The fields may quote a command of the user.
+    /// Adds `flags` to the commands that the warnings suggest. The fields are left unchanged, because they may quote
+    /// the user's own command.
     #[must_use]
     pub(crate) fn with_flags(self, flags: &ConnectionFlags) -> Self {
         let warnings = self.warnings.iter().map(|warning| flags.add_to(warning)).collect();

@@ -1,4 +1,5 @@
-//! The output of `recommend`: a table for many workloads, reasons and charts for one, JSON, and comments for the file.
+//! The output of `recommend`: a table for many workloads, reasons and charts for a single one, JSON, and the comments
+//! in `-o yaml`.
 
 use std::time::Duration;
 
@@ -17,13 +18,14 @@ use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
 
 #[derive(Debug)]
 pub(crate) struct RecommendView {
+    /// The length of the usage history, which ends at `until`.
     pub span: Duration,
     pub until: Timestamp,
     /// Largest saving first.
     pub workloads: Vec<WorkloadRecommendation>,
     /// The usage history of each container. Set only if there is a single workload.
     pub charts: Vec<UsageHistory>,
-    /// The workloads may be in several namespaces.
+    /// Set with `--all-namespaces`, so that each workload is shown with its namespace.
     pub has_namespaces: bool,
     /// Prometheus was given by flags, which a rollout may need too.
     pub has_prometheus_flags: bool,
@@ -42,20 +44,21 @@ const COLUMNS: &[Column] = &[
     Column::new("TOTAL-CPU"),
     Column::new("TOTAL-MEM"),
 ];
-const CONTAINER: usize = 2;
+const CONTAINER_COLUMN: usize = 2;
 
+/// In the order of the table's columns.
 const KEYS: [ResourceKey; 4] =
     [ResourceKey::RequestsCpu, ResourceKey::LimitsCpu, ResourceKey::RequestsMemory, ResourceKey::LimitsMemory];
 
-/// Notes that apply to many workloads name only this many.
+/// The maximum number of workloads named in a note, without `-o wide`.
 const MAX_NAMES: usize = 3;
 
 impl RecommendView {
-    fn total(&self) -> RequestsDelta {
+    fn total_delta(&self) -> RequestsDelta {
         self.workloads.iter().fold(RequestsDelta::default(), |total, workload| total.plus(workload.requests_delta))
     }
 
-    fn name(&self, workload: &WorkloadRecommendation) -> String {
+    fn workload_name(&self, workload: &WorkloadRecommendation) -> String {
         let reference = &workload.workload;
         if self.has_namespaces { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
     }
@@ -63,22 +66,23 @@ impl RecommendView {
     /// A workload's notes, including gaps in its metrics.
     fn notes(&self, workload: &WorkloadRecommendation) -> Vec<String> {
         let usage = || workload.containers.iter().map(|container| container.usage);
-        let covered = usage().map(|usage| usage.covered).min().filter(|covered| !is_fully_covered(*covered, self.span));
-        let partial_coverage = covered
+        let shortest_coverage = usage().map(|usage| usage.covered).min();
+        let partial_coverage = shortest_coverage
+            .filter(|covered| !is_fully_covered(*covered, self.span))
             .map(|covered| format!("the data covers {} of {}", short_duration(covered), short_duration(self.span)));
-        let unknown_kills = usage().any(|usage| usage.oom_kills.is_none());
+        let lacks_oom_data = usage().any(|usage| usage.oom_kills.is_none());
         let unknown_kills =
-            unknown_kills.then(|| "without kube-state-metrics, OOM kills of deleted pods are unknown".to_owned());
-        let unknown_throttling = workload.containers.iter().any(|container| {
+            lacks_oom_data.then(|| "without kube-state-metrics, OOM kills of deleted pods are unknown".to_owned());
+        let lacks_throttling = workload.containers.iter().any(|container| {
             container.current.get(ResourceKey::LimitsCpu).is_some() && container.usage.throttled_percent.is_none()
         });
-        let unknown_throttling = unknown_throttling.then(|| "Prometheus has no CPU throttling metrics".to_owned());
+        let unknown_throttling = lacks_throttling.then(|| "Prometheus has no CPU throttling metrics".to_owned());
         workload.notes.iter().cloned().chain(partial_coverage).chain(unknown_kills).chain(unknown_throttling).collect()
     }
 }
 
 pub(crate) fn json(view: &RecommendView) -> Value {
-    let workload = |workload: &WorkloadRecommendation| {
+    let workload_json = |workload: &WorkloadRecommendation| {
         json!({
             "workload": workload.workload,
             "pods": workload.pods,
@@ -91,15 +95,15 @@ pub(crate) fn json(view: &RecommendView) -> Value {
     json!({
         "history": humantime::format_duration(view.span).to_string(),
         "until": view.until,
-        "total": view.total(),
-        "workloads": view.workloads.iter().map(workload).collect::<Vec<_>>(),
+        "total": view.total_delta(),
+        "workloads": view.workloads.iter().map(workload_json).collect::<Vec<_>>(),
     })
 }
 
 pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
     let mut page = Page::new(columns);
     if let [workload] = &view.workloads[..] {
-        details(view, workload, &mut page);
+        add_details(view, workload, &mut page);
     } else {
         let table = table(view, wide, columns);
         if !table.is_empty() {
@@ -131,7 +135,7 @@ fn next_steps(view: &RecommendView) -> Vec<String> {
     vec![save, rollout.to_owned(), note.to_owned()]
 }
 
-/// Everything but the values: totals, risks, skipped workloads and notes.
+/// The totals, risks, skipped workloads and notes, for output formats that print only the recommended values.
 pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
     let mut page = Page::new(columns);
     add_findings(view, false, &mut page);
@@ -164,14 +168,14 @@ pub(crate) fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
             ]);
         }
     }
-    table.fit(columns, &[(CONTAINER, TruncateAt::Middle)]);
+    table.fit(columns, &[(CONTAINER_COLUMN, TruncateAt::Middle)]);
     table
 }
 
 /// `500m→120m`; `None` if the value is unchanged.
 fn change(container: &ContainerRecommendation, key: ResourceKey, arrow: &str) -> Option<String> {
     let (before, after) = key.display_pair(container.current.get(key)?, container.recommended.get(key)?);
-    // The two are equal if some pods, but not all, already have the value.
+    // The two are equal if some pods, but not all, already have the recommended value.
     Some(if before == after { after } else { format!("{before}{arrow}{after}") })
 }
 
@@ -184,7 +188,7 @@ fn reasons(container: &ContainerRecommendation) -> impl Iterator<Item = String> 
     })
 }
 
-fn details(view: &RecommendView, workload: &WorkloadRecommendation, page: &mut Page) {
+fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &mut Page) {
     let reference = &workload.workload;
     page.field(
         "workload",
@@ -203,12 +207,12 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
     let total = format!(
         "{changed} of {} to change{}",
         plural(view.workloads.len(), "workload"),
-        requests_delta_text(view.total())
+        requests_delta_text(view.total_delta())
     );
     page.field("total", &total);
     let (mut risks, mut skipped, mut notes) = (Vec::new(), Vec::new(), Vec::new());
     for workload in &view.workloads {
-        let name = view.name(workload);
+        let name = view.workload_name(workload);
         for container in &workload.containers {
             risks.extend(
                 container.risks.iter().map(|risk| (name.clone(), format!("container {} {risk}", container.name))),
@@ -233,7 +237,7 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
     page.fields("notes", &notes.collect::<Vec<_>>());
 }
 
-/// The comment lines above a workload's document.
+/// The comment lines above a workload's YAML document.
 pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) -> Vec<String> {
     let mut lines =
         vec![format!("{}: from usage in the {} until {}", workload.workload, short_duration(view.span), view.until)];

@@ -1,4 +1,4 @@
-//! Realistic workloads, pods and records for testing the plan, status and history views.
+//! Realistic workloads, pods and records for testing the views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,10 +22,12 @@ use crate::core::time::after;
 pub(crate) const DEFERRED_MESSAGE: &str =
     "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
 
-/// Targets that change one value or two.
+/// A target that changes one value.
 pub(crate) const ONE: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
+/// A target that changes two values.
 pub(crate) const TWO: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.memory=128Mi")];
 
+/// The time `seconds` after the start of the simulated clock.
 pub(crate) fn at(seconds: u64) -> Timestamp {
     after("2026-03-01T10:00:00Z".parse().unwrap(), Duration::from_secs(seconds))
 }
@@ -77,6 +79,7 @@ pub(crate) fn bring_to_target(pod: &mut PodView, target: &[(&str, &str)]) {
     }
 }
 
+/// A revision hash that starts with the hexadecimal `digit`.
 pub(crate) fn revision(digit: char) -> Revision {
     Revision::try_from(format!("{digit}f9a2c01de").chars().cycle().take(64).collect::<String>()).unwrap()
 }
@@ -84,6 +87,7 @@ pub(crate) fn revision(digit: char) -> Revision {
 /// Builds a record on a simulated clock.
 pub(crate) struct RecordBuilder {
     pub record: Record,
+    /// Seconds since the start of the simulated clock.
     pub now: u64,
     /// Everything that was written.
     pub written: Vec<Append>,
@@ -108,6 +112,7 @@ impl RecordBuilder {
         self.now += seconds;
     }
 
+    /// Starts a run of `revision(digit)` with `eligible` pods.
     pub(crate) fn start(&mut self, digit: char, target: &[(&str, &str)], eligible: usize, reason: Option<&str>) {
         self.write(vec![Entry::RunStarted(Box::new(RunStarted {
             run: self.record.next_run_number(),
@@ -139,7 +144,7 @@ impl RecordBuilder {
         self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);
     }
 
-    /// Records a successful step.
+    /// Records a successful step that selects `pods`. `at_target` also counts the pods of earlier steps.
     pub(crate) fn step(&mut self, step: usize, pods: &[PodView], at_target: usize) {
         self.select(step, pods);
         self.advance(12);
@@ -159,6 +164,7 @@ pub(crate) fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder,
     let (mut builder, mut pods) = (RecordBuilder::new(), pods(count));
     failed(&mut builder, &pods[..2]);
     builder.advance(600);
+    // The cumulative pod counts of the 10% and 25% steps.
     let (first, second) = (count.div_ceil(10), count.div_ceil(4));
     builder.start('3', target, count, Some("the nightly numbers"));
     builder.step(0, &pods[..first], first);
@@ -180,7 +186,7 @@ pub(crate) fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder,
     (builder, pods)
 }
 
-/// A run that failed, with its denial.
+/// Records a run that is rolled back because the resize is infeasible, and the denial of its revision.
 pub(crate) fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
     builder.start('b', TWO, 11, None);
     builder.select(0, pods);
@@ -198,6 +204,7 @@ pub(crate) fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
     ]);
 }
 
+/// A lease that is held and has not expired.
 pub(crate) fn held() -> LeaseHolder {
     let identity = "ana@laptop:4711:0123".to_owned();
     LeaseHolder::Held { identity, since: Some(at(600)), renewed: None, expired_age: None }
@@ -207,7 +214,8 @@ pub(crate) fn build_status(record: Record, pods: Vec<PodView>, holder: LeaseHold
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
     let workload = ObservedWorkload::Present(Box::new(workload()));
     let observation = Observation::new(now, &pods, &workload);
-    status(reference(), record.into(), holder, 37, &observation, &BTreeMap::new())
+    let server_minor = 37;
+    status(reference(), record.into(), holder, server_minor, &observation, &BTreeMap::new())
 }
 
 pub(crate) fn containers(list: &[(&str, &str)]) -> ContainerResources {

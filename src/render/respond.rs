@@ -12,6 +12,9 @@ use super::{Reporter, Streams, TeeReporter};
 use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState, ResponderTotals};
 use crate::core::rollout::types::event::Level;
 
+/// The maximum number of pods named in the result line.
+const MAX_NAMES: usize = 10;
+
 /// The reporter for a mode. A responder is a long-running daemon, so it has no live view.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
     let output: Option<Box<dyn Reporter<Event>>> = match mode.output {
@@ -59,7 +62,7 @@ impl Reporter<Event> for Plain {
 }
 
 fn task_message(event: &ResponderTaskEvent) -> String {
-    let label = match event.state {
+    let state = match event.state {
         ResponderTaskState::Started => "started",
         ResponderTaskState::Working => "",
         ResponderTaskState::Retrying => "retrying",
@@ -67,9 +70,9 @@ fn task_message(event: &ResponderTaskEvent) -> String {
         ResponderTaskState::Declined => "declined",
         ResponderTaskState::Stopped => "stopped",
     };
-    // The message may already start with the label.
-    let label = if event.message.starts_with(label) { "" } else { label };
-    let parts = [label, &event.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
+    // Omit the state if the message already starts with it.
+    let state = if event.message.starts_with(state) { "" } else { state };
+    let parts = [state, &event.message].into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
     format!("{}/{}: {parts}", event.namespace, event.target.name)
 }
 
@@ -77,7 +80,7 @@ fn totals_message(totals: &ResponderTotals) -> String {
     let ResponderTotals { done, declined, stopped, unfinished, .. } = totals;
     let unfinished = match unfinished.as_slice() {
         [] => String::new(),
-        unfinished => format!("; still active for: {}", text::list(unfinished.iter().map(String::as_str), 10)),
+        pods => format!("; still active for: {}", text::list(pods.iter().map(String::as_str), MAX_NAMES)),
     };
     format!("{done} done, {declined} declined, {stopped} stopped{unfinished}")
 }

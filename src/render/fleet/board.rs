@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{BUDGET_EXCEEDED, is_multi_context, name, outcome_text};
+use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::rollout::types::event::Event as RunEvent;
 use crate::render::connection_flags::ConnectionFlags;
@@ -27,10 +27,10 @@ struct Row {
     started_at: Option<Timestamp>,
     /// The current step, starting at 1.
     step: usize,
-    steps: usize,
+    step_count: usize,
     /// Pods selected by the steps so far.
-    selected: usize,
-    pods: usize,
+    selected_pods: usize,
+    eligible_pods: usize,
     /// The phase of the current step, or the cause of the rollback.
     status: String,
     /// The current wait, which is shown instead of `status`.
@@ -48,10 +48,10 @@ impl Row {
         match event {
             RunEvent::Started(started) => {
                 self.started_at.get_or_insert(at);
-                (self.steps, self.pods) = (started.steps.len(), started.eligible);
+                (self.step_count, self.eligible_pods) = (started.steps.len(), started.eligible);
             }
             RunEvent::StepStarted { step, wanted, eligible, .. } => {
-                (self.step, self.selected, self.pods) = (step + 1, *wanted, *eligible);
+                (self.step, self.selected_pods, self.eligible_pods) = (step + 1, *wanted, *eligible);
                 self.set_status("");
             }
             RunEvent::StepAtTarget { .. } => self.set_status("pausing"),
@@ -88,14 +88,16 @@ impl Row {
             (state_style::IN_FLIGHT, TextStyle::InFlight)
         };
         let age = self.started_at.map_or(String::new(), |at| text::age_at(at, now));
-        let step = format!("step {}/{}", self.step, self.steps);
+        let step = format!("step {}/{}", self.step, self.step_count);
         let status = self.wait.as_ref().unwrap_or(&self.status);
-        let details = format!(" {name}  {age:>5}  {step:<8}  {}/{} pods  {status}", self.selected, self.pods);
+        let pods = format!("{}/{} pods", self.selected_pods, self.eligible_pods);
+        let details = format!(" {name}  {age:>5}  {step:<8}  {pods}  {status}");
         Line::new().with(style, symbol).with(TextStyle::Plain, details)
     }
 
     fn duration(&self) -> Option<SignedDuration> {
-        Some(self.ended.as_ref()?.0.duration_since(self.started_at?))
+        let (ended_at, _) = self.ended.as_ref()?;
+        Some(ended_at.duration_since(self.started_at?))
     }
 }
 
@@ -105,7 +107,7 @@ impl Board {
     }
 
     /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
-    fn bar(&self, started: &FleetStarted) -> Line {
+    fn progress_line(&self, started: &FleetStarted) -> Line {
         let (total, ended) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
         let filled = (BAR_WIDTH * ended).checked_div(total).unwrap_or(BAR_WIDTH);
         let mut line = Line::new()
@@ -114,10 +116,10 @@ impl Board {
         line.add(TextStyle::Strong, format!(" {ended} of {}", text::plural(total, "workload")));
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         line.add(TextStyle::Plain, format!(" · {running} running"));
-        let failed = self.unsuccessful().count();
-        if failed > 0 {
+        let not_done = self.failures().count();
+        if not_done > 0 {
             line.add(TextStyle::Plain, " · ");
-            line.add(TextStyle::Bad, format!("{failed} not done"));
+            line.add(TextStyle::Bad, format!("{not_done} not done"));
         }
         if let Some(left) = self.time_left(started) {
             line.add(TextStyle::Plain, format!(" · about {} left", text::age(left)));
@@ -132,14 +134,14 @@ impl Board {
         let mean = durations.iter().sum::<i64>() / i64::try_from(durations.len()).ok().filter(|count| *count > 0)?;
         let queued = self.rows.iter().filter(|row| row.started_at.is_none() && row.ended.is_none()).count();
         let running = self.rows.iter().filter(|row| row.is_running()).count();
-        // Assume that running workloads are half done.
+        // Count in half workloads, assuming that the running ones are half done. A round takes `mean` seconds.
         let remaining_halves = i64::try_from(2 * queued + running).ok()?;
         let halves_per_round = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
         (remaining_halves > 0).then(|| SignedDuration::from_secs((mean * remaining_halves / halves_per_round).max(1)))
     }
 
-    /// Workloads that ended with a non-zero exit code.
-    fn unsuccessful(&self) -> impl DoubleEndedIterator<Item = (usize, &WorkloadOutcome)> {
+    /// The index and outcome of each workload that ended with a non-zero exit code.
+    fn failures(&self) -> impl DoubleEndedIterator<Item = (usize, &WorkloadOutcome)> {
         self.rows.iter().enumerate().filter_map(|(index, row)| {
             let (_, outcome) = row.ended.as_ref()?;
             (outcome.exit_code != 0).then_some((index, outcome))
@@ -166,26 +168,27 @@ impl LiveView for Board {
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let Some(started) = &self.started else { return Vec::new() };
-        let mut lines = vec![self.bar(started)];
+        let mut lines = vec![self.progress_line(started)];
         lines.extend(self.notice.iter().map(|notice| {
             Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))
         }));
         let footer = Line::new().with(TextStyle::Faint, "Ctrl-C stops safely; rerun the command to resume");
+        // One line is reserved for the footer.
         let free_lines = height.saturating_sub(lines.len() + 1);
         let running = (0..self.rows.len()).filter(|index| self.rows[*index].is_running()).collect::<Vec<_>>();
-        let failed = self.unsuccessful().collect::<Vec<_>>();
+        let failures = self.failures().collect::<Vec<_>>();
         // Failures get up to a third of the lines, or more if the running workloads do not need them.
-        let failure_count = failed.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
+        let failure_lines = failures.len().min((free_lines / 3).max(free_lines.saturating_sub(running.len())));
         let with_context = is_multi_context(&started.members);
-        let name = |index: usize| name(&started.members[index], with_context);
-        let listed = running.iter().chain(failed.iter().map(|(index, _)| index));
-        let name_width = listed.map(|index| text::width(&name(*index))).max().unwrap_or(0);
+        let name_at = |index: usize| member_name(&started.members[index], with_context);
+        let listed = running.iter().chain(failures.iter().map(|(index, _)| index));
+        let name_width = listed.map(|index| text::width(&name_at(*index))).max().unwrap_or(0);
         let name_width = name_width.min(MAX_NAME_WIDTH).min(width / 2);
-        let padded_name = |index: usize| text::pad(&text::truncate_middle(&name(index), name_width), name_width);
-        for index in running.into_iter().take(free_lines - failure_count) {
+        let padded_name = |index: usize| text::pad(&text::truncate_middle(&name_at(index), name_width), name_width);
+        for index in running.into_iter().take(free_lines - failure_lines) {
             lines.push(self.rows[index].running_line(&padded_name(index), now));
         }
-        for (index, outcome) in &failed[failed.len() - failure_count..] {
+        for (index, outcome) in &failures[failures.len() - failure_lines..] {
             let flags = self.flags.for_member(started.members[*index].context.as_deref());
             let details = format!(" {}  {}", padded_name(*index), flags.add_to(&outcome_text(outcome)));
             lines.push(Line::new().with(TextStyle::Bad, state_style::BAD).with(TextStyle::Plain, details));

@@ -1,4 +1,4 @@
-//! Fleet events as JSON lines. Run events have the format of `rollout`, plus their workload and context.
+//! Fleet events as JSON lines. A run event has the same fields as in a single run, plus its workload and context.
 
 use std::io;
 
@@ -20,7 +20,7 @@ impl Json {
         Self { sink, members: Vec::new() }
     }
 
-    fn value(&mut self, event: &FleetEvent) -> Value {
+    fn event_json(&mut self, event: &FleetEvent) -> Value {
         match event {
             FleetEvent::Started(started) => {
                 self.members.clone_from(&started.members);
@@ -55,7 +55,7 @@ impl Json {
 
 impl Reporter<FleetEvent> for Json {
     fn event(&mut self, at: Timestamp, event: &FleetEvent) {
-        let mut line = self.value(event);
+        let mut line = self.event_json(event);
         line["at"] = json!(at);
         self.sink.write(&format!("{}\n", text::sanitize_json(&line.to_string())));
     }

@@ -22,15 +22,15 @@ const BUDGET_EXCEEDED: &str = "--max-failed exceeded: not starting more workload
 
 /// The reporter of a fleet.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<FleetEvent>> {
-    let columns = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
+    let terminal_width = (streams.size)().map_or(usize::MAX, |(columns, _)| usize::from(columns));
     let flags = streams.flags.clone();
     let plain = |sink| Plain::new(sink, flags.clone());
-    let summary = |sink| Summary::new(sink, columns, mode.color_stdout, flags.clone());
+    let summary = |sink| Summary::new(sink, terminal_width, mode.color_stdout, flags.clone());
     select_reporter(mode, streams, Board::new(flags.clone()), plain, Json::new, summary)
 }
 
 /// `deployment/web in shop`, followed by `of CONTEXT` if `with_context` is set.
-fn name(member: &FleetMember, with_context: bool) -> String {
+fn member_name(member: &FleetMember, with_context: bool) -> String {
     let context = member.context.as_deref().filter(|_| with_context);
     let context = context.map_or(String::new(), |context| format!(" of {context}"));
     text::sanitize(&format!("{} in {}{context}", member.workload, member.workload.namespace)).into_owned()
@@ -46,7 +46,7 @@ fn is_multi_context(members: &[FleetMember]) -> bool {
     members.iter().any(|member| member.context != members[0].context)
 }
 
-/// `+1500m` and `-3Gi`; a dash where nothing changes.
+/// The CPU and memory cells, such as `+1500m` and `-3Gi`. A resource that does not change gets a dash.
 pub(super) fn delta_cells(delta: RequestsDelta) -> [String; 2] {
     let show = |key: ResourceKey, value: i64| match value {
         0 => "-".to_owned(),
@@ -55,7 +55,7 @@ pub(super) fn delta_cells(delta: RequestsDelta) -> [String; 2] {
     [show(ResourceKey::RequestsCpu, delta.millicores), show(ResourceKey::RequestsMemory, delta.bytes)]
 }
 
-/// `, requests +1500m CPU, -3Gi memory`, or nothing.
+/// `, requests +1500m CPU, -3Gi memory`, to append to a sentence. Empty if no request changes.
 pub(crate) fn requests_delta_text(delta: RequestsDelta) -> String {
     let [cpu, memory] = delta_cells(delta);
     let changed = [(cpu, "CPU"), (memory, "memory")].into_iter().filter(|(amount, _)| amount != "-");

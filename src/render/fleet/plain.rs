@@ -5,7 +5,7 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{BUDGET_EXCEEDED, is_multi_context, name, outcome_text};
+use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted};
 use crate::core::rollout::types::event::{Event as RunEvent, Level};
 use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
@@ -30,19 +30,20 @@ impl Plain {
         Self { sink, flags, members: Vec::new(), step_counts: Vec::new(), disconnected: BTreeSet::new() }
     }
 
-    fn log_member(&mut self, at: Timestamp, member: usize, label: &str, line: &str) {
-        let name = name(&self.members[member], is_multi_context(&self.members));
-        let line = self.flags.for_member(self.members[member].context.as_deref()).add_to(line);
-        self.sink.write(&log_line(at, label, &format!("{name}: {line}")));
+    fn log_member(&mut self, at: Timestamp, member: usize, label: &str, message: &str) {
+        let name = member_name(&self.members[member], is_multi_context(&self.members));
+        let message = self.flags.for_member(self.members[member].context.as_deref()).add_to(message);
+        self.sink.write(&log_line(at, label, &format!("{name}: {message}")));
     }
 
-    /// The log line for a wait. Only lease waits are logged, and an API server outage once per context.
+    /// The label and message for a wait. Only two kinds are logged: a wait for a lease, and an API server outage (once
+    /// per context). Also updates `disconnected`; `None` means that the member no longer waits.
     fn wait_line(&mut self, member: usize, wait: Option<&WaitingOn>) -> Option<(&'static str, String)> {
         let is_logged = if let Some(WaitingOn { reason: WaitReason::ApiServer { .. }, .. }) = wait {
-            let is_first =
+            let is_first_in_context =
                 self.disconnected.iter().all(|other| self.members[*other].context != self.members[member].context);
             self.disconnected.insert(member);
-            is_first
+            is_first_in_context
         } else {
             self.disconnected.remove(&member);
             matches!(wait?.reason, WaitReason::Lease { .. })
@@ -50,7 +51,7 @@ impl Plain {
         wait.filter(|_| is_logged).map(|wait| ("wait", format!("waiting {}", wording::waiting_for(wait))))
     }
 
-    /// The log line for a run event, if it matters in a log shared by hundreds of workloads.
+    /// The label and message for a run event, if it matters in a log shared by hundreds of workloads.
     fn run_event_line(&mut self, member: usize, event: &RunEvent) -> Option<(&'static str, String)> {
         match event {
             RunEvent::Started(started) => {
@@ -93,8 +94,8 @@ impl Reporter<FleetEvent> for Plain {
                 self.sink.write(&log_line(at, "fleet", &line));
             }
             FleetEvent::Run { member, event } => {
-                if let Some((label, line)) = self.run_event_line(*member, event) {
-                    self.log_member(at, *member, label, &line);
+                if let Some((label, message)) = self.run_event_line(*member, event) {
+                    self.log_member(at, *member, label, &message);
                 }
             }
             FleetEvent::Ended { member, outcome } => self.log_member(at, *member, "end", &outcome_text(outcome)),

@@ -6,7 +6,7 @@ use std::io;
 
 use jiff::Timestamp;
 
-use super::{delta_cells, name, outcome_text, requests_delta_text};
+use super::{delta_cells, member_name, outcome_text, requests_delta_text};
 use crate::core::exit::Exit;
 use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
 use crate::core::model::resources::ResourceKey;
@@ -36,6 +36,7 @@ const COLUMNS: &[Column] = &[
 const TRUNCATION_ORDER: [(usize, TruncateAt); 3] =
     [(4, TruncateAt::End), (2, TruncateAt::Middle), (0, TruncateAt::Middle)];
 
+/// The outcome of a workload in a plan or a dry run.
 const PLANNED: &str = "planned";
 
 /// Maximum reasons listed individually.
@@ -43,14 +44,14 @@ const MAX_REASONS: usize = 20;
 
 pub(crate) struct Summary {
     sink: Sink,
-    columns: usize,
+    terminal_width: usize,
     colored: bool,
     flags: ConnectionFlags,
 }
 
 impl Summary {
-    pub(crate) fn new(sink: Sink, columns: usize, colored: bool, flags: ConnectionFlags) -> Self {
-        Self { sink, columns, colored, flags }
+    pub(crate) fn new(sink: Sink, terminal_width: usize, colored: bool, flags: ConnectionFlags) -> Self {
+        Self { sink, terminal_width, colored, flags }
     }
 
     fn text(&self, totals: &FleetTotals) -> String {
@@ -61,23 +62,23 @@ impl Summary {
         for item in items {
             table.row(row(item, is_multi_context));
         }
-        table.fit(self.columns, &TRUNCATION_ORDER);
-        let reasons = totals.items.iter().filter(|item| !item.outcome.reason.is_empty());
+        table.fit(self.terminal_width, &TRUNCATION_ORDER);
+        let items_with_reason = totals.items.iter().filter(|item| !item.outcome.reason.is_empty());
         let mut text = format!("{table}\n");
-        for item in reasons.clone().take(MAX_REASONS) {
+        for item in items_with_reason.clone().take(MAX_REASONS) {
             let outcome = self.flags.for_member(item.member.context.as_deref()).add_to(&outcome_text(&item.outcome));
-            let _ = writeln!(text, "{}: {outcome}", name(&item.member, is_multi_context));
+            let _ = writeln!(text, "{}: {outcome}", member_name(&item.member, is_multi_context));
         }
-        let more = reasons.count().saturating_sub(MAX_REASONS);
+        let more = items_with_reason.count().saturating_sub(MAX_REASONS);
         if more > 0 {
             let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
         }
         // A plan shows every startup warning. After a successful run, only the one about untested startup applies.
-        let still_applies = |item: &&FleetItem| {
-            item.outcome.outcome == PLANNED
-                || item.outcome.exit_code == 0 && item.member.startup_warning.as_deref() == Some(NOT_TESTED)
+        let shows_warning = |item: &&FleetItem| {
+            let is_startup_untested = item.member.startup_warning.as_deref() == Some(NOT_TESTED);
+            item.outcome.outcome == PLANNED || (item.outcome.exit_code == 0 && is_startup_untested)
         };
-        for warning in fleet_warnings(totals.items.iter().filter(still_applies).map(|item| &item.member)) {
+        for warning in fleet_warnings(totals.items.iter().filter(shows_warning).map(|item| &item.member)) {
             let _ = writeln!(text, "Warning: {warning}");
         }
         text + &self.totals_line(totals) + "\n" + &next_commands(totals, &self.flags)
@@ -98,14 +99,14 @@ impl Summary {
             _ if succeeded == totals.items.len() => format!("{workloads} done"),
             _ => format!("{succeeded} of {workloads} done"),
         };
-        let mut counts = Vec::<(&str, usize)>::new();
+        let mut counts_by_outcome = Vec::<(&str, usize)>::new();
         for item in totals.items.iter().filter(|item| item.outcome.exit_code != 0) {
-            match counts.iter_mut().find(|(outcome, _)| *outcome == item.outcome.outcome) {
+            match counts_by_outcome.iter_mut().find(|(outcome, _)| *outcome == item.outcome.outcome) {
                 Some((_, count)) => *count += 1,
-                None => counts.push((&item.outcome.outcome, 1)),
+                None => counts_by_outcome.push((&item.outcome.outcome, 1)),
             }
         }
-        for (outcome, count) in counts {
+        for (outcome, count) in counts_by_outcome {
             let _ = write!(message, ", {count} {}", text::sanitize(outcome));
         }
         message += &requests_delta_text(totals.requests_delta);
@@ -115,36 +116,39 @@ impl Summary {
 
 /// Suggested next commands.
 fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
-    let find = |outcomes: &[&str]| totals.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
+    let first_with_outcome =
+        |outcomes: &[&str]| totals.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
     let with_flags =
         |suggestion: &str, item: &FleetItem| flags.for_member(item.member.context.as_deref()).add_to(suggestion);
     let mut text = String::new();
     let mut add = |label: &str, suggestion: &str| {
         let _ = writeln!(text, "{label:<19}  {}", text::sanitize(suggestion));
     };
-    for (outcome, label, verb) in [("validated", "to keep the values", "adopt"), ("paused", "to approve", "resume")] {
+    let follow_ups = [("validated", "to keep the values", "adopt"), ("paused", "to approve", "resume")];
+    for (outcome, label, default_verb) in follow_ups {
         let mut groups = BTreeMap::<_, Vec<&FleetItem>>::new();
         for item in totals.items.iter().filter(|item| item.outcome.outcome == outcome) {
             let (workload, context) = (&item.member.workload, &item.member.context);
-            let next = item.outcome.next.clone().unwrap_or_else(|| command(verb, workload));
+            let next = item.outcome.next.clone().unwrap_or_else(|| command(default_verb, workload));
             // Merge the commands that accept several workloads; print any other command on its own.
-            match [verb, "commit"].into_iter().find(|verb| command(verb, workload) == next) {
+            match [default_verb, "commit"].into_iter().find(|verb| command(verb, workload) == next) {
                 Some(verb) => groups.entry((context, &workload.namespace, verb)).or_default().push(item),
                 None => add(label, &with_flags(&next, item)),
             }
         }
         for ((.., verb), items) in groups {
             let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
+            // Take the command for the first workload, and replace its name with all names.
             let merged = command(verb, &items[0].member.workload).replacen(&names[0], &names.join(" "), 1);
             add(label, &with_flags(&merged, items[0]));
         }
     }
-    let failure = find(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
+    let failure = first_with_outcome(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
     if let Some(item) = failure.filter(|item| item.outcome.exit_code != 0) {
         add("to see why", &with_flags(&command("history", &item.member.workload), item));
     }
-    if find(&["not tried", "interrupted", "out of time"]).is_some() {
-        let label = if find(&["paused"]).is_some() { "for later waves" } else { "to resume" };
+    if first_with_outcome(&["not tried", "interrupted", "out of time"]).is_some() {
+        let label = if first_with_outcome(&["paused"]).is_some() { "for later waves" } else { "to resume" };
         add(label, "rerun the same command");
     }
     text
@@ -152,26 +156,26 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
 
 /// Abbreviates changes for the table: `cpu 200m→100m`. The container is named only if there are several.
 fn abbreviate_changes(changes: &[String]) -> String {
-    let brief = |change: &String| {
-        let short = |text: String, key: ResourceKey| text.replace(key.path(), change::name(key));
-        ResourceKey::ALL.into_iter().fold(change.replace(" → ", "→"), short)
+    let abbreviate = |change: &String| {
+        let shorten_key = |text: String, key: ResourceKey| text.replace(key.path(), change::name(key));
+        ResourceKey::ALL.into_iter().fold(change.replace(" → ", "→"), shorten_key)
     };
     match changes {
-        [one] => brief(one).split_once(": ").map_or_else(|| brief(one), |(_, values)| values.to_owned()),
-        _ => changes.iter().map(brief).collect::<Vec<_>>().join("; "),
+        [one] => abbreviate(one).split_once(": ").map_or_else(|| abbreviate(one), |(_, values)| values.to_owned()),
+        _ => changes.iter().map(abbreviate).collect::<Vec<_>>().join("; "),
     }
 }
 
 fn row(item: &FleetItem, is_multi_context: bool) -> [String; 8] {
     let member = &item.member;
-    let dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
+    let or_dash = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
     let [cpu, memory] = delta_cells(member.requests_delta);
     [
-        dash(member.context.as_deref().filter(|_| is_multi_context).unwrap_or_default()),
+        or_dash(member.context.as_deref().filter(|_| is_multi_context).unwrap_or_default()),
         member.workload.namespace.clone(),
         member.workload.to_string(),
         member.pods.to_string(),
-        dash(&abbreviate_changes(&member.changes)),
+        or_dash(&abbreviate_changes(&member.changes)),
         cpu,
         memory,
         item.outcome.outcome.clone(),

@@ -1,4 +1,4 @@
-//! Fleet output: the board, the log and the summary.
+//! Fleet output: the board, the log, the JSON lines and the summary.
 
 use jiff::{SignedDuration, Timestamp};
 
@@ -35,7 +35,8 @@ fn failed() -> WorkloadOutcome {
     WorkloadOutcome::new(Exit::RolledBack, "rolled back", "pod web-1-x: at target but not ready after 5m")
 }
 
-/// `count` workloads: three finished (one of them failed), two running, the rest pending.
+/// `count` workloads: three finished (one of them failed), two running, the rest pending. Each event is paired
+/// with its time in seconds.
 fn fleet_events(count: usize) -> Vec<(i64, FleetEvent)> {
     let fleet =
         FleetStarted { members: (0..count).map(member).collect(), parallel: 2, max_failed: MaxFailed::Percent(5) };
@@ -62,7 +63,7 @@ fn replay(reporter: &mut dyn Reporter<FleetEvent>, events: &[(i64, FleetEvent)])
     reporter.finish().unwrap();
 }
 
-fn total(count: usize) -> (i64, FleetEvent) {
+fn totals_event(count: usize) -> (i64, FleetEvent) {
     let outcome = |index: usize| match index {
         1 => failed(),
         0 | 2 => done(),
@@ -129,15 +130,17 @@ fn a_log_has_a_line_for_each_change_of_a_workload() {
 #[test]
 fn the_summary_lists_failures_last() {
     let buffer = SharedBuffer::default();
-    replay(&mut Summary::new(Sink::new(Box::new(buffer.clone())), 100, false, ConnectionFlags::default()), &[total(5)]);
+    let (width, colored) = (100, false);
+    let mut summary = Summary::new(Sink::new(Box::new(buffer.clone())), width, colored, ConnectionFlags::default());
+    replay(&mut summary, &[totals_event(5)]);
     insta::assert_snapshot!(buffer.text());
 }
 
 #[test]
-fn every_line_of_a_run_names_its_workload() {
+fn json_lines_between_start_and_result_name_their_workload() {
     let buffer = SharedBuffer::default();
     let mut events = fleet_events(6);
-    events.push(total(6));
+    events.push(totals_event(6));
     replay(&mut Json::new(Sink::new(Box::new(buffer.clone()))), &events);
     let lines =
         buffer.text().lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap()).collect::<Vec<_>>();
@@ -148,7 +151,7 @@ fn every_line_of_a_run_names_its_workload() {
 }
 
 #[test]
-fn an_outage_is_logged_once_per_cluster() {
+fn an_outage_is_logged_once_per_context() {
     let on = Some(WaitingOn {
         reason: WaitReason::ApiServer { message: String::new() },
         since: Timestamp::UNIX_EPOCH,

@@ -1,4 +1,4 @@
-//! A JSON or YAML document whose pods are serialized lazily, because each takes 5 kB as a `Value`.
+//! A JSON or YAML document whose pods are serialized one at a time to save memory: each takes 5 kB as a `Value`.
 
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};

@@ -18,12 +18,13 @@ enum PathSegment {
     Field(String),
     /// A negative index counts from the end.
     Index(i64),
+    /// `[*]` or `.*`.
     All,
-    /// `[?(@.path=="text")]`, or the same with `!=`.
+    /// `[?(@.path=="literal")]`, or `!=` if `is_equality` is `false`.
     Filter {
         path: Vec<PathSegment>,
-        equal: bool,
-        value: String,
+        is_equality: bool,
+        literal: String,
     },
 }
 
@@ -101,8 +102,8 @@ fn parse_nodes(tokens: &mut impl Iterator<Item = TemplateToken>) -> Result<(Vec<
 
 /// Removes quotes and expands escapes; `None` if the text is not quoted.
 fn unquote(text: &str) -> Option<String> {
-    let within = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
-    let mut chars = within('"').or_else(|| within('\''))?.chars();
+    let strip_quotes = |quote: char| text.strip_prefix(quote)?.strip_suffix(quote);
+    let mut chars = strip_quotes('"').or_else(|| strip_quotes('\''))?.chars();
     let mut out = String::new();
     while let Some(c) = chars.next() {
         if c != '\\' {
@@ -132,6 +133,7 @@ fn parse_path(text: &str) -> Result<Vec<PathSegment>, String> {
             let remainder = rest.strip_prefix('.').ok_or_else(invalid)?;
             let (name, next) = split_field(remainder);
             match name.as_str() {
+                // A dot without a name selects the current value, as in `{.}` and `{.[0]}`.
                 "" if next.starts_with('[') || next.is_empty() => {}
                 "" => return Err(invalid()),
                 "*" => segments.push(PathSegment::All),
@@ -164,23 +166,24 @@ fn parse_bracket(inner: &str) -> Option<PathSegment> {
         return Some(PathSegment::All);
     }
     if let Some(filter) = inner.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
-        let (equal, (left, right)) = match filter.split_once("!=") {
+        let (is_equality, (left, right)) = match filter.split_once("!=") {
             Some(sides) => (false, sides),
             None => (true, filter.split_once("==")?),
         };
         let right = right.trim();
-        let value = unquote(right).unwrap_or_else(|| right.to_owned());
-        return Some(PathSegment::Filter { path: parse_path(left.trim()).ok()?, equal, value });
+        let literal = unquote(right).unwrap_or_else(|| right.to_owned());
+        return Some(PathSegment::Filter { path: parse_path(left.trim()).ok()?, is_equality, literal });
     }
     unquote(inner).map(PathSegment::Field).or_else(|| inner.parse().ok().map(PathSegment::Index))
 }
 
-fn find<'a>(value: &'a Value, path: &[PathSegment]) -> Vec<&'a Value> {
-    path.iter()
-        .fold(vec![value], |values, segment| values.into_iter().flat_map(|value| select(value, segment)).collect())
+fn select_path<'a>(value: &'a Value, path: &[PathSegment]) -> Vec<&'a Value> {
+    path.iter().fold(vec![value], |values, segment| {
+        values.into_iter().flat_map(|value| select_segment(value, segment)).collect()
+    })
 }
 
-fn select<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
+fn select_segment<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
     let children = || match value {
         Value::Array(items) => items.iter().collect(),
         Value::Object(fields) => fields.values().collect(),
@@ -196,10 +199,10 @@ fn select<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value> {
                 if *index < 0 { distance.and_then(|distance| items.len().checked_sub(distance)) } else { distance };
             at.and_then(|at| items.get(at).copied()).into_iter().collect()
         }
-        PathSegment::Filter { path, equal, value } => {
-            let is_match =
-                |child: &&Value| find(child, path).iter().any(|candidate| value_text(candidate) == *value) == *equal;
-            children().into_iter().filter(is_match).collect()
+        PathSegment::Filter { path, is_equality, literal } => {
+            let equals_literal =
+                |child: &Value| select_path(child, path).iter().any(|found| value_text(found) == *literal);
+            children().into_iter().filter(|child| equals_literal(child) == *is_equality).collect()
         }
     }
 }
@@ -213,11 +216,11 @@ fn write(nodes: &[TemplateNode], document: &Value, out: &mut String) {
         match node {
             TemplateNode::Text(text) => out.push_str(text),
             TemplateNode::Path(path) => {
-                let values = find(document, path).into_iter().filter(|value| !value.is_null()).map(value_text);
+                let values = select_path(document, path).into_iter().filter(|value| !value.is_null()).map(value_text);
                 out.push_str(&values.collect::<Vec<_>>().join(" "));
             }
             TemplateNode::Range(path, body) => {
-                for value in find(document, path) {
+                for value in select_path(document, path) {
                     write(body, value, out);
                 }
             }

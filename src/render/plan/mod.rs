@@ -43,6 +43,7 @@ const COLUMNS: &[Column] = &[
     Column::wide("RESTARTS"),
     Column::new("NOTE"),
 ];
+// Indexes into `COLUMNS`.
 const NAME: usize = 0;
 const CHANGE: usize = 4;
 const NOTE: usize = 6;
@@ -53,7 +54,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     header(view, &mut page);
     usage::show(&view.preflight.usage_history, wide, &mut page);
     page.gap();
-    let (shown, hidden) = rows(&view.preflight.plan, wide);
+    let (shown, hidden_count) = shown_pods(&view.preflight.plan, wide);
     let mut table = Table::new(COLUMNS, wide);
     let too_large = view.preflight.too_large();
     for (index, pod) in &shown {
@@ -66,14 +67,14 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
     } else if !table.is_empty() {
         page.table(&table);
     }
-    if hidden > 0 {
-        page.line(&format!("{} {hidden} more: -o wide shows all", text::ELLIPSIS));
+    if hidden_count > 0 {
+        page.line(&format!("{} {hidden_count} more: -o wide shows all", text::ELLIPSIS));
     }
     page.gap();
     grouped_pod_notes(&view.preflight.plan, &mut page);
     workload_notes(view, &mut page);
     page.gap();
-    page.line(&counts(view, too_large.len()));
+    page.line(&counts_line(view, too_large.len()));
     page.into_text()
 }
 
@@ -112,17 +113,18 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     }
 }
 
-/// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct old values are listed.
+/// One line per container, such as `app: requests.cpu 20m → 25m`. All distinct current values are listed.
+/// Changes of pod-level resources follow on their own lines.
 pub(crate) fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
     let line = |(name, resources): (&String, &Resources)| {
         let values = resources.present().map(|(key, value)| {
-            let before = current_values(plan, name, key);
+            let current = current_values(plan, name, key);
             let new = key.display(value);
-            if before.iter().all(|old| *old == Some(value)) {
+            if current.iter().all(|old| *old == Some(value)) {
                 return format!("{key} {new}");
             }
-            let before = before.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
-            format!("{key} {} → {new}", before.collect::<Vec<_>>().join(" or "))
+            let current = current.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
+            format!("{key} {} → {new}", current.collect::<Vec<_>>().join(" or "))
         });
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
@@ -154,9 +156,9 @@ fn current_values(plan: &Plan, container: &str, key: ResourceKey) -> BTreeSet<Op
     if changing.is_empty() { plan.pods.iter().filter_map(value_of).collect() } else { changing }
 }
 
-/// The pods to show, with their indexes in the plan, and the number omitted. Eligible pods come first in the plan; in a
-/// large workload, the others only appear in the notes.
-fn rows(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
+/// The pods to show, with their indexes in the plan, and the number of eligible pods that are omitted. A truncated
+/// table has only eligible pods, which come first in the plan; ineligible pods then appear only in the notes.
+fn shown_pods(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
     let pods = plan.pods.iter().enumerate();
     if wide || plan.pods.len() <= MAX_ROWS {
         return (pods.collect(), 0);
@@ -168,13 +170,13 @@ fn rows(plan: &Plan, wide: bool) -> (Vec<(usize, &PodPlan)>, usize) {
 fn row(view: &PlanView<'_>, pod: &PodPlan, verdict: &str, wide: bool) -> [String; 7] {
     let share = pod.step.and_then(|step| view.preflight.plan.steps.get(step)).map(|step| step.share.to_string());
     let (change, restarts) = match &pod.eligibility {
-        Ok(eligible) => (change(pod, &eligible.changes), eligible.restarts.join(",")),
+        Ok(eligible) => (change_cell(pod, &eligible.changes), eligible.restarts.join(",")),
         Err(_) => (String::new(), String::new()),
     };
     let node = pod.node.as_deref().unwrap_or_default().to_owned();
-    let dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell };
+    let or_dash = |cell: String| if cell.is_empty() { "-".to_owned() } else { cell };
     let (share, note) = (share.unwrap_or_default(), note_cell(pod, wide));
-    [pod.name.to_string(), node, dash(share), verdict.into(), dash(change), dash(restarts), dash(note)]
+    [pod.name.to_string(), node, or_dash(share), verdict.into(), or_dash(change), or_dash(restarts), or_dash(note)]
 }
 
 const fn verdict(pod: &PodPlan) -> &'static str {
@@ -188,7 +190,7 @@ const fn verdict(pod: &PodPlan) -> &'static str {
 }
 
 /// `requests.cpu 20m→25m`; the container is named where there are several.
-fn change(pod: &PodPlan, changes: &ContainerResources) -> String {
+fn change_cell(pod: &PodPlan, changes: &ContainerResources) -> String {
     let container_change = |(name, resources): (&String, &Resources)| {
         let before = pod.before.get(name).copied().unwrap_or_default();
         let values = resources.present().map(|(key, value)| {
@@ -215,16 +217,18 @@ fn note_cell(pod: &PodPlan, wide: bool) -> String {
     codes.join(",")
 }
 
-/// The category of a note about a pod.
+/// The category of a note about a pod. `Refused` and `Warning` hold the code of the reason.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum NoteKind {
     Refused(&'static str),
+    /// A change that a rollback cannot undo.
     OneWay,
     Restarts,
     Warning(&'static str),
 }
 
 impl NoteKind {
+    /// The text in the NOTE column.
     const fn code(self) -> &'static str {
         match self {
             Self::Refused(code) | Self::Warning(code) => code,
@@ -233,6 +237,7 @@ impl NoteKind {
         }
     }
 
+    /// The label in the list of notes below the table.
     const fn label(self) -> &'static str {
         match self {
             Self::Refused(_) => "refused",
@@ -292,7 +297,7 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     sanitized_fields(page, "rollback", preflight.rollback_warning());
 }
 
-/// Prints the values under one label, and nothing if there is none.
+/// Adds the values under one label. Without values, the label is omitted too.
 fn sanitized_fields(page: &mut Page, label: &str, values: impl IntoIterator<Item = impl Display>) {
     let values = values.into_iter().map(|value| text::sanitize(&value.to_string()).into_owned());
     page.fields(label, &values.collect::<Vec<_>>());
@@ -306,7 +311,7 @@ fn describe_pods(pods: &[&str], total: usize) -> String {
     format!("{}, {}", text::plural(pods.len(), "pod"), text::list(pods.iter().copied(), MAX_NAMED_PODS))
 }
 
-fn counts(view: &PlanView<'_>, too_large: usize) -> String {
+fn counts_line(view: &PlanView<'_>, too_large: usize) -> String {
     let plan = &view.preflight.plan;
     let (to_change, at_target, refused) = (plan.to_change(), plan.at_target(), plan.ineligible().count());
     let (pending, unselected) = (plan.pending(), plan.unselected());
@@ -340,8 +345,8 @@ fn counts(view: &PlanView<'_>, too_large: usize) -> String {
 pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
     let plan = &view.preflight.plan;
     let eligible = plan.eligible().count();
-    let rejections = view.preflight.dry_run_rejections().map(|(dry_run, refusal)| {
-        json!({"pod": dry_run.pod, "pods": dry_run.pods.len(), "code": refusal.code(), "message": refusal.to_string()})
+    let rejections = view.preflight.dry_run_rejections().map(|(dry_run, reason)| {
+        json!({"pod": dry_run.pod, "pods": dry_run.pods.len(), "code": reason.code(), "message": reason.to_string()})
     });
     let revision = view.spec.revision();
     let fields = json!({
@@ -414,6 +419,7 @@ fn runtime_json(heap_check: &runtime::HeapCheck) -> Value {
     value
 }
 
+/// The item as JSON, with its `Display` text in an additional `message` field.
 fn with_message(item: &(impl Serialize + Display)) -> Value {
     let mut value = json!(item);
     value["message"] = item.to_string().into();

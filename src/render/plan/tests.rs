@@ -10,13 +10,15 @@ use crate::core::rollout::types::observation::ResizePatchResult;
 use crate::core::testing;
 use crate::render::record_fixtures;
 
+/// Renders a plan in which pod 1 is pending, pod 2 is not ready, pod 3 is at target, pod 4 restarts on a CPU resize,
+/// and the dry run fails for node capacity.
 fn render_plan(
-    count: usize,
+    pod_count: usize,
     target: &[(&str, &str)],
-    refused: &[DryRunResult],
+    extra_dry_runs: &[DryRunResult],
     show: impl Fn(&PlanView<'_>) -> String,
 ) -> String {
-    let mut pods = record_fixtures::pods(count);
+    let mut pods = record_fixtures::pods(pod_count);
     pods[1].phase = PodPhase::Pending;
     pods[2].ready_since = None;
     record_fixtures::bring_to_target(&mut pods[3], target);
@@ -26,10 +28,10 @@ fn render_plan(
     let spec = testing::run_spec(&workload.reference, &record_fixtures::containers(target));
     let mut report = testing::preflight_report(workload, &pods, &spec);
     let message = "node didn't have enough allocatable resources: cpu, requested: 25, allocatable: 20".to_owned();
-    let pods = report.plan.shapes().swap_remove(0);
-    let pod = report.plan.pods[pods[0]].name.clone();
-    report.dry_runs = vec![DryRunResult { pod, pods, response: ResizePatchResult::NodeCapacity { message } }];
-    report.dry_runs.extend(refused.iter().cloned());
+    let indexes = report.plan.shapes().swap_remove(0);
+    let pod = report.plan.pods[indexes[0]].name.clone();
+    report.dry_runs = vec![DryRunResult { pod, pods: indexes, response: ResizePatchResult::NodeCapacity { message } }];
+    report.dry_runs.extend(extra_dry_runs.iter().cloned());
     show(&PlanView { context: Some("kind-shop"), spec: &spec, preflight: &report })
 }
 
@@ -40,8 +42,8 @@ const ADDS_A_LIMIT: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m
 #[case("one_500x80", 500, record_fixtures::ONE, 80)]
 #[case("adds_11x80", 11, ADDS_A_LIMIT, 80)]
 #[case("adds_11x140", 11, ADDS_A_LIMIT, 140)]
-fn tables(#[case] name: &str, #[case] pods: usize, #[case] target: &[(&str, &str)], #[case] columns: usize) {
-    let text = render_plan(pods, target, &[], |view| table(view, false, columns));
+fn tables(#[case] name: &str, #[case] pod_count: usize, #[case] target: &[(&str, &str)], #[case] columns: usize) {
+    let text = render_plan(pod_count, target, &[], |view| table(view, false, columns));
     record_fixtures::assert_fits(&text, columns);
     insta::assert_snapshot!(format!("plan_{name}"), text);
 }
@@ -56,16 +58,16 @@ fn wide_output_lists_every_pod_with_full_notes() {
 #[test]
 fn server_rejections_are_shown_and_sanitized() {
     let response = ResizePatchResult::NamespaceLimit { message: "\x1b[2Jexceeded quota".into() };
-    let refused = DryRunResult { pod: "payments-0".into(), pods: (0..9).collect(), response };
+    let rejected = DryRunResult { pod: "payments-0".into(), pods: (0..9).collect(), response };
     let text =
-        render_plan(11, record_fixtures::ONE, std::slice::from_ref(&refused), |view| table(view, false, usize::MAX));
+        render_plan(11, record_fixtures::ONE, std::slice::from_ref(&rejected), |view| table(view, false, usize::MAX));
     assert!(text.contains("server     pod payments-0 (and 8 more): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
     assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would reject the resize of 9 pods\n"));
-    let json = render_plan(11, record_fixtures::ONE, &[refused], |view| json(view).to_compact_json());
+    let json = render_plan(11, record_fixtures::ONE, &[rejected], |view| json(view).to_compact_json());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");
     assert_eq!(json["counts"]["toChange"], 8);
-    let verdicts = json["pods"].as_array().unwrap().iter().filter(|pod| pod["verdict"] == "refused");
-    let codes = verdicts.map(|pod| pod["refusal"]["code"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>();
+    let refused = json["pods"].as_array().unwrap().iter().filter(|pod| pod["verdict"] == "refused");
+    let codes = refused.map(|pod| pod["refusal"]["code"].as_str().unwrap().to_owned()).collect::<BTreeSet<_>>();
     assert_eq!(codes, BTreeSet::from(["not-ready".to_owned(), "not-running".to_owned()]));
 }

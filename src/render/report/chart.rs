@@ -4,7 +4,7 @@
 use jiff::Timestamp;
 
 use super::figures::{evaluator_description, format_value};
-use super::wording::{Format, minute};
+use super::wording::{Format, format_minute};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::measurement::{GroupStats, Measurement};
 use crate::core::report::{EvaluatorMeasurements, RunReport};
@@ -13,8 +13,11 @@ use crate::render::term::text::{age_at, plural};
 
 /// Side margin in tenths of a percent, wide enough for the axis labels on a phone.
 const MARGIN: i64 = 90;
-/// In tenths of a percent.
+/// The space that a step label needs, in tenths of a percent.
 const STEP_LABEL_WIDTH: i64 = 120;
+
+/// The minimum width of the resize part of a timeline bar, in tenths of a percent, so that it stays visible.
+const MIN_RESIZE_WIDTH: i64 = 4;
 
 /// Vertical bounds of the plot area.
 const TOP: i64 = 26;
@@ -49,6 +52,7 @@ pub(crate) struct Chart {
     pub has_control: bool,
     /// The x position and label of each step marker.
     pub steps: Vec<(String, String)>,
+    /// The labels at the start and the end of the time axis.
     pub from: String,
     pub to: String,
     pub rows: Vec<MeasurementRow>,
@@ -74,20 +78,21 @@ impl Scale {
     fn y(&self, value: Decimal) -> i64 {
         let scaled = i128::from(value.get_millionths() - self.low) * i128::from(BOTTOM - TOP);
         let height = scaled / i128::from((self.high - self.low).max(1));
+        // A value above the range may extend 8 pixels beyond the plot area.
         (BOTTOM - i64::try_from(height).unwrap_or(0)).clamp(TOP - 8, BOTTOM)
     }
 
     /// The values of the grid lines: at most five round numbers.
     fn grid(&self) -> Vec<i64> {
         // 1, 2, 5, 10, 20, 50, …
-        let mut steps = (0..=18).flat_map(|exponent| [1, 2, 5].map(|factor| factor * 10_i64.pow(exponent)));
-        let step = steps.find(|step| (self.high - self.low) / step <= 4).unwrap_or(i64::MAX);
-        let first = self.low.div_euclid(step) * step;
-        (0..=5).map(|n| first + n * step).filter(|at| (self.low..=self.high).contains(at)).collect()
+        let mut intervals = (0..=18).flat_map(|exponent| [1, 2, 5].map(|factor| factor * 10_i64.pow(exponent)));
+        let interval = intervals.find(|interval| (self.high - self.low) / interval <= 4).unwrap_or(i64::MAX);
+        let first = self.low.div_euclid(interval) * interval;
+        (0..=5).map(|n| first + n * interval).filter(|value| (self.low..=self.high).contains(value)).collect()
     }
 }
 
-/// The x position in tenths of a percent.
+/// The x position in tenths of a percent. If the time range is empty, it is the center.
 fn x_position(at: Timestamp, [from, to]: [Timestamp; 2], margin: i64) -> i64 {
     let span = to.as_second() - from.as_second();
     if span <= 0 {
@@ -140,14 +145,14 @@ impl Chart {
             grid: grid.map(|value| (scale.y(value), format_value(name, value))).collect(),
             threshold: (scale.y(threshold), format!("threshold {}", format_value(name, threshold))),
             has_control: control.iter().any(Option::is_some),
-            canary_lines: lines(&canary),
-            control_lines: lines(&control),
+            canary_lines: segments(&canary),
+            control_lines: segments(&control),
             missing,
             canary: canary.into_iter().flatten().collect(),
             control: control.into_iter().flatten().collect(),
             pod_values: pod_values.map(|(at, value)| dot(at, value)).collect(),
             steps: step_markers(series, run, from, to),
-            from: minute(from),
+            from: format_minute(from),
             to: end_label(from, to),
             rows,
         })
@@ -160,7 +165,7 @@ fn end_label(from: Timestamp, to: Timestamp) -> String {
     match to {
         _ if to == from => String::new(),
         _ if day(from) == day(to) => to.strftime("%H:%M UTC").to_string(),
-        _ => minute(to),
+        _ => format_minute(to),
     }
 }
 
@@ -173,21 +178,21 @@ fn step_markers(
 ) -> Vec<(String, String)> {
     let (mut labels, mut last_step, mut next_free_x) = (Vec::new(), None, i64::MIN);
     for (step, measurement) in &series.measurements {
-        let at = x_position(measurement.at, [from, to], MARGIN);
-        if last_step != Some(*step) && at >= next_free_x {
-            labels.push((percent(at), step_label(run, *step)));
-            next_free_x = at + STEP_LABEL_WIDTH;
+        let x = x_position(measurement.at, [from, to], MARGIN);
+        if last_step != Some(*step) && x >= next_free_x {
+            labels.push((percent(x), step_label(run, *step)));
+            next_free_x = x + STEP_LABEL_WIDTH;
         }
         last_step = Some(*step);
     }
     labels
 }
 
-fn lines(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
+fn segments(dots: &[Option<Dot>]) -> Vec<[Dot; 2]> {
     dots.windows(2).filter_map(|pair| Some([pair[0].clone()?, pair[1].clone()?])).collect()
 }
 
-/// The step's share of pods, as a label.
+/// The step's share of pods, such as `25%`, or its number if the policy has no such step.
 pub(crate) fn step_label(run: &RunReport, step: usize) -> String {
     let shares = run.history_entry.summary.started.policy.steps.shares();
     shares.get(step).map_or_else(|| (step + 1).to_string(), ToString::to_string)
@@ -235,6 +240,7 @@ pub(crate) struct Bar {
     pub observe_x: String,
     pub observe_width: String,
     pub started_at: String,
+    /// `after 12s`, counted from the start of the step, or `no`. The same applies to `passed`.
     pub at_target: String,
     pub passed: String,
 }
@@ -249,22 +255,23 @@ pub(crate) fn bars(run_report: &RunReport) -> Vec<Bar> {
     let mut bars = Vec::new();
     let mut y = 0;
     for step in &run.steps {
+        // The timeline has no margin, and a phase that never ended extends to its end.
         let x = |at: Option<Timestamp>| x_position(at.unwrap_or(to), [from, to], 0);
-        let (begin, at_target, end) = (x(Some(step.started)), x(step.at_target), x(step.passed));
-        let end = if step.at_target.is_some() { end } else { at_target };
-        let after = |at: Option<Timestamp>| {
+        let (start_x, at_target_x) = (x(Some(step.started)), x(step.at_target));
+        let end_x = if step.at_target.is_some() { x(step.passed) } else { at_target_x };
+        let elapsed_text = |at: Option<Timestamp>| {
             at.map_or_else(|| "no".to_owned(), |at| format!("after {}", age_at(step.started, at)))
         };
         bars.push(Bar {
             label: format!("{}: {}", step_label(run_report, step.step), plural(step.pods, "pod")),
             y,
-            x: percent(begin),
-            resize_width: percent((at_target - begin).max(4)),
-            observe_x: percent(at_target),
-            observe_width: percent((end - at_target).max(0)),
+            x: percent(start_x),
+            resize_width: percent((at_target_x - start_x).max(MIN_RESIZE_WIDTH)),
+            observe_x: percent(at_target_x),
+            observe_width: percent((end_x - at_target_x).max(0)),
             started_at: step.started.strftime("%H:%M:%S").to_string(),
-            at_target: after(step.at_target),
-            passed: after(step.passed),
+            at_target: elapsed_text(step.at_target),
+            passed: elapsed_text(step.passed),
         });
         y += BAR_HEIGHT;
     }

@@ -28,7 +28,7 @@ fn trim_decimal_zeros(number: &str) -> String {
     number.trim_end_matches('0').trim_end_matches('.').to_owned()
 }
 
-/// The totals of one resource.
+/// The total requests of one resource before and after a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Figure {
     pub name: &'static str,
@@ -84,8 +84,8 @@ fn percent_change(delta: i64, before: u64) -> String {
     }
 }
 
-/// `41.25 EUR less`; `None` without prices, or if no priced resource is requested.
-pub(crate) fn money(prices: Option<&Prices>, change: &RequestsChange) -> Option<String> {
+/// The change in monthly cost, such as `41.25 EUR less`; `None` without prices, or if no priced resource is requested.
+pub(crate) fn cost_change(prices: Option<&Prices>, change: &RequestsChange) -> Option<String> {
     let prices = prices?;
     let saved = prices.saved(change)?;
     let amount = if saved < Decimal::ZERO { Decimal::ZERO.minus(saved) } else { saved };
@@ -97,7 +97,7 @@ pub(crate) fn money(prices: Option<&Prices>, change: &RequestsChange) -> Option<
 }
 
 /// A display name such as `CPU request`.
-pub(crate) const fn setting(key: ResourceKey) -> &'static str {
+pub(crate) const fn key_label(key: ResourceKey) -> &'static str {
     match key {
         ResourceKey::RequestsCpu => "CPU request",
         ResourceKey::RequestsMemory => "memory request",
@@ -146,10 +146,10 @@ mod tests {
 
     #[rstest]
     #[case(192 << 20, "192 MiB")]
-    #[case(3 << 29, "1.5 GiB")]
+    #[case(1536 << 20, "1.5 GiB")]
     #[case(100 << 30, "100 GiB")]
     #[case(0, "0 MiB")]
-    fn memory_in_gib(#[case] bytes: u64, #[case] expected: &str) {
+    fn memory_in_mib_or_gib(#[case] bytes: u64, #[case] expected: &str) {
         assert_eq!(memory(bytes), expected);
     }
 

@@ -18,7 +18,7 @@ pub(crate) fn json(report: &Report) -> Value {
             "currency": prices.currency,
         })),
         "totals": {
-            "change": change(&totals.change, report),
+            "change": change_json(&totals.change, report),
             "changed": totals.changed,
             "unchanged": totals.unchanged,
             "unknown": totals.unknown,
@@ -28,7 +28,7 @@ pub(crate) fn json(report: &Report) -> Value {
     })
 }
 
-fn change(change: &RequestsChange, report: &Report) -> Value {
+fn change_json(change: &RequestsChange, report: &Report) -> Value {
     let cpu = |amount: Option<Millicores>| amount.map(Millicores::get);
     let memory = |amount: Option<Bytes>| amount.map(Bytes::get);
     json!({
@@ -58,13 +58,13 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
         "takeovers": run.takeovers,
         "reason": run.started.reason,
         "origin": run.started.origin,
-        "change": run_report.effect.change().map(|requests| change(requests, report)),
+        "change": run_report.effect.change().map(|requests| change_json(requests, report)),
         "noChange": no_change_reason(&run_report.effect),
         "target": run.started.target,
         "steps": run.steps,
         "checks": run_report.checks,
         "unhealthy": run_report.unhealthy,
-        "pods": pods(run_report),
+        "pods": pods_json(run_report),
         "preempted": run.preempted,
         "notObserved": run_report.gaps.iter().map(|gap| Format::Plain.gap(gap, run_report)).collect::<Vec<_>>(),
         "keep": match &run_report.new_pods {
@@ -82,7 +82,7 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
 }
 
 /// `null` if the record has no per-pod data.
-fn pods(run: &RunReport) -> Value {
+fn pods_json(run: &RunReport) -> Value {
     let ReportPods::Listed(rows) = &run.pods else { return Value::Null };
     let values = |amounts: &[Option<u64>]| {
         let named = run.targets.iter().zip(amounts).map(|(target, value)| {

@@ -16,7 +16,7 @@ pub(crate) fn markdown(report: &Report) -> String {
     let rows = page.figures.iter().map(|Figure { name, before, after, difference, share, .. }| {
         [(*name).to_owned(), before.clone(), after.clone(), format!("{difference} {share}")]
     });
-    table(&mut out, &["", "Before", "After", "Difference"], rows);
+    write_table(&mut out, &["", "Before", "After", "Difference"], rows);
     if let Some(money) = &page.money {
         let _ = writeln!(out, "Cost: {money} per month.\n");
     }
@@ -26,7 +26,7 @@ pub(crate) fn markdown(report: &Report) -> String {
     if let Some(section) = page.single_section() {
         write_section(&mut out, section, 3);
     } else {
-        overview(&mut out, &page.sections);
+        write_overview(&mut out, &page.sections);
         for unread in &page.unread {
             let _ = writeln!(out, "Not read: {unread}\n");
         }
@@ -41,33 +41,35 @@ pub(crate) fn markdown(report: &Report) -> String {
     out
 }
 
-fn overview(out: &mut String, sections: &[Section]) {
+fn write_overview(out: &mut String, sections: &[Section]) {
     let rows = sections.iter().map(|section| {
         let difference = |index: usize| {
             let figure = section.figures.get(index).map(|figure| figure.difference.clone());
             figure.or_else(|| section.no_change_reason.clone()).unwrap_or_default()
         };
+        let (cpu, memory) = (difference(0), difference(1));
         [
             format!("{}, {}", section.name, section.kind),
             format!("{} {}", section.symbol, section.label),
             section.pods.to_string(),
-            difference(0),
-            difference(1),
+            cpu,
+            memory,
         ]
     });
-    table(out, &["Workload", "Outcome", "Pods", "CPU", "Memory"], rows);
+    write_table(out, &["Workload", "Outcome", "Pods", "CPU", "Memory"], rows);
 }
 
+/// `level` is the Markdown level of the section's headings.
 fn write_section(out: &mut String, section: &Section, level: usize) {
-    let subheading = |out: &mut String, title: &str| heading(out, title, level);
+    let subheading = |out: &mut String, title: &str| write_heading(out, title, level);
     if let Some(cause) = &section.cause {
         let _ = writeln!(out, "Why: {cause}\n");
     }
     let rows = section.values.iter();
     let rows = rows.map(|row| [row.container.clone(), row.setting.to_owned(), row.before.clone(), row.after.clone()]);
-    table(out, &["Container", "Value", "Before", "After"], rows);
+    write_table(out, &["Container", "Value", "Before", "After"], rows);
     if let Some(next_step) = &section.next_step {
-        advice(out, next_step);
+        write_advice(out, next_step);
     }
     for usage in &section.usage {
         subheading(out, "Usage history");
@@ -78,15 +80,15 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
         out.push('\n');
     }
     for chart in &section.charts {
-        measurements_table(out, chart, level);
+        write_measurements(out, chart, level);
     }
     subheading(out, "Steps");
     let rows = section.bars.iter();
     let rows = rows.map(|bar| [bar.label.clone(), bar.started_at.clone(), bar.at_target.clone(), bar.passed.clone()]);
-    table(out, &["Step", "Began (UTC)", "At new values", "Passed"], rows);
+    write_table(out, &["Step", "Began (UTC)", "At new values", "Passed"], rows);
     if !section.pod_rows.is_empty() {
         subheading(out, "Pods");
-        pods(out, section);
+        write_pods(out, section);
     }
     subheading(out, "What was not observed");
     for gap in &section.gaps {
@@ -94,7 +96,7 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
     }
     out.push('\n');
     subheading(out, "How to undo it");
-    advice(out, &section.undo);
+    write_advice(out, &section.undo);
     subheading(out, "The run");
     for (name, value) in &section.facts {
         let _ = writeln!(out, "- {name}: {value}");
@@ -103,25 +105,26 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
     let others = section.other_runs.iter();
     let others = others
         .map(|other| [other.run.to_string(), other.started_at.clone(), other.label.to_owned(), other.effect.clone()]);
-    table(out, &["Other run", "Began", "Outcome", "What it changed"], others);
+    write_table(out, &["Other run", "Began", "Outcome", "What it changed"], others);
 }
 
-fn heading(out: &mut String, title: &str, level: usize) {
+fn write_heading(out: &mut String, title: &str, level: usize) {
     let _ = writeln!(out, "{} {title}\n", "#".repeat(level));
 }
 
-fn measurements_table(out: &mut String, chart: &Chart, level: usize) {
-    heading(out, &chart.title, level);
-    let _ = writeln!(out, "{} ({}).\n", chart.description.trim_end_matches('.'), chart.threshold.1);
+fn write_measurements(out: &mut String, chart: &Chart, level: usize) {
+    write_heading(out, &chart.title, level);
+    let (_, threshold) = &chart.threshold;
+    let _ = writeln!(out, "{} ({threshold}).\n", chart.description.trim_end_matches('.'));
     let rows = chart.rows.iter().map(|row| {
         let reason = if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
         let verdict = format!("{}{reason}", row.verdict);
         [row.time.clone(), row.step.clone(), row.canary.clone(), row.control.clone(), verdict]
     });
-    table(out, &["Time (UTC)", "Step", "With new values", "Unchanged", "Verdict"], rows);
+    write_table(out, &["Time (UTC)", "Step", "With new values", "Unchanged", "Verdict"], rows);
 }
 
-fn pods(out: &mut String, section: &Section) {
+fn write_pods(out: &mut String, section: &Section) {
     let _ = writeln!(out, "<details><summary>{}</summary>\n", plural(section.pod_rows.len(), "pod"));
     let mut headers = vec!["Pod", "Step"];
     headers.extend(section.value_columns.iter().map(String::as_str));
@@ -133,18 +136,19 @@ fn pods(out: &mut String, section: &Section) {
         cells.push(row.restarts.clone());
         cells
     });
-    table(out, &headers, rows);
+    write_table(out, &headers, rows);
     out.push_str("</details>\n\n");
 }
 
-fn advice(out: &mut String, advice: &Advice) {
+fn write_advice(out: &mut String, advice: &Advice) {
     let _ = writeln!(out, "{}\n", advice.text);
     if let Some(command) = &advice.command {
         let _ = writeln!(out, "    {command}\n");
     }
 }
 
-fn table<R: AsRef<[String]>>(out: &mut String, headers: &[&str], rows: impl Iterator<Item = R>) {
+/// Writes nothing if there are no rows.
+fn write_table<R: AsRef<[String]>>(out: &mut String, headers: &[&str], rows: impl Iterator<Item = R>) {
     let mut rows = rows.peekable();
     if rows.peek().is_none() {
         return;

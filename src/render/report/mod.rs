@@ -20,9 +20,9 @@ use sha2::{Digest as _, Sha256};
 pub(crate) use json::json;
 pub(crate) use markdown::markdown;
 
-use self::figures::{Figure, money};
+use self::figures::{Figure, cost_change};
 use self::section::Section;
-use self::wording::{Format, count_with_verb, minute, no_change_reason, plain, prices_note};
+use self::wording::{Format, count_with_verb, format_minute, no_change_reason, prices_note, sanitized};
 use crate::core::report::{Report, ReportScope, RunEffect, Totals};
 use crate::render::term::text::plural;
 
@@ -43,10 +43,14 @@ struct Page {
     has_prices: bool,
     /// The totals over all workloads; empty if none has new values.
     figures: Vec<Figure>,
+    /// The change in monthly cost, such as `41.25 EUR less`.
     money: Option<String>,
+    /// The number of workloads with new values, such as `3 workloads`.
     changed: String,
+    /// The number of pods in the totals.
     pods: usize,
     notes: Vec<String>,
+    /// One line per workload whose record could not be read.
     unread: Vec<String>,
 }
 
@@ -60,15 +64,15 @@ impl Page {
         });
         Self {
             version: env!("CARGO_PKG_VERSION"),
-            generated_at: minute(report.generated_at),
-            context: report.context.as_deref().map(plain),
+            generated_at: format_minute(report.generated_at),
+            context: report.context.as_deref().map(sanitized),
             title: format.title(report),
             summary: format.summary(report),
             is_single_workload: report.scope == ReportScope::Workload,
             sections: report.runs.iter().enumerate().map(|(id, run)| Section::new(id, run, report, format)).collect(),
             has_prices: report.prices.is_some(),
             figures: if totals.changed == 0 { Vec::new() } else { figures.into() },
-            money: money(report.prices.as_ref(), &totals.change),
+            money: cost_change(report.prices.as_ref(), &totals.change),
             changed: plural(totals.changed, "workload"),
             pods: totals.change.pods,
             notes: notes(report, &totals),

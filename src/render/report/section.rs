@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 
 use super::chart::{Bar, Chart, bars, step_label};
-use super::figures::{Figure, money, setting};
-use super::wording::{Advice, Format, baseline_text, minute, no_change_reason, status_badge, undo};
+use super::figures::{Figure, cost_change, key_label};
+use super::wording::{Advice, Format, baseline_text, format_minute, no_change_reason, status_badge, undo_advice};
 use crate::core::evidence::recheck;
 use crate::core::journal::PodDisposition;
 use crate::core::report::{
@@ -18,17 +18,21 @@ use crate::render::term::text::{age, plural, sanitize};
 use crate::render::usage::charts;
 
 pub(crate) struct Section {
+    /// The index of the section, used in its HTML anchor.
     pub id: usize,
     pub name: String,
     /// `deployment`, or `deployment in shop` in a report of all namespaces.
     pub kind: String,
+    /// `symbol`, `label` and the CSS `class` form the status badge.
     pub symbol: &'static str,
     pub label: &'static str,
     pub class: &'static str,
     pub outcome: String,
+    /// The cause of the rollback, or else a description of the unhealthy pods.
     pub cause: Option<String>,
     pub pods: usize,
     pub figures: Vec<Figure>,
+    /// The change in monthly cost, such as `41.25 EUR less`.
     pub money: Option<String>,
     /// The cost change in millionths, used as the sort key.
     pub cost_sort_key: i64,
@@ -37,6 +41,7 @@ pub(crate) struct Section {
     pub values: Vec<ValueRow>,
     pub usage: Vec<UsageSection>,
     pub charts: Vec<Chart>,
+    /// The timeline of the steps.
     pub bars: Vec<Bar>,
     /// The headers of the value columns in the pod table.
     pub value_columns: Vec<String>,
@@ -46,6 +51,7 @@ pub(crate) struct Section {
     /// Whether new pods get the values, or how to resume an unfinished run.
     pub next_step: Option<Advice>,
     pub undo: Advice,
+    /// The run's metadata as labels and values, such as who started it and when.
     pub facts: Vec<(&'static str, String)>,
     pub other_runs: Vec<OtherRunRow>,
 }
@@ -103,12 +109,12 @@ impl Section {
             cause: format.cause(run_report).or(unhealthy),
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
-            money: change.and_then(|change| money(report.prices.as_ref(), change)),
+            money: change.and_then(|change| cost_change(report.prices.as_ref(), change)),
             cost_sort_key: change
                 .and_then(|change| report.prices.as_ref()?.saved(change))
                 .map_or(0, |saved| -saved.get_millionths()),
             no_change_reason: no_change_reason(&run_report.effect),
-            values: values(run_report, format),
+            values: value_rows(run_report, format),
             usage: run.started.history.iter().map(usage_section).collect(),
             charts: run_report.series.iter().filter_map(|series| Chart::of(series, run_report, format)).collect(),
             bars: bars(run_report),
@@ -119,7 +125,7 @@ impl Section {
             },
             gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
             next_step: format.next_step(run_report),
-            undo: undo(&run_report.undo),
+            undo: undo_advice(&run_report.undo),
             facts: facts(run_report, report.generated_at, format),
             other_runs: other_runs(run_report),
         }
@@ -139,7 +145,7 @@ fn kind(run: &RunReport, report: &Report, format: Format) -> String {
     }
 }
 
-fn values(run: &RunReport, format: Format) -> Vec<ValueRow> {
+fn value_rows(run: &RunReport, format: Format) -> Vec<ValueRow> {
     let value_row = |target: &TargetValue| {
         let after = match run.status {
             ReportStatus::RolledBack => format!("as before; {} was tried", target.key.display(target.value)),
@@ -147,7 +153,7 @@ fn values(run: &RunReport, format: Format) -> Vec<ValueRow> {
         };
         ValueRow {
             container: format.quote(&target.container),
-            setting: setting(target.key),
+            setting: key_label(target.key),
             before: baseline_text(target),
             after,
         }
@@ -164,10 +170,11 @@ fn usage_section(history: &UsageHistory) -> UsageSection {
 }
 
 fn value_columns(run: &RunReport, format: Format) -> Vec<String> {
-    let several = run.history_entry.summary.started.target.len() > 1;
+    let has_several_containers = run.history_entry.summary.started.target.len() > 1;
     let label = |target: &TargetValue| {
-        let container = if several { format!("{}: ", format.quote(&target.container)) } else { String::new() };
-        format!("{container}{}", setting(target.key))
+        let container =
+            if has_several_containers { format!("{}: ", format.quote(&target.container)) } else { String::new() };
+        format!("{container}{}", key_label(target.key))
     };
     run.targets.iter().map(label).collect()
 }
@@ -204,19 +211,19 @@ fn pod_row(row: &PodRow, run: &RunReport, format: Format) -> PodTableRow {
 
 fn facts(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'static str, String)> {
     let run = &run_report.history_entry.summary;
-    let took = age(run_report.history_entry.duration(now));
+    let duration = age(run_report.history_entry.duration(now));
     let ended = run_report.history_entry.first_ended();
-    let ended = ended.map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {took}", minute(at)));
+    let ended = ended.map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {duration}", format_minute(at)));
     let mut facts = vec![
         ("Workload", format.quote(&run_report.workload.to_string())),
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
-        ("Started", minute(run.at)),
+        ("Started", format_minute(run.at)),
         ("Ended", ended),
         ("Checks", checks::lines(run_report.checks).join(", ")),
         ("By", format.quote(&run.by)),
     ];
     for takeover in &run.takeovers {
-        facts.push(("Taken over", format!("{}, {}", format.quote(&takeover.by), minute(takeover.at))));
+        facts.push(("Taken over", format!("{}, {}", format.quote(&takeover.by), format_minute(takeover.at))));
     }
     let preempted = Some(&run.preempted).filter(|pods| !pods.is_empty());
     facts.extend(preempted.map(|pods| ("Preemption", format.quote(&preempted_summary(pods)))));
@@ -233,7 +240,7 @@ fn facts(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'stati
 fn other_runs(run: &RunReport) -> Vec<OtherRunRow> {
     let other_run_row = |(entry, effect): &(HistoryEntry, RunEffect)| OtherRunRow {
         run: entry.summary.started.run,
-        started_at: minute(entry.summary.at),
+        started_at: format_minute(entry.summary.at),
         label: outcome_label(entry),
         effect: match effect {
             RunEffect::Changed(change) => {

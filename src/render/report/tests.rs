@@ -23,11 +23,12 @@ use crate::render::record_fixtures::{self, RecordBuilder};
 const HOSTILE_TEXT: &str =
     "<script>alert(1)</script>\"><img src=x onerror=alert(1)>' @all [a](http://evil.example) `x` |\n\u{1b}[2J\u{202e}";
 
-fn measurement(evaluator: &str, name: &str, percent: u32, after: u64) -> Measurement {
-    let measured = SampleValue::plain(Decimal::percent(percent), 9);
+fn measurement(evaluator: &str, pod_name: &str, percent: u32, at_second: u64) -> Measurement {
+    let sample_count = 9;
+    let measured = SampleValue::plain(Decimal::percent(percent), sample_count);
     let sample = PodSample {
         uid: PodUid::new("u"),
-        name: name.into(),
+        name: pod_name.into(),
         group: AnalysisGroup::Canary,
         container: "app".into(),
         state: SampleState::Measured(measured),
@@ -36,7 +37,7 @@ fn measurement(evaluator: &str, name: &str, percent: u32, after: u64) -> Measure
     let stats = |pods, percent| GroupStats { pods, mean: Some(Decimal::percent(percent)), ..GroupStats::default() };
     Measurement {
         evaluator: evaluator.to_owned(),
-        at: record_fixtures::at(after),
+        at: record_fixtures::at(at_second),
         lookback: Duration::from_mins(5),
         outcome: MeasurementOutcome::Judged(if percent > 25 { Verdict::Fail } else { Verdict::Pass }),
         query: String::new(),
@@ -91,6 +92,8 @@ fn analyzed_run(text: &str, evaluator: &str) -> RecordBuilder {
     builder
 }
 
+/// A report of one run and one unreadable record. `name` is used for the workload, namespace, context and errors.
+/// If it is `HOSTILE_TEXT`, the live workload is unreadable too, so that the text also appears as that error.
 fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: name.into(), name: name.into() };
     let mut pods = record_fixtures::pods(11);
@@ -129,6 +132,7 @@ fn hostile_reports() -> Vec<Report> {
 fn untrusted_text_is_escaped_in_html() {
     for report in hostile_reports() {
         let page = html(&report).unwrap();
+        // The only script element is the page's own.
         assert_eq!((page.matches("<script").count(), page.matches("<img").count()), (1, 0), "{:?}", report.scope);
         assert!(page.contains("&#60;script&#62;alert(1)"), "the escaped text must appear in the page");
         // Quotes are escaped, so the text cannot close an attribute.
@@ -143,6 +147,7 @@ fn untrusted_text_is_escaped_in_html() {
 fn hostile_text_is_code_in_markdown() {
     for report in hostile_reports() {
         let text = markdown(&report);
+        // `HOSTILE_TEXT` contains single backticks, so its code spans are fenced with two.
         let fence = "``";
         assert_eq!(text.matches(fence).count() % 2, 0);
         // Commands are indented code blocks.
@@ -156,7 +161,7 @@ fn hostile_text_is_code_in_markdown() {
 }
 
 #[test]
-fn the_page_loads_nothing() {
+fn the_page_loads_no_external_resources() {
     let builder = analyzed_run("web-0", "cpu-throttling");
     for scope in [ReportScope::Workload, ReportScope::AllNamespaces] {
         let page = html(&report(&builder, "web", scope)).unwrap();

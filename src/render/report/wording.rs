@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::figures::{Figure, evaluator_description, setting};
+use super::figures::{Figure, evaluator_description, key_label};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
@@ -20,7 +20,7 @@ pub(crate) struct Advice {
 
 impl Advice {
     fn new(text: &str, command: Option<&str>) -> Self {
-        Self { text: text.to_owned(), command: command.map(plain) }
+        Self { text: text.to_owned(), command: command.map(sanitized) }
     }
 }
 
@@ -33,7 +33,7 @@ pub(crate) enum Format {
 }
 
 /// `2026-03-01 10:00 UTC`.
-pub(crate) fn minute(at: Timestamp) -> String {
+pub(crate) fn format_minute(at: Timestamp) -> String {
     at.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
@@ -64,8 +64,8 @@ impl Format {
     /// links are inert.
     pub(crate) fn quote(self, text: &str) -> String {
         match self {
-            Self::Plain => plain(text),
-            Self::Markdown => code_span(&plain(text)),
+            Self::Plain => sanitized(text),
+            Self::Markdown => code_span(&sanitized(text)),
         }
     }
 
@@ -76,7 +76,7 @@ impl Format {
     /// A run's outcome in one or two sentences, without kapr-specific terms.
     pub(crate) fn outcome(self, run_report: &RunReport) -> String {
         let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
-        let passed = run.steps.iter().filter(|step| step.passed.is_some()).count();
+        let passed_steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
         let reserved = |change: &RequestsChange| {
             let pods = plural(change.pods, "pod");
             match requests_text(change) {
@@ -84,20 +84,22 @@ impl Format {
                 None => format!("The cluster reserves the same capacity as before for {pods} of {name}."),
             }
         };
-        let is_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
-        let progress = format!("{passed} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
+        let is_rollback_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
+        let progress = format!("{passed_steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, RunEffect::Changed(change)) => {
-                let tried = if passed > 1 {
-                    format!("The change was tried on a few pods first, in {passed} steps, and every step passed.")
+                let tried = if passed_steps > 1 {
+                    format!("The change was tried on a few pods first, in {passed_steps} steps, and every step passed.")
                 } else {
                     "The change was checked on the running pods, and passed.".to_owned()
                 };
                 format!("{} {tried}", reserved(change))
             }
-            (ReportStatus::Done, RunEffect::Lost) => format!("The new values of {name} passed every step, but {LOST}."),
+            (ReportStatus::Done, RunEffect::Lost) => {
+                format!("The new values of {name} passed every step, but {VALUES_LOST}.")
+            }
             (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
-            (ReportStatus::RolledBack, _) if is_requested => {
+            (ReportStatus::RolledBack, _) if is_rollback_requested => {
                 let validated =
                     if run_report.history_entry.was_validated() { "had passed every step, and " } else { "" };
                 format!("The change of {name} {validated}was rolled back on request. {ALL_RESTORED}")
@@ -172,6 +174,7 @@ impl Format {
         if others.is_empty() { out } else { format!("{out} {}.", join_with_and(&others)) }
     }
 
+    /// A sentence about something that the run did not observe.
     pub(crate) fn gap(self, gap: &ObservationGap, run: &RunReport) -> String {
         let title = |evaluator: &str| {
             evaluator_description(evaluator).map_or_else(|| self.quote(evaluator), |(name, _)| name.to_owned())
@@ -184,13 +187,13 @@ impl Format {
             ObservationGap::StepsNotMeasured(steps) => {
                 format!("{} passed without a measurement.", plural(*steps, "step"))
             }
-            ObservationGap::Inconclusive { evaluator, count, of } => {
-                let (title, of) = (title(evaluator), plural(*of, "measurement"));
-                format!("{title}: {count} of {of} gave no result, which never counts as a pass.")
+            ObservationGap::Inconclusive { evaluator, count, of: total } => {
+                let (title, measurements) = (title(evaluator), plural(*total, "measurement"));
+                format!("{title}: {count} of {measurements} gave no result, which never counts as a pass.")
             }
-            ObservationGap::NoControl { evaluator, count, of } => {
-                let (title, of) = (title(evaluator), plural(*of, "measurement"));
-                format!("{title}: in {count} of {of} there were no unchanged pods left to compare with.")
+            ObservationGap::NoControl { evaluator, count, of: total } => {
+                let (title, measurements) = (title(evaluator), plural(*total, "measurement"));
+                format!("{title}: in {count} of {measurements} there were no unchanged pods left to compare with.")
             }
             ObservationGap::Excluded(pods) => {
                 format!(
@@ -212,7 +215,7 @@ impl Format {
                 "The workload has since been deleted. This report is based on its record.".to_owned()
             }
             ObservationGap::AfterTheEnd => match run.history_entry.first_ended() {
-                Some(ended) => format!("Nothing was measured after the run ended ({}).", minute(ended)),
+                Some(ended) => format!("Nothing was measured after the run ended ({}).", format_minute(ended)),
                 None => "The run has not finished.".to_owned(),
             },
         }
@@ -221,6 +224,7 @@ impl Format {
     /// Whether new pods get the values and the command that persists them, or how to resume an unfinished run.
     pub(crate) fn next_step(self, run: &RunReport) -> Option<Advice> {
         Some(match &run.new_pods {
+            // Without a resume command, there is no next step.
             NewPodValues::NotApplicable => Advice::new("To resume the run:", Some(run.resume.as_deref()?)),
             NewPodValues::NotKnown => Advice::new("It is unknown whether new pods get these values.", None),
             NewPodValues::InTemplate => Advice::new("New pods also get these values: the template has them.", None),
@@ -229,8 +233,11 @@ impl Format {
                 None,
             ),
             NewPodValues::OnThesePodsOnly { template_values, keep } => {
-                let old =
-                    if template_values.is_empty() { "old values".to_owned() } else { self.values(template_values) };
+                let old = if template_values.is_empty() {
+                    "old values".to_owned()
+                } else {
+                    self.values_text(template_values)
+                };
                 let text = format!(
                     "Only the running pods have these values. New pods, such as those of the next deploy, get {old}. To keep the new values:"
                 );
@@ -240,11 +247,11 @@ impl Format {
     }
 
     /// `CPU request 250m, memory limit 192Mi`, with the container where there are several.
-    fn values(self, values: &ContainerResources) -> String {
+    fn values_text(self, values: &ContainerResources) -> String {
         let describe = |(name, resources): (&String, &Resources)| {
             let container = if values.len() > 1 { format!("{}: ", self.quote(name)) } else { String::new() };
-            let resources = resources.present().map(|(key, value)| format!("{} {}", setting(key), key.display(value)));
-            format!("{container}{}", resources.collect::<Vec<_>>().join(", "))
+            let parts = resources.present().map(|(key, value)| format!("{} {}", key_label(key), key.display(value)));
+            format!("{container}{}", parts.collect::<Vec<_>>().join(", "))
         };
         values.iter().map(describe).collect::<Vec<_>>().join("; ")
     }
@@ -262,7 +269,7 @@ pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
     let unknown = match effect {
         RunEffect::Changed(_) => return None,
         RunEffect::Unchanged => return Some("unchanged".to_owned()),
-        RunEffect::Lost => return Some(LOST.to_owned()),
+        RunEffect::Lost => return Some(VALUES_LOST.to_owned()),
         RunEffect::Unknown(unknown) => *unknown,
     };
     Some(match unknown {
@@ -277,8 +284,8 @@ pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
     })
 }
 
-pub(crate) fn undo(undo: &RollbackOption) -> Advice {
-    let text = match undo {
+pub(crate) fn undo_advice(option: &RollbackOption) -> Advice {
+    let text = match option {
         RollbackOption::Command(command) => {
             return Advice::new("To restore every pod's values from before this run:", Some(command));
         }
@@ -303,7 +310,7 @@ pub(crate) fn prices_note(prices: &Prices) -> String {
 }
 
 /// Why a validated run is excluded from the totals.
-const LOST: &str = "no running pod has the values any more";
+const VALUES_LOST: &str = "no running pod has the values any more";
 
 /// The sentence for a complete rollback.
 const ALL_RESTORED: &str = "Every resized pod has its old values again.";
@@ -339,7 +346,7 @@ fn join_with_and(parts: &[String]) -> String {
 }
 
 /// Escapes terminal control characters. The template does the HTML escaping.
-pub(crate) fn plain(text: &str) -> String {
+pub(crate) fn sanitized(text: &str) -> String {
     text::sanitize(text).into_owned()
 }
 

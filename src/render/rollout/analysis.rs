@@ -31,40 +31,40 @@ impl RunViewModel {
                 .as_ref()
                 .map_or_else(|| measurement.unit().format_state(&pod.sample.state) + &cutoff, ToString::to_string);
             // The row has space for one evaluator, and a failing one takes precedence.
-            let shows_other_failure =
-                row.measured.starts_with(state_style::BAD) && !row.measured.contains(&format!(" {name} "));
+            let shows_this_evaluator = row.measured.contains(&format!(" {name} "));
+            let shows_other_failure = row.measured.starts_with(state_style::BAD) && !shows_this_evaluator;
             if pod.fails == Fails::Yes || !shows_other_failure {
                 row.measured = format!("{marker}{name} {}", text::sanitize(&value));
             }
         }
         let measurement = Box::new(measurement.clone());
         match self.analysis.iter_mut().find(|(known, _)| *known == name) {
-            Some((_, last)) => *last = Some(measurement),
+            Some((_, latest)) => *latest = Some(measurement),
             None => self.analysis.push((name, Some(measurement))),
         }
     }
 
-    /// One line per evaluator from the start, so that the layout does not shift when results arrive.
+    /// One line per evaluator, even before its first measurement, so that the layout does not shift later.
     pub(crate) fn analysis_lines(&self) -> Vec<Line> {
         let name_width = self.analysis.iter().map(|(name, _)| text::width(name)).max().unwrap_or(0);
         self.analysis
             .iter()
-            .map(|(name, last)| {
+            .map(|(name, latest)| {
                 let name = text::pad(name, name_width);
-                let Some(last) = last else {
+                let Some(latest) = latest else {
                     return Line::new()
                         .with(TextStyle::Faint, format!("{} {name}  not measured yet", state_style::CLOCK));
                 };
-                let (symbol, style) = verdict_style(last);
-                let why = measurement::why(last).map_or(String::new(), |why| format!(": {why}"));
-                let values = match last.outcome {
-                    MeasurementOutcome::Judged(_) => format!("  {}", measurement::values(last)),
+                let (symbol, style) = verdict_style(latest);
+                let why = measurement::why(latest).map_or(String::new(), |why| format!(": {why}"));
+                let values = match latest.outcome {
+                    MeasurementOutcome::Judged(_) => format!("  {}", measurement::values(latest)),
                     MeasurementOutcome::Error { .. } => String::new(),
                 };
                 Line::new()
                     .with(style, symbol)
                     .with(TextStyle::Plain, format!(" {name}  "))
-                    .with(style, measurement::verdict(last))
+                    .with(style, measurement::verdict(latest))
                     .with(TextStyle::Plain, format!("{why}{values}"))
             })
             .collect()

@@ -4,37 +4,38 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::render::term::text;
 
 /// `cpu 100m→250m, memory limit 128Mi→256Mi`. Containers are named if there are several. Unchanged values are omitted
-/// unless all are unchanged. `before` has the baselines with their pod counts.
-pub(crate) fn cell(target: &ContainerResources, before: &[(ContainerResources, usize)]) -> String {
-    let of_container = |(name, values): (&String, &Resources), include_unchanged: bool| {
-        let previous = before.iter().filter_map(|(resources, _)| resources.get(name)).collect::<Vec<_>>();
-        let values = values.present().filter_map(|(key, value)| change(key, value, &previous, include_unchanged));
-        let values = values.collect::<Vec<_>>().join(", ");
-        let is_named = target.len() > 1 && !values.is_empty();
-        if is_named { format!("{}: {values}", text::sanitize(name)) } else { values }
+/// unless all are unchanged. `baselines` pairs each baseline with its pod count, which is not shown.
+pub(crate) fn cell(target: &ContainerResources, baselines: &[(ContainerResources, usize)]) -> String {
+    let describe_container = |(name, resources): (&String, &Resources), include_unchanged: bool| {
+        let baselines = baselines.iter().filter_map(|(baseline, _)| baseline.get(name)).collect::<Vec<_>>();
+        let changes = resources.present().filter_map(|(key, value)| change(key, value, &baselines, include_unchanged));
+        let changes = changes.collect::<Vec<_>>().join(", ");
+        let is_named = target.len() > 1 && !changes.is_empty();
+        if is_named { format!("{}: {changes}", text::sanitize(name)) } else { changes }
     };
-    let describe = |include_unchanged: bool| {
+    let describe_all = |include_unchanged: bool| {
         let containers = target
             .iter()
-            .map(|container| of_container(container, include_unchanged))
+            .map(|container| describe_container(container, include_unchanged))
             .filter(|description| !description.is_empty());
         containers.collect::<Vec<_>>().join("; ")
     };
-    let changed = describe(false);
-    if changed.is_empty() { describe(true) } else { changed }
+    let changed = describe_all(false);
+    if changed.is_empty() { describe_all(true) } else { changed }
 }
 
-fn change(key: ResourceKey, value: u64, previous: &[&Resources], include_unchanged: bool) -> Option<String> {
-    let mut old = previous.iter().map(|resources| resources.get(key)).collect::<Vec<_>>();
-    old.sort_unstable();
-    old.dedup();
-    old.retain(|before| *before != Some(value));
-    let old = old.into_iter().map(|before| before.map_or("none".to_owned(), |before| key.display(before)));
-    let old = old.collect::<Vec<_>>().join("/");
-    let (name, new_value) = (name(key), key.display(value));
-    match old.as_str() {
-        "" => include_unchanged.then(|| format!("{name} {new_value}")),
-        old => Some(format!("{name} {old}→{new_value}")),
+/// `cpu 100m/150m→250m`, with every distinct baseline value that differs from the new one.
+fn change(key: ResourceKey, new_value: u64, baselines: &[&Resources], include_unchanged: bool) -> Option<String> {
+    let mut old_values = baselines.iter().map(|resources| resources.get(key)).collect::<Vec<_>>();
+    old_values.sort_unstable();
+    old_values.dedup();
+    old_values.retain(|value| *value != Some(new_value));
+    let old_texts = old_values.into_iter().map(|value| value.map_or("none".to_owned(), |value| key.display(value)));
+    let old_text = old_texts.collect::<Vec<_>>().join("/");
+    let (label, new_text) = (name(key), key.display(new_value));
+    match old_text.as_str() {
+        "" => include_unchanged.then(|| format!("{label} {new_text}")),
+        _ => Some(format!("{label} {old_text}→{new_text}")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The list of checks and its caveats, worded once for every output.
+//! The results of a run's checks and the startup warnings, as text that all output formats share.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,9 @@ use crate::core::fleet::FleetMember;
 use crate::core::rollout::types::outcome::RunResult;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::render::term::text;
+
+/// The maximum number of workloads named in a warning.
+const MAX_NAMES: usize = 3;
 
 /// `readiness: passed`, one line per check.
 pub(crate) fn lines(checks: Checks) -> [String; 4] {
@@ -30,7 +33,7 @@ pub(crate) fn startup_warning(result: &RunResult) -> Option<String> {
     Some(format!("the template still has the new values, so new pods may not start; revert the manifest to {old}"))
 }
 
-/// Each startup warning of a fleet once, with the workloads that it applies to.
+/// One line per distinct startup warning of a fleet, with the workloads that it applies to.
 pub(crate) fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<String> {
     let mut groups = BTreeMap::<&str, Vec<&str>>::new();
     for member in members {
@@ -38,5 +41,6 @@ pub(crate) fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>)
             groups.entry(warning).or_default().push(&member.workload.name);
         }
     }
-    groups.into_iter().map(|(warning, names)| format!("{}: {warning}.", text::list(names.into_iter(), 3))).collect()
+    let lines = groups.into_iter().map(|(warning, names)| format!("{}: {warning}.", text::list(names, MAX_NAMES)));
+    lines.collect()
 }

@@ -1,7 +1,7 @@
 //! The layout of the live view, which never wraps or exceeds the terminal height.
 //!
-//! The order is fixed: progress, header, steps, pod tree, current wait, notices, Ctrl-C hint. Columns never shrink and
-//! rows keep their order, so that pods are easy to track.
+//! The order is fixed: progress, header, steps, rollback, analysis, pod tree, current wait, notices, Ctrl-C hint.
+//! Columns never shrink and rows keep their order, so that pods are easy to track.
 
 use std::fmt::Write as _;
 
@@ -42,10 +42,14 @@ struct ColumnWidths {
     node: Option<usize>,
 }
 
-/// `├─ ✔ `.
+/// The width of the branch and the state symbol: `├─ ✔ `.
 const TREE_WIDTH: usize = 5;
-/// `7h59m`.
+/// The width of an age such as `7h59m`.
 const AGE_WIDTH: usize = 5;
+/// The space between two columns.
+const GAP: usize = 2;
+/// The width of the `NODE` header. The name column has the same minimum.
+const MIN_COLUMN_WIDTH: usize = 4;
 /// The minimum useful message width.
 const MIN_MESSAGE_WIDTH: usize = 12;
 const MAX_NODE_WIDTH: usize = 30;
@@ -136,7 +140,7 @@ impl RunViewModel {
 
     /// The pods that fit, and a summary line for the rest.
     fn tree(&self, width: usize, max_lines: usize, detail: DetailLevel, now: Timestamp) -> Vec<Line> {
-        let columns = self.columns(width);
+        let columns = self.column_widths(width);
         let mut lines = Vec::new();
         if detail != DetailLevel::Tiny && max_lines > 2 {
             lines.push(column_headers(columns));
@@ -173,24 +177,26 @@ impl RunViewModel {
         parts.join(", ")
     }
 
-    fn columns(&self, width: usize) -> ColumnWidths {
-        let name = self.name_width.max(4).min(width * 2 / 5);
-        let node = self.node_width.clamp(4, MAX_NODE_WIDTH);
-        let fixed = TREE_WIDTH + name + 2 + state_style::STATE_LABEL_WIDTH + 2 + AGE_WIDTH + 2 + MIN_MESSAGE_WIDTH;
-        ColumnWidths { name, node: (self.node_width > 0 && fixed + node + 2 <= width).then_some(node) }
+    fn column_widths(&self, width: usize) -> ColumnWidths {
+        let name = self.name_width.max(MIN_COLUMN_WIDTH).min(width * 2 / 5);
+        let node = self.node_width.clamp(MIN_COLUMN_WIDTH, MAX_NODE_WIDTH);
+        let width_without_node =
+            TREE_WIDTH + name + GAP + state_style::STATE_LABEL_WIDTH + GAP + AGE_WIDTH + GAP + MIN_MESSAGE_WIDTH;
+        let shows_node = self.node_width > 0 && width_without_node + node + GAP <= width;
+        ColumnWidths { name, node: shows_node.then_some(node) }
     }
 
     fn notice_lines(&self, width: usize, detail: DetailLevel) -> Vec<Line> {
-        let limit = if detail == DetailLevel::Full { 3 } else { 1 };
+        let max_notices = if detail == DetailLevel::Full { 3 } else { 1 };
         let mut lines = Vec::new();
-        for (i, notice) in self.notices.iter().enumerate().skip(self.notices.len().saturating_sub(limit)) {
+        for (i, notice) in self.notices.iter().enumerate().skip(self.notices.len().saturating_sub(max_notices)) {
             let (symbol, style) = match notice.level {
                 Level::Info => ("·", TextStyle::Faint),
                 Level::Warning => (state_style::WARNING, TextStyle::Attention),
             };
             let times = if notice.times > 1 { format!(" ({} times)", notice.times) } else { String::new() };
-            // The newest notice gets several lines if there is space.
-            let max_lines = if i + 1 == self.notices.len() { limit } else { 1 };
+            let is_newest = i + 1 == self.notices.len();
+            let max_lines = if is_newest && detail == DetailLevel::Full { 3 } else { 1 };
             lines.extend(wrap_with_symbol(symbol, style, &format!("{}{times}", notice.message), width, max_lines));
         }
         lines
@@ -219,7 +225,7 @@ impl RunViewModel {
             lines
                 .push(Line::new().with(TextStyle::InFlight, state_style::IN_FLIGHT).with(TextStyle::Plain, " working"));
         }
-        // Use the same height for every wait, so that the lines below do not move.
+        // Every wait takes the same height (its message and its end condition), so that the lines below do not move.
         lines.resize(wait_start + max_lines + 1, Line::new());
         lines.extend(self.notice_lines(width, detail));
         if detail != DetailLevel::Tiny {
@@ -249,8 +255,8 @@ fn header_lines(header: &RunHeader, detail: DetailLevel, now: Timestamp) -> Vec<
     if header.resumed {
         run.push_str(", resumed");
     }
-    if let Some(before) = header.supersedes {
-        let _ = write!(run, ", supersedes run {before}");
+    if let Some(superseded) = header.supersedes {
+        let _ = write!(run, ", supersedes run {superseded}");
     }
     let mut lines = vec![title, Line::new().with(TextStyle::Plain, run)];
     let max_lines = if detail == DetailLevel::Full { 3 } else { 1 };
@@ -278,7 +284,7 @@ fn column_headers(columns: ColumnWidths) -> Line {
 
 fn pod_line(row: &Row, branch: &'static str, columns: ColumnWidths, now: Timestamp) -> Line {
     let style = StateStyle::of(row.state, row.restoring);
-    let body = match style.priority {
+    let label_style = match style.priority {
         DisplayPriority::Failing => TextStyle::Bad,
         DisplayPriority::Queued | DisplayPriority::Gone => TextStyle::Faint,
         DisplayPriority::Waiting | DisplayPriority::InFlight | DisplayPriority::Excluded | DisplayPriority::Ok => {
@@ -287,12 +293,12 @@ fn pod_line(row: &Row, branch: &'static str, columns: ColumnWidths, now: Timesta
     };
     let mut line =
         Line::new().with(TextStyle::Faint, branch).with(style.text_style, style.symbol).with(TextStyle::Plain, " ");
-    line.add(TextStyle::Plain, text::pad(&text::truncate_middle(&row.name, columns.name), columns.name + 2));
+    line.add(TextStyle::Plain, text::pad(&text::truncate_middle(&row.name, columns.name), columns.name + GAP));
     if let Some(node) = columns.node {
-        line.add(TextStyle::Faint, text::pad(&text::truncate_middle(&row.node, node), node + 2));
+        line.add(TextStyle::Faint, text::pad(&text::truncate_middle(&row.node, node), node + GAP));
     }
-    line.add(body, text::pad(style.label, state_style::STATE_LABEL_WIDTH + 2));
-    line.add(TextStyle::Faint, text::pad(&text::age_at(row.since, now), AGE_WIDTH + 2));
+    line.add(label_style, text::pad(style.label, state_style::STATE_LABEL_WIDTH + GAP));
+    line.add(TextStyle::Faint, text::pad(&text::age_at(row.since, now), AGE_WIDTH + GAP));
     line.add(TextStyle::Plain, if row.message.is_empty() { row.measured.clone() } else { row.message.clone() });
     line
 }
@@ -323,7 +329,7 @@ mod tests {
     use crate::render::event_fixtures::{self, EventScript};
 
     /// The view model `seconds` after the start, and that time.
-    fn at(script: &EventScript, seconds: i64) -> (RunViewModel, Timestamp) {
+    fn view_at(script: &EventScript, seconds: i64) -> (RunViewModel, Timestamp) {
         let now = script.events[0].0 + SignedDuration::from_secs(seconds);
         let mut view = RunViewModel::default();
         for (at, event) in script.events.iter().filter(|(at, _)| *at <= now) {
@@ -355,10 +361,10 @@ mod tests {
         #[case] width: usize,
         #[case] height: usize,
     ) {
-        let (view, now) = at(script, seconds);
+        let (view, now) = view_at(script, seconds);
         // Like the live view, leave one column and one row free.
         let lines = view.lines(width - 1, height - 1, now, false).join("\n");
-        insta::assert_snapshot!(format!("scene_{name}_{seconds}s_{width}x{height}"), lines);
+        insta::assert_snapshot!(format!("live_view_{name}_{seconds}s_{width}x{height}"), lines);
     }
 
     #[test]
@@ -370,7 +376,7 @@ mod tests {
             event_fixtures::many(500),
         ] {
             for seconds in [0, 1, 12, 80, 145, 200] {
-                let (view, now) = at(&script, seconds);
+                let (view, now) = view_at(&script, seconds);
                 for (width, height) in [(1, 1), (7, 3), (20, 5), (40, 12), (79, 23), (79, 6), (200, 60)] {
                     let lines = view.lines(width, height, now, false);
                     assert!(lines.len() <= height, "{} lines in {width}x{height}", lines.len());
@@ -387,7 +393,7 @@ mod tests {
         let mut script = EventScript::begin(5, "10%,25%,50%,100%");
         let Event::Started(started) = &mut script.events[0].1 else { panic!("the first event must be Started") };
         started.resumed_steps = vec![ResumedStep { pods: 1, passed: true }, ResumedStep { pods: 2, passed: false }];
-        let (view, now) = at(&script, 0);
+        let (view, now) = view_at(&script, 0);
         let lines = view.lines(79, 23, now, false).join("\n");
         assert!(lines.contains("✔ 10% 1/1 · ◷ 25% 2/2 · 50% · 100%"), "{lines}");
         assert!(lines.contains("3 not started"), "{lines}");
@@ -399,25 +405,27 @@ mod tests {
         for pod in script.step(0).take(32) {
             script.pod(pod, PodState::Pending, "");
         }
-        let before = at(&script, 0).0;
+        let before = view_at(&script, 0).0;
         script.pod(3, PodState::Ready, "");
         script.pod(32, PodState::Pending, "");
-        let (after, now) = at(&script, 0);
+        let (after, now) = view_at(&script, 0);
         let lines = |view: &RunViewModel| view.lines(79, 23, now, false);
         let name = |pod: usize| EventScript::name(pod).to_string();
         let (before, after) = (lines(&before), lines(&after));
-        let changed = before.iter().zip(&after).filter(|(b, a)| b != a).collect::<Vec<_>>();
-        let tree = changed.iter().filter(|(b, _)| b.contains("payments-7d")).collect::<Vec<_>>();
-        assert_eq!(tree.len(), 1, "{changed:?}");
-        assert!(tree[0].0.contains(&name(3)) && tree[0].1.contains(&name(32)), "{changed:?}");
+        let changed = before.iter().zip(&after).filter(|(old, new)| old != new).collect::<Vec<_>>();
+        let changed_pod_rows = changed.iter().filter(|(old, _)| old.contains("payments-7d")).collect::<Vec<_>>();
+        assert_eq!(changed_pod_rows.len(), 1, "{changed:?}");
+        let (old_row, new_row) = changed_pod_rows[0];
+        assert!(old_row.contains(&name(3)) && new_row.contains(&name(32)), "{changed:?}");
     }
 
     #[test]
     fn only_standard_foreground_colors_are_used() {
-        let (view, now) = at(&event_fixtures::rolled_back(), 146);
+        let (view, now) = view_at(&event_fixtures::rolled_back(), 146);
         let text = view.lines(139, 39, now, true).join("\n");
         let codes = text.split("\x1b[").skip(1).map(|rest| rest.split('m').next().unwrap());
         for code in codes {
+            // Reset, bold, faint, red, green, yellow and cyan.
             assert!(matches!(code, "0" | "1" | "2" | "31" | "32" | "33" | "36"), "{code}");
         }
     }

@@ -31,7 +31,7 @@ pub(crate) struct Plain {
     reported_wait: Option<std::mem::Discriminant<WaitReason>>,
     last_status_at: Option<Timestamp>,
     /// The steps, and how many pods were eligible when the run began.
-    steps: Option<(Vec<Share>, usize)>,
+    steps_and_eligible: Option<(Vec<Share>, usize)>,
 }
 
 /// The batching interval, and the minimum duration of a reported wait.
@@ -49,17 +49,17 @@ impl Plain {
             batch_since: None,
             reported_wait: None,
             last_status_at: None,
-            steps: None,
+            steps_and_eligible: None,
         }
     }
 
     /// `message` must be sanitized.
-    fn line(&mut self, at: Timestamp, label: &str, message: &str) {
+    fn write_line(&mut self, at: Timestamp, label: &str, message: &str) {
         self.sink.write(&text::log_line(at, label, message));
     }
 
-    fn started(&mut self, at: Timestamp, started: &Started) {
-        self.steps = Some((started.steps.clone(), started.eligible));
+    fn write_started(&mut self, at: Timestamp, started: &Started) {
+        self.steps_and_eligible = Some((started.steps.clone(), started.eligible));
         let context = started.context.as_deref().map_or(String::new(), |context| format!(", context {context}"));
         let mut message = format!(
             "{} in namespace {}{context}: {} by {}, {}, steps {}",
@@ -76,12 +76,12 @@ impl Plain {
         if let Some(run) = started.supersedes {
             let _ = write!(message, "; supersedes run {run}");
         }
-        self.line(at, "run", &text::sanitize(&message));
+        self.write_line(at, "run", &text::sanitize(&message));
         for change in wording::changes_of(started, "->") {
-            self.line(at, "change", &change);
+            self.write_line(at, "change", &change);
         }
         for warning in wording::ineligible_lines(&started.ineligible) {
-            self.line(at, "warning", &warning);
+            self.write_line(at, "warning", &warning);
         }
     }
 
@@ -114,7 +114,7 @@ impl Plain {
                     format!("{} ({names})", text::plural(pods.len(), "pod"))
                 }
             };
-            self.line(at, "pod", &format!("{subject}: {status}"));
+            self.write_line(at, "pod", &format!("{subject}: {status}"));
         }
     }
 
@@ -131,7 +131,7 @@ impl Plain {
             self.reported_wait = Some(std::mem::discriminant(&waiting.reason));
             let message = wait_sentence(waiting, now);
             self.write_batch(now);
-            self.line(now, "wait", &message);
+            self.write_line(now, "wait", &message);
         }
     }
 
@@ -149,6 +149,7 @@ impl Plain {
         });
         message.push_str(&self.view.counts());
         if let Some(waiting) = &self.view.waiting {
+            // A countdown is a complete sentence; any other wait continues the word "waiting".
             let prefix = if wording::countdown(waiting, now).is_some() { "" } else { "waiting " };
             let separator = if message.is_empty() { "" } else { "; " };
             let _ = write!(message, "{separator}{prefix}{}", wait_sentence(waiting, now));
@@ -157,75 +158,76 @@ impl Plain {
         if message.is_empty() {
             return;
         }
-        self.line(now, "status", &message);
+        self.write_line(now, "status", &message);
     }
 
     fn write_event(&mut self, at: Timestamp, event: &Event) {
-        let steps = self.view.steps.len();
+        let step_count = self.view.steps.len();
         match event {
-            Event::Started(started) => self.started(at, started),
+            Event::Started(started) => self.write_started(at, started),
             Event::StepStarted { step, share, wanted: desired, eligible, pods } => {
                 let new = match pods.len() {
                     0 => "no new pod".to_owned(),
                     _ => format!("new: {}", text::list(pods.iter().map(|name| &**name), MAX_NAMES)),
                 };
-                let line = format!("{}/{steps} ({share}): {desired} of {eligible} pods; {new}", step + 1);
-                self.line(at, "step", &line);
+                let line = format!("{}/{step_count} ({share}): {desired} of {eligible} pods; {new}", step + 1);
+                self.write_line(at, "step", &line);
             }
             Event::StepAtTarget { step, pods } => {
                 let pods = text::plural(*pods, "pod");
-                self.line(at, "step", &format!("{}/{steps}: {pods} at target and ready", step + 1));
+                self.write_line(at, "step", &format!("{}/{step_count}: {pods} at target and ready", step + 1));
             }
             Event::AnalysisStarted { step, evaluators } => {
                 let list = text::sanitize(&evaluators.join(", ")).into_owned();
-                self.line(at, "analysis", &format!("step {}/{steps}: {list}, once the pods have settled", step + 1));
+                let line = format!("step {}/{step_count}: {list}, once the pods have settled", step + 1);
+                self.write_line(at, "analysis", &line);
             }
             Event::Measured { measurement, .. } => {
                 for line in measurement::log_lines(measurement) {
-                    self.line(at, "measure", &line);
+                    self.write_line(at, "measure", &line);
                 }
             }
             Event::StepPassed { step, share, pods } => {
                 let pods = text::plural(*pods, "pod");
-                self.line(at, "step", &format!("{}/{steps} ({share}) passed with {pods}", step + 1));
+                self.write_line(at, "step", &format!("{}/{step_count} ({share}) passed with {pods}", step + 1));
             }
             Event::RollbackStarted { cause, pods } => {
                 let cause = cause.to_string();
                 let line = format!("{} back to the old values: {}", text::plural(*pods, "pod"), text::sanitize(&cause));
-                self.line(at, "rollback", &line);
+                self.write_line(at, "rollback", &line);
             }
             Event::Notice { level, message } => {
                 let label = match level {
                     Level::Info => "info",
                     Level::Warning => "warning",
                 };
-                self.line(at, label, &text::sanitize(message));
+                self.write_line(at, label, &text::sanitize(message));
             }
-            Event::Result(result) => self.result(at, result),
+            Event::Result(result) => self.write_result(at, result),
             Event::Pod(_) | Event::Waiting { .. } => {}
         }
     }
 
-    fn result(&mut self, at: Timestamp, result: &RunResult) {
+    fn write_result(&mut self, at: Timestamp, result: &RunResult) {
         let (_, _, mut message) = wording::outcome(result);
-        if let Some((steps, eligible)) = &self.steps {
+        if let Some((steps, eligible)) = &self.steps_and_eligible {
             message.push_str(&wording::uncovered_suffix(result, steps, *eligible));
         }
         // The rollback line already has the cause.
         let cause = wording::cause(result).filter(|_| self.view.rollback.is_none());
         let cause = cause.map_or(String::new(), |cause| format!("; {cause}"));
-        self.line(at, "result", &format!("exit code {}: {message}{cause}", result.exit_code));
+        self.write_line(at, "result", &format!("exit code {}: {message}{cause}", result.exit_code));
     }
 }
 
-/// `for 1 pod …, 12s elapsed, until … (4m59s left)`.
+/// `for 1 pod …, 12s elapsed, until … (4m59s left)`, or the complete sentence of a countdown.
 fn wait_sentence(waiting: &WaitingOn, now: Timestamp) -> String {
     if let Some(countdown) = wording::countdown(waiting, now) {
         return countdown;
     }
-    let (since, reason) = (text::age_at(waiting.since, now), wording::waiting_for(waiting));
+    let (elapsed, reason) = (text::age_at(waiting.since, now), wording::waiting_for(waiting));
     let left = wording::time_left(waiting, now).map_or(String::new(), |left| format!(" ({left})"));
-    format!("{reason}, {since} elapsed, {}{left}", wording::waiting_until(waiting))
+    format!("{reason}, {elapsed} elapsed, {}{left}", wording::waiting_until(waiting))
 }
 
 impl Reporter for Plain {
@@ -235,11 +237,13 @@ impl Reporter for Plain {
         match event {
             Event::Pod(pod) => self.batch_pod(at, pod),
             Event::Waiting { on } => {
+                // `flush_due` reports a wait of another kind once it has lasted a second.
                 let kind = on.as_ref().map(|on| std::mem::discriminant(&on.reason));
                 if self.reported_wait != kind {
                     self.reported_wait = None;
                 }
             }
+            // Write the batched pod changes first, to keep the log in order.
             _ => self.write_batch(at),
         }
         self.view.apply(at, event);
