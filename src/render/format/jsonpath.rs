@@ -166,11 +166,9 @@ fn parse_bracket(inner: &str) -> Option<PathSegment> {
         return Some(PathSegment::All);
     }
     if let Some(filter) = inner.strip_prefix("?(").and_then(|rest| rest.strip_suffix(')')) {
-        let (is_equality, (left, right)) = match filter.split_once("!=") {
-            Some(sides) => (false, sides),
-            None => (true, filter.split_once("==")?),
-        };
-        let right = right.trim();
+        // The first operator counts, because the literal after it may contain another.
+        let (at, operator) = filter.match_indices("==").chain(filter.match_indices("!=")).min()?;
+        let (left, right, is_equality) = (&filter[..at], filter[at + operator.len()..].trim(), operator == "==");
         let literal = unquote(right).unwrap_or_else(|| right.to_owned());
         return Some(PathSegment::Filter { path: parse_path(left.trim()).ok()?, is_equality, literal });
     }
@@ -200,9 +198,9 @@ fn select_segment<'a>(value: &'a Value, segment: &PathSegment) -> Vec<&'a Value>
             at.and_then(|at| items.get(at).copied()).into_iter().collect()
         }
         PathSegment::Filter { path, is_equality, literal } => {
-            let equals_literal =
-                |child: &Value| select_path(child, path).iter().any(|found| value_text(found) == *literal);
-            children().into_iter().filter(|child| equals_literal(child) == *is_equality).collect()
+            // As in kubectl, an item without the field matches neither operator.
+            let matches = |found: &&Value| (value_text(found) == *literal) == *is_equality;
+            children().into_iter().filter(|child| select_path(child, path).iter().any(matches)).collect()
         }
     }
 }
@@ -249,6 +247,8 @@ mod tests {
     #[case(r#"{"\""}{.state}{"\"}"}"#, r#""Done"}"#)]
     #[case(r#"{"a\\n\\"}{'it\'s'}"#, r"a\n\it's")]
     #[case(r#"{.pods[?(@.name!="\"]")].name}"#, "web-1 web-2")]
+    #[case(r#"{.pods[?(@.name=="a!=b")].name}"#, "")]
+    #[case(r#"{.pods[?(@.missing!="a")].name}"#, "")]
     #[case("run {.run}, {.nothing.there}.", "run 3, .")]
     #[case("{.pods[0]}", r#"{"name":"web-1","ready":true}"#)]
     fn output_matches_kubectl(#[case] template: &str, #[case] want: &str) {
