@@ -191,9 +191,17 @@ impl<'a> Lookup<'a> {
 
     /// The pipelines that end in this owner.
     fn owned_by(&self, owner: &GitOpsOwner) -> Vec<Pipeline> {
+        self.owned_by_ancestor(owner, &[])
+    }
+
+    /// Like `owned_by`, for an owner that deploys the `HelmRelease`s in `descendants`. They are not visited again,
+    /// because a release can deploy its own `HelmRelease`.
+    fn owned_by_ancestor(&self, owner: &GitOpsOwner, descendants: &[&GitOpsOwner]) -> Vec<Pipeline> {
         let live = self.live.object(owner);
         if owner.kind == OwnerKind::HelmRelease {
-            let mut parents = live.and_then(GitOpsOwner::of).map(|parent| self.owned_by(&parent)).unwrap_or_default();
+            let visited = [descendants, &[owner]].concat();
+            let parent = live.and_then(GitOpsOwner::of).filter(|parent| !visited.iter().any(|seen| seen.matches(parent)));
+            let mut parents = parent.map(|parent| self.owned_by_ancestor(&parent, &visited)).unwrap_or_default();
             if parents.is_empty() {
                 parents = self.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
             }

@@ -230,6 +230,15 @@ fn an_owner_that_cannot_be_rendered_reports_the_renderer_error() {
 }
 
 #[test]
+fn a_helm_release_may_be_its_own_owner() {
+    let mut tree = tree(&[("release.yaml", &helm_release(""))]).flux("helm", "web");
+    tree.live.owners = json_documents(&helm_release(""));
+    let without_owner_label = tree.refusal();
+    tree.live.owners[0]["metadata"]["labels"] = json!({"helm.toolkit.fluxcd.io/name": "web"});
+    assert_eq!(tree.refusal(), without_owner_label);
+}
+
+#[test]
 fn a_placement_without_changes_lists_its_inputs() {
     let mut tree = tree(&BASE).with(&[("other.yaml", "a: 1\n")]);
     tree.edit(&["base/web.yaml"]);
