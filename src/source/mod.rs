@@ -82,7 +82,8 @@ pub struct Sources<'a> {
     /// Receives notices about blocked reads and skipped entries.
     pub notice: Notice,
     pub scope: &'a SourceScope,
-    /// Whether the caller validates container names against the workload.
+    /// Whether the caller validates container names against the workload. If not, a KRR CSV row that names no
+    /// workload is an error.
     pub validates_containers: bool,
     /// Whether to fail instead of skipping unusable entries.
     pub strict: bool,
@@ -120,6 +121,7 @@ pub enum SourceError {
     Document(#[from] Box<Diagnostic>),
     #[error(transparent)]
     Set(#[from] set::SetError),
+    /// The `--set` values parse, but do not form a valid recommendation.
     #[error("--set: {0}")]
     Invalid(RecommendationError),
     #[error(transparent)]
@@ -215,6 +217,7 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
 }
 
 /// Filters by namespace and reports skipped entries. Fails if all entries are unusable or for other namespaces.
+/// `name` lists all sources, for messages.
 fn select_in_scope(
     contents: SourceContents,
     name: &str,
@@ -263,22 +266,22 @@ fn select_in_scope(
 /// Summarizes skipped entries in one line, grouped by reason.
 fn summarize(unusable: &[UnusableEntry]) -> String {
     const MAX_LISTED: usize = 3;
-    let mut reasons = BTreeMap::<&str, Vec<&str>>::new();
+    let mut workloads_by_reason = BTreeMap::<&str, Vec<&str>>::new();
     for entry in unusable {
-        reasons.entry(&entry.error.text).or_default().push(&entry.workload);
+        workloads_by_reason.entry(&entry.error.text).or_default().push(&entry.workload);
     }
-    let more = |count: usize, suffix: &str| {
+    let and_more = |count: usize, suffix: &str| {
         if count > MAX_LISTED { format!(" and {} more{suffix}", count - MAX_LISTED) } else { String::new() }
     };
-    let mut reasons = reasons.into_iter().collect::<Vec<_>>();
+    let mut reasons = workloads_by_reason.into_iter().collect::<Vec<_>>();
     reasons.sort_by_key(|(_, workloads)| std::cmp::Reverse(workloads.len()));
     let describe = |(reason, workloads): &(&str, Vec<&str>)| {
         let names = workloads.iter().take(MAX_LISTED).copied().collect::<Vec<_>>().join(", ");
-        format!("{names}{} ({reason})", more(workloads.len(), ""))
+        format!("{names}{} ({reason})", and_more(workloads.len(), ""))
     };
     let shown = reasons.iter().take(MAX_LISTED).map(describe).collect::<Vec<_>>().join("; ");
     let entries = if unusable.len() == 1 { "entry" } else { "entries" };
-    format!("{} {entries}: {shown}{}", unusable.len(), more(reasons.len(), " reasons"))
+    format!("{} {entries}: {shown}{}", unusable.len(), and_more(reasons.len(), " reasons"))
 }
 
 /// Rejects duplicates, which would make the result depend on file order.

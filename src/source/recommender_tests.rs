@@ -10,30 +10,30 @@ use super::*;
 use crate::core::model::workload::WorkloadKind;
 
 thread_local! {
-    static NOTICE: RefCell<String> = const { RefCell::new(String::new()) };
+    static LAST_NOTICE: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
 fn sources_in(scope: &SourceScope) -> Sources<'_> {
-    let notice = |text: &str| NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
+    let notice = |text: &str| LAST_NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
     Sources { files: &[], recursive: false, notice, scope, validates_containers: true, strict: false, named: None }
 }
 
-/// Formats the recommendations and notices from loading `text` as a file named `in`.
+/// Formats the recommendations and notices from loading `text` as a file named `input`.
 fn show_with(sources: &Sources<'_>, text: &str) -> String {
-    let read = read_text("in", text, sources).and_then(|contents| select_in_scope(contents, "in", sources));
-    let read = match read {
+    let result = read_text("input", text, sources).and_then(|contents| select_in_scope(contents, "input", sources));
+    let shown = match result {
         Err(error) => error.to_string(),
         Ok(recommendations) => recommendations.iter().map(|loaded| show_one(loaded) + "\n").collect(),
     };
-    read + &NOTICE.take()
+    shown + &LAST_NOTICE.take()
 }
 
-fn show_in(scope: &SourceScope, text: &str, validates_containers: bool) -> String {
-    show_with(&Sources { validates_containers, ..sources_in(scope) }, text)
+fn show_in(scope: &SourceScope, text: &str) -> String {
+    show_with(&sources_in(scope), text)
 }
 
 fn show(text: &str) -> String {
-    show_in(&SourceScope { namespace: "here".into(), ..SourceScope::default() }, text, true)
+    show_in(&SourceScope { namespace: "here".into(), ..SourceScope::default() }, text)
 }
 
 fn show_one(loaded: &LoadedRecommendation) -> String {
@@ -43,10 +43,10 @@ fn show_one(loaded: &LoadedRecommendation) -> String {
         .as_ref()
         .map(|options| options.proportional_limits.iter().cloned().collect::<Vec<_>>().join(","));
     let containers =
-        recommendation.containers().iter().map(|(name, block)| format!("{name}={block}")).collect::<Vec<_>>();
+        recommendation.containers().iter().map(|(name, values)| format!("{name}={values}")).collect::<Vec<_>>();
     let (origin, namespace, workload) = (&loaded.origin, &recommendation.workload.namespace, &recommendation.workload);
     format!(
-        "{origin} {namespace}/{workload} {} [limits follow: {}]",
+        "{origin} {namespace}/{workload} {} [proportional limits: {}]",
         containers.join(" "),
         proportional.unwrap_or_default()
     )
@@ -64,7 +64,7 @@ const VPA: &str = r#"{"apiVersion": "autoscaling.k8s.io/v1", "kind": "VerticalPo
 
 #[test]
 fn a_vpa_is_read() {
-    assert_snapshot!(show(VPA), @"in:1 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]");
+    assert_snapshot!(show(VPA), @"input:1 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [proportional limits: app]");
     let without_status = VPA.split_once(" \"status\"").unwrap().0.trim_end().trim_end_matches(',').to_owned() + "}";
     assert!(
         show(&without_status)
@@ -90,8 +90,8 @@ const REPORT: &str = r#"{"scans": [
 #[test]
 fn a_krr_report_is_read() {
     assert_snapshot!(show(REPORT), @r#"
-    in:2 shop/deployment/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [limits follow: ]
-    skipped from in: 2 entries: deployment/web (KRR has no values for a container); cronjob/backup (a "CronJob" is not supported in reports)
+    input:2 shop/deployment/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [proportional limits: ]
+    skipped from input: 2 entries: deployment/web (KRR has no values for a container); cronjob/backup (a "CronJob" is not supported in reports)
     "#);
     assert!(show(&REPORT.replace("\"log\"", "\"app\"").replace("\"?\"", "1e6")).contains("is duplicated"));
     assert!(show("scans: []\n").contains("contains no recommendation"));
@@ -100,19 +100,18 @@ fn a_krr_report_is_read() {
 /// KRR's `simple-limit` strategy can recommend a request above the limit.
 #[test]
 fn an_invalid_report_entry_is_named_and_skipped() {
-    let entry = |name: &str, cpu: &str| {
+    let limited_entry = |name: &str, cpu: &str| {
         format!(
             r#"{{"object": {{"name": "{name}", "container": "app", "namespace": "shop", "kind": "Deployment"}},
             "recommended": {{"requests": {{"cpu": {{"value": {cpu}}}}}, "limits": {{"cpu": {{"value": 0.08}}}}}}}}"#
         )
     };
-    let report = |entries: &[String]| format!("{{\"scans\": [{}]}}", entries.join(",\n"));
-    let mixed = report(&[entry("api", "0.12"), entry("web", "0.05"), entry("log", "\"x\"")]);
+    let mixed = report(&[limited_entry("api", "0.12"), limited_entry("web", "0.05"), limited_entry("log", "\"x\"")]);
     assert_snapshot!(show(&mixed), @r#"
-    in:3 shop/deployment/web app=requests.cpu=50m,limits.cpu=80m [limits follow: ]
-    skipped from in: 2 entries: deployment/api (container "app": requests.cpu 120m is above limits.cpu 80m); deployment/log (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)
+    input:3 shop/deployment/web app=requests.cpu=50m,limits.cpu=80m [proportional limits: ]
+    skipped from input: 2 entries: deployment/api (container "app": requests.cpu 120m is above limits.cpu 80m); deployment/log (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)
     "#);
-    let only_invalid = show(&report(&[entry("api", "0.12")]));
+    let only_invalid = show(&report(&[limited_entry("api", "0.12")]));
     assert!(only_invalid.contains("deployment/api (container \"app\": requests.cpu 120m is above"), "{only_invalid}");
 }
 
@@ -121,11 +120,11 @@ fn krr_csv_formats_are_read() {
     let formatted_csv = "Namespace,Name,Pods,Old Pods,Type,Container,Severity,CPU Diff,CPU Requests,CPU Limits,Memory Diff,Memory Requests,Memory Limits\r\n\
                   shop,web,2,1,Deployment,app,CRITICAL,-87m,(-43m) 50m -> 6m,2.0 -> unset,-4096Mi,(-2048Mi) 2048Mi -> 100Mi,2Gi -> 100Mi\r\n\
                   ,,,,,log,GOOD,,\"unset -> 10m\",unset,,? -> ?,unset\r\n";
-    assert_snapshot!(show(formatted_csv), @"in:2 shop/deployment/web app=requests.cpu=6m,requests.memory=100Mi,limits.memory=100Mi log=requests.cpu=10m [limits follow: ]");
+    assert_snapshot!(show(formatted_csv), @"input:2 shop/deployment/web app=requests.cpu=6m,requests.memory=100Mi,limits.memory=100Mi log=requests.cpu=10m [proportional limits: ]");
     let raw = "Cluster,Namespace,Name,Pods,Old Pods,Type,Container,CPU Requests Current,CPU Requests Recommended,CPU Limits Current,CPU Limits Recommended,Memory Requests Current,Memory Requests Recommended,Memory Limits Current,Memory Limits Recommended\n\
                c,shop,web,2,1,StatefulSet,app,0.05,0.0065,2,unset,2147483648,104857600,unset,104857600\n";
-    assert_snapshot!(show(raw), @"in:2 shop/statefulset/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [limits follow: ]");
-    assert_snapshot!(show(&raw.replace("0.0065", "x")), @r#"in has unusable entries: 1 entry: statefulset/web (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)"#);
+    assert_snapshot!(show(raw), @"input:2 shop/statefulset/web app=requests.cpu=7m,requests.memory=100Mi,limits.memory=100Mi [proportional limits: ]");
+    assert_snapshot!(show(&raw.replace("0.0065", "x")), @r#"input has unusable entries: 1 entry: statefulset/web (container "app": requests.cpu: "x" is not a quantity: write a number with an optional unit, such as 250m, 0.5 or 256Mi)"#);
 }
 
 /// One container of a report.
@@ -139,32 +138,42 @@ fn report(entries: &[String]) -> String {
     format!("{{\"scans\": [{}]}}", entries.join(",\n"))
 }
 
-fn scope_of(namespace: &str, is_explicit: bool, context: &str) -> SourceScope {
-    SourceScope { namespace: namespace.into(), is_explicit, context: Some(context.into()) }
+/// The scope without `-n`, in context `eu`.
+fn default_namespace(namespace: &str) -> SourceScope {
+    SourceScope { namespace: namespace.into(), is_explicit: false, context: Some("eu".into()) }
+}
+
+/// The scope with `-n`, in context `eu`.
+fn explicit_namespace(namespace: &str) -> SourceScope {
+    SourceScope { is_explicit: true, ..default_namespace(namespace) }
+}
+
+fn in_context(context: &str) -> SourceScope {
+    SourceScope { context: Some(context.into()), ..default_namespace("shop") }
 }
 
 #[test]
 fn entries_of_other_clusters_are_ignored() {
     let both = report(&[entry("eu", "shop", "web", "\"?\""), entry("us", "shop", "web", "3.0")]);
-    assert_snapshot!(show_in(&scope_of("shop", false, "kind"), &both, true), @r#"in: this report covers several clusters ("eu", "us"): choose one with --context (or, for a rollout, several with --contexts eu,us), or report on one with krr simple -c eu"#);
-    assert_snapshot!(show_in(&scope_of("shop", false, "us"), &both, true), @r#"
-    in:2 shop/deployment/web app=requests.cpu=3 [limits follow: ]
-    in covers "eu", "us"; using only "us"
+    assert_snapshot!(show_in(&in_context("other"), &both), @r#"input: this report covers several clusters ("eu", "us"): choose one with --context (or, for a rollout, several with --contexts eu,us), or report on one with krr simple -c eu"#);
+    assert_snapshot!(show_in(&in_context("us"), &both), @r#"
+    input:2 shop/deployment/web app=requests.cpu=3 [proportional limits: ]
+    input covers "eu", "us"; using only "us"
     "#);
-    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &both, true), @r#"in has unusable entries: 1 entry: deployment/web (KRR has no values for a container)in covers "eu", "us"; using only "eu""#);
+    assert_snapshot!(show_in(&in_context("eu"), &both), @r#"input has unusable entries: 1 entry: deployment/web (KRR has no values for a container)input covers "eu", "us"; using only "eu""#);
 }
 
 #[test]
 fn an_explicit_namespace_filters_entries() {
     let both = report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "staging", "web", "0.02")]);
-    assert_snapshot!(show_in(&scope_of("shop", true, "eu"), &both, true), @r"
-    in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
-    skipped from in: 1 recommendation for other namespaces (staging)
+    assert_snapshot!(show_in(&explicit_namespace("shop"), &both), @r"
+    input:1 shop/deployment/web app=requests.cpu=800m [proportional limits: ]
+    skipped from input: 1 recommendation for other namespaces (staging)
     ");
-    assert_snapshot!(show_in(&scope_of("mail", true, "eu"), &both, true), @"in has no recommendation for namespace mail, only for shop, staging: omit -n, or use one of those");
-    assert_snapshot!(show_in(&scope_of("mail", false, "eu"), &both, true), @r"
-    in:1 shop/deployment/web app=requests.cpu=800m [limits follow: ]
-    in:2 staging/deployment/web app=requests.cpu=20m [limits follow: ]
+    assert_snapshot!(show_in(&explicit_namespace("mail"), &both), @"input has no recommendation for namespace mail, only for shop, staging: omit -n, or use one of those");
+    assert_snapshot!(show_in(&default_namespace("mail"), &both), @r"
+    input:1 shop/deployment/web app=requests.cpu=800m [proportional limits: ]
+    input:2 staging/deployment/web app=requests.cpu=20m [proportional limits: ]
     ");
 }
 
@@ -174,19 +183,19 @@ fn an_explicit_namespace_filters_entries() {
 #[case::vpa(&format!("{VPA}\n{}", VPA.replace("shop", "staging").replace("63m", "x")))]
 #[case::vpa_of_an_unsupported_kind(&format!("{VPA}\n{}", VPA.replace("shop", "staging").replace("apps/v1", "x/v1")))]
 fn strict_applies_only_to_the_selected_namespace(#[case] text: &str) {
-    let show_strict = |namespace: &str, is_explicit: bool, named: Option<&WorkloadRef>| {
-        show_with(&Sources { strict: true, named, ..sources_in(&scope_of(namespace, is_explicit, "eu")) }, text)
+    let show_strict = |scope: SourceScope, named: Option<&WorkloadRef>| {
+        show_with(&Sources { strict: true, named, ..sources_in(&scope) }, text)
     };
-    let shown = show_strict("shop", true, None);
-    assert!(shown.starts_with("in:1 shop/deployment/web "), "{shown}");
-    assert!(shown.ends_with("skipped from in: 1 recommendation for other namespaces (staging)\n"), "{shown}");
+    let shown = show_strict(explicit_namespace("shop"), None);
+    assert!(shown.starts_with("input:1 shop/deployment/web "), "{shown}");
+    assert!(shown.ends_with("skipped from input: 1 recommendation for other namespaces (staging)\n"), "{shown}");
 
     let web = WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: "web".into() };
-    let shown = show_strict("shop", false, Some(&web));
-    assert!(shown.starts_with("in:1 shop/deployment/web "), "{shown}");
+    let shown = show_strict(default_namespace("shop"), Some(&web));
+    assert!(shown.starts_with("input:1 shop/deployment/web "), "{shown}");
 
-    for shown in [show_strict("staging", true, None), show_strict("shop", false, None)] {
-        assert!(shown.starts_with("in has unusable entries: 1 entry: deployment/web "), "{shown}");
+    for shown in [show_strict(explicit_namespace("staging"), None), show_strict(default_namespace("shop"), None)] {
+        assert!(shown.starts_with("input has unusable entries: 1 entry: deployment/web "), "{shown}");
     }
 }
 
@@ -194,15 +203,15 @@ fn strict_applies_only_to_the_selected_namespace(#[case] text: &str) {
 fn the_error_is_about_the_selected_namespace() {
     let unusable = entry("eu", "staging", "web", "null");
     let both = report(&[entry("eu", "shop", "web", "0.8"), unusable.clone()]);
-    assert_snapshot!(show_in(&scope_of("staging", true, "eu"), &both, true), @"in has unusable entries: 1 entry: deployment/web (KRR has no values for a container)");
-    assert_snapshot!(show_in(&scope_of("shop", true, "eu"), &report(&[unusable]), true), @"in has no recommendation for namespace shop, only for staging: omit -n, or use one of those");
+    assert_snapshot!(show_in(&explicit_namespace("staging"), &both), @"input has unusable entries: 1 entry: deployment/web (KRR has no values for a container)");
+    assert_snapshot!(show_in(&explicit_namespace("shop"), &report(&[unusable])), @"input has no recommendation for namespace shop, only for staging: omit -n, or use one of those");
 }
 
 #[test]
-fn strict_rejects_an_entry_without_a_namespace() {
+fn strict_rejects_an_unusable_entry_without_a_namespace() {
     let text = report(&[entry("eu", "shop", "web", "0.8"), entry("eu", "", "api", "null")]);
-    let shown = show_with(&Sources { strict: true, ..sources_in(&scope_of("shop", true, "eu")) }, &text);
-    assert!(shown.starts_with("in has unusable entries: 1 entry: deployment/api "), "{shown}");
+    let shown = show_with(&Sources { strict: true, ..sources_in(&explicit_namespace("shop")) }, &text);
+    assert!(shown.starts_with("input has unusable entries: 1 entry: deployment/api "), "{shown}");
 }
 
 const COLUMNS: &str = "Namespace,Name,Type,Container,CPU Requests Recommended,Memory Limits Recommended";
@@ -226,23 +235,25 @@ const COLUMNS: &str = "Namespace,Name,Type,Container,CPU Requests Recommended,Me
 #[case::quotes(&format!("\"{}\"\n\"shop\",\"web\",\"Deployment\",\"app\",\"0.03\",\"unset\"\n", COLUMNS.replace(',', "\",\"")))]
 fn every_format_gives_the_same_recommendation(#[case] text: &str) {
     let shown = show(text);
-    let first = shown.lines().next().unwrap_or_default().split_once(' ').unwrap_or_default().1;
-    assert_eq!(first, "shop/deployment/web app=requests.cpu=30m [limits follow: ]", "{shown}");
+    let (_origin, recommendation) = shown.lines().next().unwrap_or_default().split_once(' ').unwrap_or_default();
+    assert_eq!(recommendation, "shop/deployment/web app=requests.cpu=30m [proportional limits: ]", "{shown}");
 }
 
 #[test]
 fn the_last_column_of_a_table_from_windows_is_read() {
     let text = format!("{COLUMNS}\r\r\nshop,web,Deployment,app,0.03,209715200\r\r\n");
-    assert_snapshot!(show(&text), @"in:2 shop/deployment/web app=requests.cpu=30m,limits.memory=200Mi [limits follow: ]");
+    assert_snapshot!(show(&text), @"input:2 shop/deployment/web app=requests.cpu=30m,limits.memory=200Mi [proportional limits: ]");
 }
 
 /// KRR's csv omits the kind for the second of two workloads with the same name.
 #[test]
 fn a_continuation_row_requires_container_validation() {
     let text = format!("{COLUMNS}\nshop,redis,Deployment,app,0.02,unset\n,,,server,0.8,unset\n");
-    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &text, true), @"in:2 shop/deployment/redis app=requests.cpu=20m server=requests.cpu=800m [limits follow: ]");
-    assert_snapshot!(show_in(&scope_of("shop", false, "eu"), &text, false), @r#"
-    in:3:1: container "server" may belong to another workload named "redis": this table omits the kind; use krr's csv-raw
+    assert_snapshot!(show_in(&default_namespace("shop"), &text), @"input:2 shop/deployment/redis app=requests.cpu=20m server=requests.cpu=800m [proportional limits: ]");
+    let scope = default_namespace("shop");
+    let without_validation = Sources { validates_containers: false, ..sources_in(&scope) };
+    assert_snapshot!(show_with(&without_validation, &text), @r#"
+    input:3:1: container "server" may belong to another workload named "redis": this table omits the kind; use krr's csv-raw
       |
     3 | ,,,server,0.8,unset
       | ^
@@ -255,10 +266,10 @@ fn an_unusable_vpa_does_not_block_others() {
     let without_status = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps/v1, kind: Deployment, name: new}}\n";
     let kruise = "- apiVersion: autoscaling.k8s.io/v1\n  kind: VerticalPodAutoscaler\n  spec: {targetRef: {apiVersion: apps.kruise.io/v1beta1, kind: StatefulSet, name: db}}\n";
     assert_snapshot!(show(&list(&format!("{without_status}- {}\n{kruise}", VPA.replace('\n', " ")))), @r#"
-    in:7 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [limits follow: app]
-    skipped from in: 2 entries: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized); deployment/new (its VerticalPodAutoscaler has no recommendation in its status yet)
+    input:7 shop/deployment/web app=requests.cpu=63m,requests.memory=250Mi log=requests.cpu=15m,requests.memory=100Mi [proportional limits: app]
+    skipped from input: 2 entries: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized); deployment/new (its VerticalPodAutoscaler has no recommendation in its status yet)
     "#);
-    assert_snapshot!(show(&list(kruise)), @r#"in has unusable entries: 1 entry: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized)"#);
+    assert_snapshot!(show(&list(kruise)), @r#"input has unusable entries: 1 entry: statefulset/db (a "StatefulSet" of "apps.kruise.io/v1beta1" cannot be resized)"#);
 }
 
 /// A report of 5,000 annotated workloads is about 20 MB, most of which the parser skips.

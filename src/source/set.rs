@@ -13,9 +13,9 @@ pub enum SetError {
     #[error("--set {text}: did you mean {suggestion}?")]
     DotAfterContainer { text: String, suggestion: String },
     #[error(
-        "--set {text}: {piece} at column {column} has no value: write it as KEY=QUANTITY, such as requests.cpu=250m"
+        "--set {text}: {assignment} at column {column} has no value: write it as KEY=QUANTITY, such as requests.cpu=250m"
     )]
-    NoValue { text: String, piece: String, column: usize },
+    NoValue { text: String, assignment: String, column: usize },
     #[error("--set {text}: unknown key {key} at column {column}; {hint}")]
     UnknownKey { text: String, key: String, column: usize, hint: String },
     #[error("--set {text}: {key} at column {column} is duplicated")]
@@ -30,7 +30,8 @@ pub enum SetError {
 pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     let no_container = || SetError::NoContainer(quote(text));
     let (container, values) = text.split_once('=').ok_or_else(no_container)?;
-    if container.is_empty() || find_key(container).is_ok() || container.contains(',') {
+    let starts_with_key = find_key(container).is_ok();
+    if container.is_empty() || starts_with_key || container.contains(',') {
         return Err(no_container());
     }
     // `app.requests.cpu=250m` is a typo, because container names cannot contain a dot.
@@ -48,13 +49,13 @@ pub fn parse(text: &str) -> Result<(String, Resources), SetError> {
     let mut resources = Resources::default();
     // Columns start at 1, and the first assignment follows `CONTAINER=`.
     let mut column = container.chars().count() + 2;
-    for piece in values.split(',') {
-        let (key, value) = parse_assignment(text, piece, column)?;
+    for assignment in values.split(',') {
+        let (key, value) = parse_assignment(text, assignment, column)?;
         if resources.get(key).is_some() {
             return Err(SetError::DuplicateKey { text: quote(text), key, column });
         }
         resources.set(key, Some(value));
-        column += piece.chars().count() + 1;
+        column += assignment.chars().count() + 1;
     }
     Ok((container.to_owned(), resources))
 }
@@ -77,15 +78,17 @@ pub fn parse_all(texts: &[String]) -> Result<ContainerResources, SetError> {
     Ok(containers)
 }
 
-fn parse_assignment(text: &str, piece: &str, column: usize) -> Result<(ResourceKey, u64), SetError> {
+/// Parses one `KEY=QUANTITY`, which starts at `column` of the `--set` value `text`.
+fn parse_assignment(text: &str, assignment: &str, column: usize) -> Result<(ResourceKey, u64), SetError> {
     let text = || quote(text);
-    let Some((key, value)) = piece.split_once('=') else {
-        return Err(SetError::NoValue { text: text(), piece: quote(piece), column });
+    let Some((key, value)) = assignment.split_once('=') else {
+        return Err(SetError::NoValue { text: text(), assignment: quote(assignment), column });
     };
     let key = find_key(key).map_err(|hint| SetError::UnknownKey { text: text(), key: quote(key), column, hint })?;
+    // The remaining errors point at the quantity, which follows `KEY=`.
     let column = column + key.path().len() + 1;
     if value.is_empty() {
-        return Err(SetError::NoValue { text: text(), piece: quote(piece), column });
+        return Err(SetError::NoValue { text: text(), assignment: quote(assignment), column });
     }
     let value =
         quantity::parse(key, value).map_err(|why| SetError::InvalidQuantity { text: text(), key, column, why })?;

@@ -16,20 +16,20 @@ fn recommendation_yaml(name: &str) -> String {
     )
 }
 
-async fn load_with(
-    arguments: &[&str],
-    recursive: bool,
-    mut stdin: &[u8],
-) -> Result<Vec<LoadedRecommendation>, SourceError> {
+async fn load_with_stdin(arguments: &[&str], mut stdin: &[u8]) -> Result<Vec<LoadedRecommendation>, SourceError> {
     let files = arguments.iter().map(ToString::to_string).collect::<Vec<_>>();
-    let scope = SourceScope { namespace: "shop".into(), ..SourceScope::default() };
-    load(&sources(&files, recursive, &scope), &mut stdin).await
+    load(&sources(&files, &shop_scope()), &mut stdin).await
 }
 
-fn sources<'a>(files: &'a [String], recursive: bool, scope: &'a SourceScope) -> Sources<'a> {
-    Sources { files, recursive, notice: |_| {}, scope, validates_containers: true, strict: false, named: None }
+fn shop_scope() -> SourceScope {
+    SourceScope { namespace: "shop".into(), ..SourceScope::default() }
 }
 
+fn sources<'a>(files: &'a [String], scope: &'a SourceScope) -> Sources<'a> {
+    Sources { files, recursive: false, notice: |_| {}, scope, validates_containers: true, strict: false, named: None }
+}
+
+/// The names of the loaded workloads, or the error.
 fn show(result: Result<Vec<LoadedRecommendation>, SourceError>) -> String {
     match result {
         Ok(all) => all.iter().map(|loaded| loaded.recommendation.workload.name.clone()).collect::<Vec<_>>().join(" "),
@@ -37,74 +37,85 @@ fn show(result: Result<Vec<LoadedRecommendation>, SourceError>) -> String {
     }
 }
 
-/// A directory with supported files, an ignored file and a subdirectory.
-fn folder() -> (TempDir, String) {
-    let folder = TempDir::new().unwrap();
+async fn load_and_show(argument: &str) -> String {
+    show(load_with_stdin(&[argument], b"").await)
+}
+
+/// A directory with supported files, an ignored file and a subdirectory. Returns its guard and its path.
+fn sample_directory() -> (TempDir, String) {
+    let temp_dir = TempDir::new().unwrap();
     for (name, text) in [
         ("b.yaml", recommendation_yaml("b")),
         ("a.yml", recommendation_yaml("a")),
         ("c.json", recommendation_yaml("c")),
         ("d.txt", "{".into()),
     ] {
-        fs::write(folder.path().join(name), text).unwrap();
+        fs::write(temp_dir.path().join(name), text).unwrap();
     }
-    fs::create_dir(folder.path().join("more")).unwrap();
-    fs::write(folder.path().join("more/z.yaml"), recommendation_yaml("z")).unwrap();
-    let name = folder.path().to_str().unwrap().to_owned();
-    (folder, name)
+    fs::create_dir(temp_dir.path().join("more")).unwrap();
+    fs::write(temp_dir.path().join("more/z.yaml"), recommendation_yaml("z")).unwrap();
+    let dir = temp_dir.path().to_str().unwrap().to_owned();
+    (temp_dir, dir)
 }
 
-async fn load_from_directory(argument: &str) -> String {
-    let (_temp_dir, name) = folder();
-    show(load_with(&[&format!("{name}/{argument}")], false, b"").await).replace(&name, "DIR")
+async fn load_from_sample_directory(argument: &str) -> String {
+    let (_temp_dir, dir) = sample_directory();
+    load_and_show(&format!("{dir}/{argument}")).await.replace(&dir, "DIR")
 }
 
 #[tokio::test]
 async fn files_are_sorted_and_recursion_is_opt_in() {
-    let (_temp_dir, name) = folder();
-    assert_eq!(show(load_with(&[&name], false, b"").await), "a b c");
-    assert_eq!(show(load_with(&[&name], true, b"").await), "a b c z");
-    let both = [format!("{name}/b.yaml"), format!("{name}/d.txt")];
-    fs::write(&both[1], recommendation_yaml("d")).unwrap();
-    assert_eq!(show(load_with(&[&both[1], "-", &both[0]], false, recommendation_yaml("s").as_bytes()).await), "d s b");
+    let (_temp_dir, dir) = sample_directory();
+    assert_eq!(load_and_show(&dir).await, "a b c");
+    let (files, scope) = ([dir], shop_scope());
+    let recursive = Sources { recursive: true, ..sources(&files, &scope) };
+    assert_eq!(show(load(&recursive, &mut io::empty()).await), "a b c z");
 }
 
 #[tokio::test]
-async fn the_namespace_is_the_default() {
-    let loaded = load_with(&["-"], false, recommendation_yaml("web").as_bytes()).await.unwrap().remove(0);
+async fn arguments_are_read_in_order_whatever_their_extension() {
+    let (_temp_dir, dir) = sample_directory();
+    let (yaml, txt) = (format!("{dir}/b.yaml"), format!("{dir}/d.txt"));
+    fs::write(&txt, recommendation_yaml("d")).unwrap();
+    assert_eq!(show(load_with_stdin(&[&txt, "-", &yaml], recommendation_yaml("s").as_bytes()).await), "d s b");
+}
+
+#[tokio::test]
+async fn a_missing_namespace_defaults_to_the_current_one() {
+    let loaded = load_with_stdin(&["-"], recommendation_yaml("web").as_bytes()).await.unwrap().remove(0);
     assert_eq!(loaded.recommendation.workload.namespace, "shop");
     assert_eq!(loaded.origin.to_string(), "standard input:1");
 }
 
 #[tokio::test]
-async fn unreadable_sources_give_one_line_errors() {
-    assert_snapshot!(load_from_directory("missing.yaml").await, @"DIR/missing.yaml does not exist");
-    assert_snapshot!(load_from_directory("b.yaml/x").await, @"cannot read DIR/b.yaml/x");
-    let (_temp_dir, name) = folder();
-    fs::create_dir(format!("{name}/empty")).unwrap();
-    assert_snapshot!(show(load_with(&[&format!("{name}/empty")], false, b"").await).replace(&name, "DIR"), @"directory DIR/empty has no .yaml, .yml or .json file");
-    assert_snapshot!(show(load_with(&["-"], false, b"# nothing\n").await), @"standard input contains no recommendation: expected kind Recommendation, apiVersion kapr.dev/v1alpha1");
-    assert_snapshot!(show(load_with(&["-"], false, b"a: 1\nb: \xff\xfe\n").await), @"standard input is not a text file: line 2 is neither UTF-8 nor UTF-16; save it as UTF-8");
-    assert_snapshot!(show(load_with(&["-", "-"], false, recommendation_yaml("a").as_bytes()).await), @"-f - is given twice: standard input can be read only once");
+async fn unreadable_empty_and_duplicate_sources_give_one_line_errors() {
+    assert_snapshot!(load_from_sample_directory("missing.yaml").await, @"DIR/missing.yaml does not exist");
+    assert_snapshot!(load_from_sample_directory("b.yaml/x").await, @"cannot read DIR/b.yaml/x");
+    let (_temp_dir, dir) = sample_directory();
+    fs::create_dir(format!("{dir}/empty")).unwrap();
+    assert_snapshot!(load_and_show(&format!("{dir}/empty")).await.replace(&dir, "DIR"), @"directory DIR/empty has no .yaml, .yml or .json file");
+    assert_snapshot!(show(load_with_stdin(&["-"], b"# nothing\n").await), @"standard input contains no recommendation: expected kind Recommendation, apiVersion kapr.dev/v1alpha1");
+    assert_snapshot!(show(load_with_stdin(&["-"], b"a: 1\nb: \xff\xfe\n").await), @"standard input is not a text file: line 2 is neither UTF-8 nor UTF-16; save it as UTF-8");
+    assert_snapshot!(show(load_with_stdin(&["-", "-"], recommendation_yaml("a").as_bytes()).await), @"-f - is given twice: standard input can be read only once");
     let twice = format!("{}---\n{}", recommendation_yaml("web"), recommendation_yaml("web"));
-    assert_snapshot!(show(load_with(&["-"], false, twice.as_bytes()).await), @"deployment/web in namespace shop has two recommendations: standard input:1 and standard input:7");
+    assert_snapshot!(show(load_with_stdin(&["-"], twice.as_bytes()).await), @"deployment/web in namespace shop has two recommendations: standard input:1 and standard input:7");
 }
 
 #[tokio::test]
 async fn oversized_input_is_rejected() {
-    let (_temp_dir, name) = folder();
-    let large = fs::File::create(format!("{name}/large.yaml")).unwrap();
+    let (_temp_dir, dir) = sample_directory();
+    let large = fs::File::create(format!("{dir}/large.yaml")).unwrap();
     large.set_len(257 << 20).unwrap();
-    assert_snapshot!(show(load_with(&[&format!("{name}/large.yaml")], false, b"").await).replace(&name, "DIR"), @"DIR/large.yaml is 257.0 MiB: a recommendation file may be at most 256 MiB");
+    assert_snapshot!(load_and_show(&format!("{dir}/large.yaml")).await.replace(&dir, "DIR"), @"DIR/large.yaml is 257.0 MiB: a recommendation file may be at most 256 MiB");
     let files = ["-".to_owned()];
     let scope = SourceScope::default();
-    assert_snapshot!(load(&sources(&files, false, &scope), &mut io::repeat(b'#')).await.unwrap_err(), @"standard input is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
+    assert_snapshot!(load(&sources(&files, &scope), &mut io::repeat(b'#')).await.unwrap_err(), @"standard input is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
 }
 
 #[cfg(unix)]
 #[tokio::test]
 async fn an_endless_stream_stops_at_the_size_limit() {
-    assert_snapshot!(show(load_with(&["/dev/zero"], false, b"").await), @"/dev/zero is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
+    assert_snapshot!(load_and_show("/dev/zero").await, @"/dev/zero is more than 256.0 MiB: a recommendation file may be at most 256 MiB");
 }
 
 #[test]
@@ -130,7 +141,7 @@ async fn from_server(response: ResponseTemplate) -> String {
         .mount(&server)
         .await;
     let argument = format!("{}/file?token=secret", server.uri());
-    show(load_with(&[&argument], false, b"").await).replace(&server.uri(), "SERVER")
+    load_and_show(&argument).await.replace(&server.uri(), "SERVER")
 }
 
 #[tokio::test]
@@ -172,6 +183,6 @@ async fn bad_responses_give_clear_errors() {
 #[case("https://", "https:// is not a valid URL: empty host")]
 #[case("http://user:secret@127.0.0.1:1/x", "cannot get http://127.0.0.1:1/x (connection failed)")]
 #[tokio::test]
-async fn unsupported_urls_are_rejected(#[case] argument: &str, #[case] want: &str) {
-    assert_eq!(show(load_with(&[argument], false, b"").await), want);
+async fn disallowed_invalid_and_unreachable_urls_are_errors(#[case] argument: &str, #[case] want: &str) {
+    assert_eq!(load_and_show(argument).await, want);
 }

@@ -28,10 +28,11 @@ const MISPLACED_FIELDS: [(&str, &str, &str); 2] = [
     ("namespace", "kind", "the namespace of a recommendation is written as metadata.namespace"),
 ];
 
-/// Decodes UTF-8 or UTF-16, with or without a byte order mark. The error is the first invalid line.
+/// Decodes UTF-8 or UTF-16, with or without a byte order mark. The error is the number of the first line
+/// with invalid bytes or a NUL character.
 pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, usize> {
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units = bytes.chunks(2).map(|pair| unit([pair[0], pair.get(1).copied().unwrap_or(0)]));
+    let utf16 = |to_code_unit: fn([u8; 2]) -> u16| {
+        let units = bytes.chunks(2).map(|pair| to_code_unit([pair[0], pair.get(1).copied().unwrap_or(0)]));
         let mut line = 1;
         let text = char::decode_utf16(units).map(|character| {
             let character = character.map_err(|_| line)?;
@@ -66,7 +67,8 @@ pub(crate) fn is_text_table(text: &str) -> bool {
     let is_header = |line: &str| {
         line.split_whitespace().count() > 2 && line.chars().all(|c| c.is_ascii_uppercase() || c == ' ' || c == '-')
     };
-    !text.contains("apiVersion") && text.lines().any(|line| is_row(line) || is_header(line))
+    let is_manifest = text.contains("apiVersion");
+    !is_manifest && text.lines().any(|line| is_row(line) || is_header(line))
 }
 
 /// One YAML document or top-level JSON value.
@@ -105,7 +107,7 @@ pub(crate) fn documents(text: &str) -> Vec<Document<'_>> {
     let (mut documents, mut lines) = (Vec::new(), LineCounter::new(text));
     for range in split_json(text).unwrap_or_else(|| split_yaml(text)) {
         let (at, line) = (range.start, lines.count_before(range.start));
-        let column = text[..at].rsplit('\n').next().map_or(0, |start| start.chars().count());
+        let column = text[..at].rsplit('\n').next().map_or(0, |line_prefix| line_prefix.chars().count());
         documents.push(Document { number: documents.len() + 1, text: &text[range], start: at, before: (line, column) });
     }
     documents
@@ -132,20 +134,22 @@ fn split_json(text: &str) -> Option<Vec<Range<usize>>> {
     Some(ranges)
 }
 
-/// Splits at document markers. YAML forbids them in content, even in block scalars.
+/// Splits at `---` and `...` lines. This needs no parser, because YAML forbids them in content, even in block scalars.
 fn split_yaml(text: &str) -> Vec<Range<usize>> {
-    let (mut ranges, mut start, mut at, mut started) = (Vec::new(), 0, 0, false);
+    let (mut ranges, mut start, mut at, mut in_document) = (Vec::new(), 0, 0, false);
+    // Whether only blank lines and comments have followed the start of the text or the last bare marker.
     let mut is_before_content = true;
     for raw in text.split_inclusive('\n') {
         let line = raw.strip_prefix(BOM).unwrap_or(raw);
         let ends_marker = |rest: &str| rest.is_empty() || rest.starts_with(char::is_whitespace);
         let has_marker = |marker: &str| line.strip_prefix(marker).is_some_and(ends_marker);
-        if started && has_marker("---") {
+        if in_document && has_marker("---") {
             ranges.push(start..at);
             start = at;
         }
         // A byte order mark may precede each document, and is not part of it.
-        if raw.len() > line.len() && (is_before_content || has_marker("---")) {
+        let has_bom = raw.starts_with(BOM);
+        if has_bom && (is_before_content || has_marker("---")) {
             start = at + BOM.len_utf8();
         }
         let is_bare_marker = (has_marker("---") || has_marker("...")) && line.trim_end().len() == 3;
@@ -153,14 +157,14 @@ fn split_yaml(text: &str) -> Vec<Range<usize>> {
         is_before_content = is_bare_marker || (is_before_content && is_blank_or_comment);
         at += raw.len();
         if has_marker("...") {
-            ranges.extend(started.then_some(start..at));
-            (start, started) = (at, false);
+            ranges.extend(in_document.then_some(start..at));
+            (start, in_document) = (at, false);
         } else {
             // Comments and directives belong to the document that follows.
-            started |= !line.trim_start().is_empty() && !line.starts_with(['#', '%']);
+            in_document |= !line.trim_start().is_empty() && !line.starts_with(['#', '%']);
         }
     }
-    ranges.extend(started.then_some(start..at));
+    ranges.extend(in_document.then_some(start..at));
     ranges
 }
 
@@ -192,9 +196,9 @@ impl Document<'_> {
 
     /// Converts a parser location to a position in the whole text.
     pub(crate) fn span(&self, location: Location) -> SourceSpan {
-        let number = |number: u64| usize::try_from(number).unwrap_or(1).max(1);
-        let (line, column) = (number(location.line()), number(location.column()));
-        self.to_absolute(SourceSpan { line, column, width: number(location.span().len()) })
+        let at_least_one = |number: u64| usize::try_from(number).unwrap_or(1).max(1);
+        let (line, column) = (at_least_one(location.line()), at_least_one(location.column()));
+        self.to_absolute(SourceSpan { line, column, width: at_least_one(location.span().len()) })
     }
 
     /// Converts a position in the document to one in the whole text.
@@ -283,9 +287,11 @@ fn error_message(error: &Error) -> String {
         Error::SerdeInvalidType { expected, .. } | Error::SerdeInvalidValue { expected, .. } => {
             format!("this is not {expected}")
         }
+        // `ty` is a Rust type name, such as `u32` or `i64`.
         Error::InvalidScalar { ty, .. } if ty.starts_with(['u', 'i']) => "this is not a whole number".to_owned(),
         other => {
             let text = other.to_string();
+            // Drop the parser's position, which is relative to the document.
             clean(text.rsplit_once(" at line ").map_or(&text, |(text, _)| text))
         }
     }

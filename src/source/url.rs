@@ -39,9 +39,10 @@ pub(crate) fn is_url(argument: &str) -> bool {
     split_scheme(argument).is_some()
 }
 
-/// Formats a URL without its user, password, query or fragment.
+/// Formats a URL without its user, password or fragment, and with `...` as its query, if it has one.
 pub(crate) fn redacted(url: &Url) -> String {
     let mut url = url.clone();
+    // These fail only for a URL that cannot have credentials.
     let _ = url.set_username("");
     let _ = url.set_password(None);
     if url.query().is_some() {
@@ -56,6 +57,7 @@ pub(crate) fn display_name(argument: &str) -> String {
     match argument.split_once("//") {
         Some((scheme, rest)) => {
             let address = without_credentials(rest);
+            // Mark removed credentials, unless the whole address was replaced with "...".
             let marker = if rest.contains('@') && address != "..." { "...@" } else { "" };
             clean(&format!("{scheme}//{marker}{address}"))
         }
@@ -95,7 +97,8 @@ fn client(url: &Url) -> Result<Client, reqwest::Error> {
             attempt.follow()
         }
     });
-    crate::http_client::builder(url.scheme() == "http").timeout(TIMEOUT).redirect(redirects).build()
+    let is_plain_http = url.scheme() == "http";
+    crate::http_client::builder(is_plain_http).timeout(TIMEOUT).redirect(redirects).build()
 }
 
 fn is_allowed(url: &Url) -> bool {

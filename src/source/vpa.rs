@@ -15,6 +15,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
 
+/// The prefix of every `apiVersion` of the VPA.
 pub(crate) const GROUP: &str = "autoscaling.k8s.io/";
 pub(crate) const KIND: &str = "VerticalPodAutoscaler";
 
@@ -110,17 +111,17 @@ impl VpaObject {
             recommended.ok_or_else(|| invalid(format!("its {KIND} has no recommendation in its status yet")))?;
         let policies = self.spec.resource_policy.and_then(|policy| policy.container_policies).unwrap_or_default();
         let (mut containers, mut proportional_limits) = (ContainerResources::new(), BTreeSet::new());
-        for VpaContainerRecommendation { container_name: name, target } in recommended {
+        for VpaContainerRecommendation { container_name, target } in recommended {
             let policy_for =
                 |name: &str| policies.iter().find(|policy| policy.container_name.as_deref().unwrap_or("*") == name);
-            let policy = policy_for(&name).or_else(|| policy_for("*"));
+            let policy = policy_for(&container_name).or_else(|| policy_for("*"));
             if policy.and_then(|policy| policy.mode.as_deref()) == Some("Off") {
                 continue;
             }
             if policy.and_then(|policy| policy.controlled_values.as_deref()) != Some("RequestsOnly") {
-                proportional_limits.insert(name.clone());
+                proportional_limits.insert(container_name.clone());
             }
-            containers.insert(name, target.requests(document).map_err(unusable)?);
+            containers.insert(container_name, target.requests(document).map_err(unusable)?);
         }
         let recommendation = Recommendation::new(workload, containers).map_err(|error| invalid(error.to_string()))?;
         let recommender_options = Some(RecommenderOptions { proportional_limits, caps_to_limit_range: true });

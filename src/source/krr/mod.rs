@@ -48,6 +48,7 @@ pub(crate) fn read(source: &str, content: &str, sources: &Sources<'_>) -> Result
 fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>) -> Result<SourceContents, InputError> {
     retain_current_cluster(&mut scans, source, sources)?;
     let mut result = SourceContents::default();
+    // Each workload's first usable line, and its containers.
     let mut workloads = BTreeMap::<WorkloadRef, (usize, ContainerResources)>::new();
     let mut seen = BTreeSet::new();
     for scan in scans {
@@ -114,11 +115,11 @@ fn loaded_from(source: &str, line: usize, recommendation: Recommendation) -> Loa
 /// Keeps only the current context's entries. KRR names clusters by kubeconfig context.
 fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) -> Result<(), InputError> {
     let clusters = scans.iter().filter_map(|scan| scan.cluster.as_deref()).collect::<BTreeSet<_>>();
-    let names = clusters.iter().map(|cluster| quote(cluster)).collect::<Vec<_>>().join(", ");
-    let (name, context) = (clean(source), sources.scope.context.as_deref());
+    let cluster_names = clusters.iter().map(|cluster| quote(cluster)).collect::<Vec<_>>().join(", ");
+    let (report, context) = (clean(source), sources.scope.context.as_deref());
     if let Some(context) = context.filter(|context| clusters.contains(context)) {
         if clusters.len() > 1 {
-            (sources.notice)(&format!("{name} covers {names}; using only {context:?}"));
+            (sources.notice)(&format!("{report} covers {cluster_names}; using only {context:?}"));
         }
         scans.retain(|scan| scan.cluster.as_deref() == Some(context));
         return Ok(());
@@ -126,7 +127,7 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
     // Only warn: the context may have another name here, or the report may have been generated in-cluster.
     if let (Some(context), 1) = (context, clusters.len()) {
         (sources.notice)(&format!(
-            "{name} covers the cluster {names}, not the current context {context:?}; using it anyway"
+            "{report} covers the cluster {cluster_names}, not the current context {context:?}; using it anyway"
         ));
     }
     if clusters.len() < 2 {
@@ -135,7 +136,7 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
     let first = clusters.first().copied().unwrap_or_default();
     let contexts = clusters.iter().map(|cluster| clean(cluster)).collect::<Vec<_>>().join(",");
     let text = format!(
-        "this report covers several clusters ({names}): choose one with --context (or, for a rollout, several with --contexts {contexts}), or report on one with krr simple -c {first}"
+        "this report covers several clusters ({cluster_names}): choose one with --context (or, for a rollout, several with --contexts {contexts}), or report on one with krr simple -c {first}"
     );
     Err(InputError { span: None, text })
 }

@@ -67,9 +67,10 @@ impl Entry {
 
 /// Parses the entries. `None` if the text is not a report.
 pub(crate) fn read(content: &str) -> Result<Option<Vec<Scan>>, InputError> {
-    let json_reports = content.split("\"scans\"").skip(1).filter(|rest| rest.trim_start().starts_with(':')).count();
-    let is_json = json_reports > 0;
-    if is_json && let Some(scans) = parse_json(content, json_reports) {
+    // The text may hold several JSON reports, each with one "scans" key.
+    let report_count = content.split("\"scans\"").skip(1).filter(|rest| rest.trim_start().starts_with(':')).count();
+    let is_json = report_count > 0;
+    if is_json && let Some(scans) = parse_json(content, report_count) {
         return Ok(Some(scans));
     }
     let starts_report = |line: &str| if is_json { line.starts_with('{') } else { line.starts_with("scans:") };
@@ -93,10 +94,10 @@ fn parse_json(content: &str, expected: usize) -> Option<Vec<Scan>> {
         if start < parsed_end || !content[start..].trim_start_matches([' ', '\t']).starts_with('{') {
             continue;
         }
-        let mut values = serde_json::Deserializer::from_str(&content[start..]).into_iter::<Report<&RawValue>>();
-        let Some(Ok(report)) = values.next() else { continue };
+        let mut stream = serde_json::Deserializer::from_str(&content[start..]).into_iter::<Report<&RawValue>>();
+        let Some(Ok(report)) = stream.next() else { continue };
         parsed_count += 1;
-        parsed_end = start + values.byte_offset();
+        parsed_end = start + stream.byte_offset();
         for raw in report.scans {
             // `raw` borrows from `content`, so the difference is its byte offset.
             let at = raw.get().as_ptr().addr() - content.as_ptr().addr();

@@ -17,6 +17,9 @@ const VALUE_COLUMNS: [(ResourceKey, &str); 4] = [
 /// The columns that identify a KRR table.
 const REQUIRED_COLUMNS: [&str; 4] = ["Type", "Namespace", "Name", "Container"];
 
+/// A line of this length or more is not tested for being the header row.
+const MAX_HEADER_LEN: usize = 4096;
+
 /// Parses the rows, skipping any title or log lines above the header. `None` if there is no table.
 pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
     let (start, delimiter) = find_header(content)?;
@@ -25,19 +28,20 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
     let mut reader = builder.from_reader(&content.as_bytes()[start..]);
     let columns = reader.headers().ok()?.clone();
     let column = |name: &str| columns.iter().position(|column| column.eq_ignore_ascii_case(name));
-    let [kind, namespace, name, container] = REQUIRED_COLUMNS.map(column);
-    let cluster = column("Cluster");
+    let [kind_column, namespace_column, name_column, container_column] = REQUIRED_COLUMNS.map(column);
+    let cluster_column = column("Cluster");
+    // `csv-raw` has a separate "Recommended" column. `csv` has the current and the recommended value in one.
     let value_columns =
         VALUE_COLUMNS.map(|(key, name)| (key, column(&format!("{name} Recommended")).or_else(|| column(name))));
     let mut scans = Vec::<Scan>::new();
     let mut lines = LineCounter::new(content);
     for record in reader.records().map_while(Result::ok) {
-        let cell = |at: Option<usize>| at.and_then(|at| record.get(at)).unwrap_or_default().to_owned();
-        let is_named = !cell(name).is_empty();
+        let cell = |index: Option<usize>| index.and_then(|index| record.get(index)).unwrap_or_default().to_owned();
+        let is_named = !cell(name_column).is_empty();
         if record.iter().all(str::is_empty) {
             continue;
         }
-        // A record's position may point into the previous line ending.
+        // A record's position may point into the previous line ending, so skip leading whitespace.
         let at = start + record.position().map_or(0, |position| usize::try_from(position.byte()).unwrap_or(0));
         let at = at + content[at..].len() - content[at..].trim_start().len();
         let line = lines.count_before(at) + 1;
@@ -46,14 +50,17 @@ pub(crate) fn read(content: &str) -> Option<Vec<Scan>> {
             // If the delimiter is not a comma, a comma is a decimal separator.
             if delimiter != b',' && new.matches(',').count() == 1 { new.replace(',', ".") } else { new.to_owned() }
         };
-        let values = value_columns.into_iter().map(|(key, at)| (key, recommended(cell(at)))).collect();
+        let values = value_columns.into_iter().map(|(key, index)| (key, recommended(cell(index)))).collect();
         let (cluster, kind, namespace, name) = match scans.last() {
             Some(last) if !is_named => {
                 (last.cluster.clone(), last.kind.clone(), last.namespace.clone(), last.name.clone())
             }
-            _ => (Some(cell(cluster)).filter(|cluster| !cluster.is_empty()), cell(kind), cell(namespace), cell(name)),
+            _ => {
+                let cluster = Some(cell(cluster_column)).filter(|cluster| !cluster.is_empty());
+                (cluster, cell(kind_column), cell(namespace_column), cell(name_column))
+            }
         };
-        scans.push(Scan { line, cluster, kind, namespace, name, container: cell(container), values, is_named });
+        scans.push(Scan { line, cluster, kind, namespace, name, container: cell(container_column), values, is_named });
     }
     Some(scans)
 }
@@ -67,7 +74,7 @@ fn find_header(content: &str) -> Option<(usize, u8)> {
             let cells = cells.collect::<Vec<_>>();
             REQUIRED_COLUMNS.iter().all(|name| cells.iter().any(|cell| cell.eq_ignore_ascii_case(name)))
         };
-        if line.len() < 4096
+        if line.len() < MAX_HEADER_LEN
             && let Some(delimiter) = [b',', b';', b'\t'].into_iter().find(has_required_columns)
         {
             return Some((at, delimiter));
