@@ -113,7 +113,7 @@ struct Source {
 }
 
 impl Source {
-    /// The first folder or file below `src`; `None` for tests.
+    /// The first folder or file below `src`; `None` for tests, benchmarks and examples.
     fn layer(&self) -> Option<&str> {
         let relative = self.path.strip_prefix("src").ok()?;
         let first = relative.iter().next()?.to_str()?;
@@ -204,7 +204,7 @@ fn imports_follow_the_layers() {
 }
 
 #[test]
-fn libraries_stay_in_their_layers() {
+fn restricted_identifiers_stay_in_their_layers() {
     let mut violations = Vec::new();
     for source in sources() {
         let Some(layer) = source.layer() else { continue };
@@ -244,7 +244,7 @@ fn files_have_a_header_a_clear_name_and_a_bounded_size() {
 }
 
 #[test]
-fn no_debugging_leftovers() {
+fn no_file_contains_banned_text() {
     let mut violations = Vec::new();
     for source in sources().iter().filter(|source| !is_this_file(source)) {
         for (line, code) in source.code() {
@@ -259,7 +259,7 @@ fn no_debugging_leftovers() {
 /// A test polls for a condition with a deadline, or advances tokio's paused clock. A fixed sleep is too short on a slow
 /// machine and too long on a fast one.
 #[test]
-fn tests_do_not_sleep() {
+fn tests_sleep_only_in_polling_loops() {
     let mut violations = Vec::new();
     for source in sources().iter().filter(|source| source.layer().is_none() && !is_this_file(source)) {
         // Benchmarks measure time, and the fault-injecting proxy is slow on purpose.
@@ -274,7 +274,7 @@ fn tests_do_not_sleep() {
         for (index, code) in lines.iter().enumerate().filter(|(_, code)| code.contains("sleep(")) {
             let above = &lines[index.saturating_sub(MAX_LOOP_DISTANCE)..index];
             let indent = |line: &str| line.len() - line.trim_start().len();
-            // The loop that contains the line is the nearest one that is indented less.
+            // Assume that a nearby loop with less indentation contains the sleep.
             let in_loop = above.iter().rev().any(|line| {
                 let statement = line.trim_start();
                 indent(line) < indent(code)

@@ -37,7 +37,7 @@ impl<'a> AdoptProcess<'a> {
     }
 }
 
-fn uids(cluster: &Cluster) -> Vec<String> {
+fn pod_uids(cluster: &Cluster) -> Vec<String> {
     let view = cluster.sandbox.view();
     view.list("pods", "shop").iter().map(|pod| pod["metadata"]["uid"].to_string()).collect()
 }
@@ -47,8 +47,8 @@ fn uids(cluster: &Cluster) -> Vec<String> {
 async fn other_values_for_a_workload_that_is_not_held_are_reported() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    let set = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--persist=adopt"];
-    let output = workdir.run(&[&set[..], &QUICK[..]].concat());
+    let rollout = ["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--persist=adopt"];
+    let output = workdir.run(&[&rollout[..], &QUICK[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
     let result = AdoptProcess::start(&workdir, &cluster).await.deploy("170m").await;
     assert_eq!(result.code, Some(8), "{result:?}");
@@ -57,19 +57,19 @@ async fn other_values_for_a_workload_that_is_not_held_are_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_signal_waits_for_the_command_and_replaces_no_pod() {
+async fn after_a_signal_adopt_waits_for_the_command_and_replaces_no_pod() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let output =
         workdir.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
-    let before = uids(&cluster);
+    let original_uids = pod_uids(&cluster);
     let adopt = AdoptProcess::start(&workdir, &cluster).await;
     let interrupt = format!("kill -INT {}", adopt.child.id());
     assert!(Command::new("sh").args(["-c", &interrupt]).status().unwrap().success());
     let result = adopt.deploy("150m").await;
     assert_eq!(result.code, Some(130), "{result:?}");
-    assert_eq!(uids(&cluster), before, "{result:?}");
+    assert_eq!(pod_uids(&cluster), original_uids, "{result:?}");
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
 }
 
@@ -83,7 +83,7 @@ async fn pods_created_since_the_run_are_resized_first() {
     let (path, body) = ("/apis/apps/v1/namespaces/shop/deployments/web/scale", r#"{"spec": {"replicas": 4}}"#);
     cluster.sandbox.request("PATCH", path, "application/merge-patch+json", body.into()).await.unwrap();
     cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 4).await.unwrap();
-    let before = uids(&cluster);
+    let original_uids = pod_uids(&cluster);
     let prompted = workdir.run(&["adopt", "deploy/web", "-n", "shop"]);
     let prompt = prompted.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(prompt.contains("first resizes 1 pod created since the run"), "{prompted:?}");
@@ -94,5 +94,5 @@ async fn pods_created_since_the_run_are_resized_first() {
         assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["requests"]["cpu"], "150m");
     }
     let result = adopt.deploy("150m").await;
-    assert_eq!((result.code, uids(&cluster)), (Some(0), before), "{result:?}");
+    assert_eq!((result.code, pod_uids(&cluster)), (Some(0), original_uids), "{result:?}");
 }

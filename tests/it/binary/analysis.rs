@@ -9,13 +9,14 @@ use super::process::{Cluster, CommandOutput, TestDir};
 use crate::metrics::SandboxTransport;
 use crate::support::eventually::TIMEOUT;
 
-/// The lag covers a second of skew between the clocks of the sandbox and the command.
+/// `--collection-lag` covers a second of skew between the clocks of the sandbox and the command.
 const ANALYSIS: [&str; 5] =
     ["--analyze=auto", "--lookback=5s", "--collection-lag=1200ms", "--looks=1", "--analysis-timeout=30s"];
 const DISCOVERED: &str = "Using the discovered Prometheus: service monitoring/prometheus:web";
 
-/// Pods that serve requests and whose workers need 120Mi, with a Prometheus that has a full window of their samples.
-async fn monitored(workdir: &TestDir) -> Cluster {
+/// A cluster whose pods serve requests and have a child process that needs 120Mi. Returns once Prometheus has samples
+/// for the whole 5 s `--lookback`.
+async fn monitored_cluster(workdir: &TestDir) -> Cluster {
     let annotations =
         "sandbox.kapr.dev/request-rate: '500', sandbox.kapr.dev/child-memory: 120Mi, sandbox.kapr.dev/metrics-lag: 0s";
     let metadata = format!("metadata: {{labels: {{app: web}}, annotations: {{{annotations}}}}}");
@@ -39,6 +40,7 @@ async fn monitored(workdir: &TestDir) -> Cluster {
     cluster
 }
 
+/// Runs `command` with a memory limit of 110Mi, which is too low for the child process.
 fn run(workdir: &TestDir, command: &str, flags: &[&str]) -> CommandOutput {
     let common = [command, "deploy/web", "-n", "shop", "--set=app=limits.memory=110Mi", "--pause=0s", "--min-ready=0s"];
     workdir.run(&[&common[..], flags].concat())
@@ -47,9 +49,9 @@ fn run(workdir: &TestDir, command: &str, flags: &[&str]) -> CommandOutput {
 #[tokio::test(flavor = "multi_thread")]
 async fn auto_discovers_prometheus_and_stops_a_change_that_causes_errors() {
     let workdir = TestDir::new();
-    let _cluster = monitored(&workdir).await;
-    let unchecked = run(&workdir, "plan", &[]);
-    assert!(unchecked.stdout.contains("add --analyze auto"), "{unchecked:?}");
+    let _cluster = monitored_cluster(&workdir).await;
+    let without_analysis = run(&workdir, "plan", &[]);
+    assert!(without_analysis.stdout.contains("add --analyze auto"), "{without_analysis:?}");
     let plan = run(&workdir, "plan", &ANALYSIS);
     assert!(
         plan.stderr.contains("Analyzing memory-headroom, latency, errors, restarts; request metrics: http_"),
@@ -67,7 +69,7 @@ async fn auto_discovers_prometheus_and_stops_a_change_that_causes_errors() {
 #[tokio::test(flavor = "multi_thread")]
 async fn auto_refuses_before_any_change_unless_one_server_has_usable_metrics() {
     let workdir = TestDir::new();
-    let cluster = monitored(&workdir).await;
+    let cluster = monitored_cluster(&workdir).await;
     let rollout = |flags: &[&str]| run(&workdir, "rollout", &[&ANALYSIS[..], &["--yes"], flags].concat());
     let candidate = "candidate: --prometheus-service monitoring/prometheus:web";
 

@@ -6,8 +6,9 @@ use serde_json::{Value, json};
 
 use super::process::{Cluster, CommandOutput, TestDir};
 
-const PATH: &str = "/apis/argoproj.io/v1alpha1/namespaces/shop/rollouts/web";
+const API_PATH: &str = "/apis/argoproj.io/v1alpha1/namespaces/shop/rollouts/web";
 
+/// Turns the Deployment into an Argo Rollout whose canary update pauses indefinitely after its first step.
 pub(super) fn as_rollout(manifest: &str) -> String {
     let kind = "apiVersion: argoproj.io/v1alpha1\nkind: Rollout";
     let steps = "spec:\n  strategy: {canary: {steps: [{setWeight: 34}, {pause: {}}]}}\n  replicas: 3";
@@ -23,7 +24,7 @@ fn text(value: &Value) -> String {
 }
 
 /// Each pod's CPU request, by UID.
-fn pods(cluster: &Cluster) -> BTreeMap<String, String> {
+fn cpu_by_uid(cluster: &Cluster) -> BTreeMap<String, String> {
     let cpu = |pod: &Value| text(&pod["spec"]["containers"][0]["resources"]["requests"]["cpu"]);
     let view = cluster.sandbox.view();
     view.list("pods", "shop").into_iter().map(|pod| (text(&pod["metadata"]["uid"]), cpu(pod))).collect()
@@ -33,23 +34,24 @@ fn run(workdir: &TestDir, args: &[&str]) -> CommandOutput {
     workdir.run(&[args, &["rollout/web", "-n", "shop"]].concat())
 }
 
-const QUICK: [&str; 5] = ["rollout", "--yes", "--steps=1,100%", "--pause=0s", "--min-ready=0s"];
+const QUICK_ROLLOUT: [&str; 5] = ["rollout", "--yes", "--steps=1,100%", "--pause=0s", "--min-ready=0s"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rollout_is_resized_adopted_and_rolled_back() {
+async fn an_argo_rollout_is_resized_adopted_and_rolled_back() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
-    let before = pods(&cluster);
+    let original_pods = cpu_by_uid(&cluster);
     let assert_settled = |cpu: &str| {
         let view = cluster.sandbox.view();
         let web = view.get("rollouts", "shop", "web").unwrap();
         let template = &web["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"];
         assert_eq!((template, &web["spec"]["paused"]), (&json!(cpu), &Value::Null));
         assert_eq!(view.list("replicasets", "shop").len(), 1);
-        let want = before.keys().map(|uid| (uid.clone(), cpu.to_owned())).collect::<BTreeMap<_, _>>();
-        assert_eq!(pods(&cluster), want, "the original pods must have the values");
+        let want = original_pods.keys().map(|uid| (uid.clone(), cpu.to_owned())).collect::<BTreeMap<_, _>>();
+        assert_eq!(cpu_by_uid(&cluster), want, "the original pods must have the values");
     };
-    let output = run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt", "-o=json"]].concat());
+    let output =
+        run(&workdir, &[&QUICK_ROLLOUT[..], &["--set=app=requests.cpu=150m", "--persist=adopt", "-o=json"]].concat());
     assert_eq!(output.code, Some(0), "{}{}", output.stdout, output.stderr);
     let result = output.stdout.lines().last().and_then(|line| serde_json::from_str::<Value>(line).ok()).unwrap();
     assert_eq!((&result["workload"]["kind"], &result["outcome"]), (&json!("Rollout"), &json!("Persisted")));
@@ -63,11 +65,12 @@ async fn a_rollout_is_resized_adopted_and_rolled_back() {
 async fn a_run_is_refused_during_an_update() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
+    // Any template change starts an update.
     let body = json!({"spec": {"template": {"metadata": {"annotations": {"news": "yes"}}}}});
-    cluster.sandbox.request("PATCH", PATH, "application/merge-patch+json", body.to_string().into()).await.unwrap();
+    cluster.sandbox.request("PATCH", API_PATH, "application/merge-patch+json", body.to_string().into()).await.unwrap();
     let has_canary = |view: &kapr::sandbox::ClusterSnapshot| view.list("replicasets", "shop").len() == 2;
     cluster.sandbox.wait_until(std::time::Duration::from_secs(30), has_canary).await.unwrap();
-    let refused = run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat());
+    let refused = run(&workdir, &[&QUICK_ROLLOUT[..], &["--set=app=requests.cpu=150m"]].concat());
     refused.assert_error(
         7,
         &["rollout/web is in the middle of an update", "kubectl argo rollouts get rollout web -n shop"],
@@ -80,7 +83,7 @@ async fn unsupported_options_name_the_alternative() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
     let set = "--set=app=requests.cpu=150m";
-    run(&workdir, &[&QUICK[..], &[set, "--persist=pods"]].concat())
+    run(&workdir, &[&QUICK_ROLLOUT[..], &[set, "--persist=pods"]].concat())
         .assert_error(7, &["--persist=adopt puts the values"]);
     run(&workdir, &["export", set])
         .assert_error(2, &["would replace all containers of rollout/web", "--format=json6902"]);
@@ -89,25 +92,26 @@ async fn unsupported_options_name_the_alternative() {
     cluster.assert_untouched();
 }
 
-async fn patch(cluster: &Cluster, path: &str, value: Value) {
-    let body = json!([{"op": "add", "path": path, "value": value}]).to_string();
-    cluster.sandbox.request("PATCH", PATH, "application/json-patch+json", body.into()).await.unwrap();
+async fn set_field(cluster: &Cluster, pointer: &str, value: Value) {
+    let body = json!([{"op": "add", "path": pointer, "value": value}]).to_string();
+    cluster.sandbox.request("PATCH", API_PATH, "application/json-patch+json", body.into()).await.unwrap();
 }
 
-fn adopt(workdir: &TestDir) -> CommandOutput {
-    run(workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m", "--persist=adopt"]].concat())
+fn rollout_and_adopt(workdir: &TestDir) -> CommandOutput {
+    run(workdir, &[&QUICK_ROLLOUT[..], &["--set=app=requests.cpu=150m", "--persist=adopt"]].concat())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_old_manifest_restores_the_old_values() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
-    let old = cluster.sandbox.view().get("rollouts", "shop", "web").unwrap()["spec"]["template"].clone();
-    let adopted = adopt(&workdir);
+    let old_template = cluster.sandbox.view().get("rollouts", "shop", "web").unwrap()["spec"]["template"].clone();
+    let adopted = rollout_and_adopt(&workdir);
     assert_eq!(adopted.code, Some(0), "{adopted:?}");
     assert!(!run(&workdir, &["status"]).stdout.contains("stale"));
-    patch(&cluster, "/spec/strategy", json!({"canary": {}})).await;
-    patch(&cluster, "/spec/template", old).await;
+    // Without steps, the update does not pause.
+    set_field(&cluster, "/spec/strategy", json!({"canary": {}})).await;
+    set_field(&cluster, "/spec/template", old_template).await;
     let is_restored = |view: &kapr::sandbox::ClusterSnapshot| {
         let pods = view.list("pods", "shop");
         pods.len() == 3 && pods.iter().all(|pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "100m")
@@ -119,11 +123,12 @@ async fn the_old_manifest_restores_the_old_values() {
 async fn status_warns_about_a_stale_hash() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
-    assert_eq!(adopt(&workdir).code, Some(0));
+    assert_eq!(rollout_and_adopt(&workdir).code, Some(0));
+    // Adoption incremented `collisionCount`, so that the old template no longer hashes to the stable ReplicaSet.
     let reset = json!({"status": {"collisionCount": null}}).to_string();
     cluster
         .sandbox
-        .request("PATCH", &format!("{PATH}/status"), "application/merge-patch+json", reset.into())
+        .request("PATCH", &format!("{API_PATH}/status"), "application/merge-patch+json", reset.into())
         .await
         .unwrap();
     let status = run(&workdir, &["status"]);
@@ -133,18 +138,18 @@ async fn status_warns_about_a_stale_hash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn numbers_and_empty_values_in_the_template_keep_the_pods() {
+async fn adoption_replaces_no_pod_if_the_template_has_a_numeric_quantity_and_an_empty_value() {
     let workdir = TestDir::new();
     let cluster = Cluster::with(&workdir, |manifest| {
         as_rollout(manifest).replace("limits: {memory: 128Mi}}", "limits: {cpu: '1'}}\n        env: [{name: PROXY}]")
     })
     .await;
-    patch(&cluster, "/spec/template/spec/containers/0/resources/limits/cpu", 1.into()).await;
-    patch(&cluster, "/spec/template/spec/containers/0/env/0/value", "".into()).await;
-    let before = pods(&cluster);
-    let adopted = adopt(&workdir);
+    set_field(&cluster, "/spec/template/spec/containers/0/resources/limits/cpu", 1.into()).await;
+    set_field(&cluster, "/spec/template/spec/containers/0/env/0/value", "".into()).await;
+    let original_pods = cpu_by_uid(&cluster);
+    let adopted = rollout_and_adopt(&workdir);
     assert_eq!(adopted.code, Some(0), "{adopted:?}");
-    assert_eq!(pods(&cluster), before.into_keys().map(|uid| (uid, "150m".to_owned())).collect());
+    assert_eq!(cpu_by_uid(&cluster), original_pods.into_keys().map(|uid| (uid, "150m".to_owned())).collect());
     assert_eq!(cluster.sandbox.view().list("replicasets", "shop").len(), 1);
 }
 
@@ -152,8 +157,8 @@ async fn numbers_and_empty_values_in_the_template_keep_the_pods() {
 async fn blue_green_is_refused_before_any_write() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir).await;
-    patch(&cluster, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
-    adopt(&workdir).assert_error(7, &["is not a canary Rollout"]);
+    set_field(&cluster, "/spec/strategy", json!({"blueGreen": {"activeService": "web"}})).await;
+    rollout_and_adopt(&workdir).assert_error(7, &["is not a canary Rollout"]);
     cluster.assert_untouched();
 }
 
@@ -161,7 +166,7 @@ async fn blue_green_is_refused_before_any_write() {
 async fn holding_warns_that_scaling_stops() {
     let workdir = TestDir::new();
     let _cluster = cluster(&workdir).await;
-    assert_eq!(run(&workdir, &[&QUICK[..], &["--set=app=requests.cpu=150m"]].concat()).code, Some(0));
+    assert_eq!(run(&workdir, &[&QUICK_ROLLOUT[..], &["--set=app=requests.cpu=150m"]].concat()).code, Some(0));
     let prompted = run(&workdir, &["adopt", "--hold"]);
     assert!(prompted.stderr.contains("does not scale a paused"), "{prompted:?}");
 }

@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 
 use super::process::{Cluster, TestDir};
 
-/// Applies an HPA for `web`, whose status has 5 pods at 80% CPU utilization.
-async fn apply_hpa(cluster: &Cluster, metric: &str, owner: &str) {
+/// Applies an HPA for `web`, whose status has 5 pods at 80% CPU utilization. `extra_metadata` is empty, or YAML
+/// fields with a leading comma.
+async fn apply_hpa(cluster: &Cluster, metric: &str, extra_metadata: &str) {
     let hpa = format!(
-        "{{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {{name: keda-hpa-web, namespace: shop{owner}}}, \
+        "{{apiVersion: autoscaling/v2, kind: HorizontalPodAutoscaler, metadata: {{name: keda-hpa-web, namespace: shop{extra_metadata}}}, \
          spec: {{scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: web}}, maxReplicas: 10, metrics: [{metric}]}}}}"
     );
     cluster.sandbox.apply_yaml(&hpa).await.unwrap();
@@ -28,11 +29,11 @@ const SIDECAR_METRIC: &str = "{type: ContainerResource, containerResource: {name
                               Utilization, averageUtilization: 80}}}";
 const KEDA_OWNER: &str = ", ownerReferences: [{apiVersion: keda.sh/v1alpha1, kind: ScaledObject, name: web-load, uid: u1, controller: true}]";
 
-fn vpa_manifest(values: &str) -> String {
+fn vpa_manifest(target: &str) -> String {
     format!(
         "{{apiVersion: autoscaling.k8s.io/v1, kind: VerticalPodAutoscaler, metadata: {{name: web, namespace: shop}}, \
          spec: {{targetRef: {{apiVersion: apps/v1, kind: Deployment, name: web}}}}, \
-         status: {{recommendation: {{containerRecommendations: [{{containerName: app, target: {values}}}]}}}}}}"
+         status: {{recommendation: {{containerRecommendations: [{{containerName: app, target: {target}}}]}}}}}}"
     )
 }
 
@@ -102,18 +103,18 @@ metadata: {name: spare, namespace: shop}
 spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 1500m}}}]}
 ---";
 
-/// The node has 2 CPUs: `web` requests 300m in total and `spare` 1500m. Raising `web` to 600m preempts `spare`.
+/// The node has 2 CPUs: `spare` requests 1500m, and the three `web` pods 100m each. At 200m each, they preempt `spare`.
 #[tokio::test(flavor = "multi_thread")]
 async fn preempted_pods_are_in_the_result_and_the_report() {
     let workdir = TestDir::new();
     let nodes = vec![NodeConfig::new("only", "2", "64Gi")];
     let config = SandboxConfig { version: Version::V1_38, nodes, ..SandboxConfig::default() };
-    let change = |web: &str| {
-        let (namespace, rest) = web.split_once("---").unwrap();
+    let add_priority_and_spare_pod = |manifest: &str| {
+        let (namespace, rest) = manifest.split_once("---").unwrap();
         let rest = rest.replace("    spec:\n", "    spec:\n      priorityClassName: high\n");
         format!("{namespace}---{PRIORITY_CLASS_AND_SPARE_POD}{rest}")
     };
-    let cluster = Cluster::with_config(&workdir, config, change).await;
+    let cluster = Cluster::with_config(&workdir, config, add_priority_and_spare_pod).await;
     let ready = cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "") == 4).await;
     ready.unwrap_or_else(|_| panic!("timed out waiting for 4 ready pods"));
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes", "-n", "shop"];
@@ -127,16 +128,16 @@ async fn preempted_pods_are_in_the_result_and_the_report() {
         serde_json::from_str(&workdir.run(&[verb, "deploy/web", "-n", "shop", "-o", "json"]).stdout).unwrap()
     };
     assert_eq!(json("report")["workloads"][0]["preempted"], json!(["shop/spare"]));
-    let page = workdir.run(&["report", "deploy/web", "-n", "shop", "-o", "markdown"]);
-    assert!(page.stdout.contains("Preemption") && page.stdout.contains("shop/spare"), "{}", page.stdout);
-    // The rollback preempts nothing.
+    let markdown = workdir.run(&["report", "deploy/web", "-n", "shop", "-o", "markdown"]);
+    assert!(markdown.stdout.contains("Preemption") && markdown.stdout.contains("shop/spare"), "{}", markdown.stdout);
+    // The rollback lowers the requests, so it needs no --allow-preemption.
     let rollback = workdir.run(&["rollback", "deploy/web", "-n", "shop", "--yes", "-o", "json"]);
     assert_eq!(rollback.code, Some(0), "{rollback:?}");
 }
 
 /// Detects Karpenter from a node label, and the cluster autoscaler from its status ConfigMap.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_autoscaler_is_reported_once() {
+async fn a_node_autoscaler_adds_one_note_unless_the_values_are_adopted() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let notes = |flags: &[&str]| {
@@ -146,17 +147,17 @@ async fn a_node_autoscaler_is_reported_once() {
         plan["notes"].clone()
     };
     assert_eq!(notes(&[]), json!([]));
-    let status = |at: &str| {
+    let status_updated_at = |at: &str| {
         format!(
             "{{apiVersion: v1, kind: ConfigMap, metadata: {{name: cluster-autoscaler-status, namespace: kube-system, \
              annotations: {{cluster-autoscaler.kubernetes.io/last-updated: '{at}.35 +0000 UTC'}}}}}}"
         )
     };
     cluster.sandbox.apply_yaml("{apiVersion: v1, kind: Namespace, metadata: {name: kube-system}}").await.unwrap();
-    cluster.sandbox.apply_yaml(&status("2026-01-01 10:00:00")).await.unwrap();
+    cluster.sandbox.apply_yaml(&status_updated_at("2026-01-01 10:00:00")).await.unwrap();
     assert_eq!(notes(&[]), json!([]), "a stale status ConfigMap must be ignored");
     let now = jiff::Timestamp::now().strftime("%Y-%m-%d %H:%M:%S").to_string();
-    cluster.sandbox.apply_yaml(&status(&now)).await.unwrap();
+    cluster.sandbox.apply_yaml(&status_updated_at(&now)).await.unwrap();
     let reported = |subject: &str| {
         json!([format!(
             "{subject} manages this cluster's nodes: a rescheduled pod gets app: requests.cpu 100m from the \

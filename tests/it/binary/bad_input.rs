@@ -1,5 +1,5 @@
 //! Invalid and malicious files, flags and names. Each must produce one actionable error and the documented exit code,
-//! and change nothing.
+//! and change nothing. The secrets in URLs and kubeconfigs contain `hunter`, which must never be printed.
 
 use std::fmt::Write as _;
 
@@ -98,7 +98,7 @@ fn a_blocked_pipe_prints_a_notice() {
     let mut line = String::new();
     std::io::BufRead::read_line(&mut std::io::BufReader::new(child.stderr.take().unwrap()), &mut line).unwrap();
     assert_eq!(line, "waiting for end of input on pipe (press Ctrl-C to cancel)\n");
-    // A late writer is still read.
+    // Input that arrives after the notice is still read.
     std::fs::write(&pipe, with_spec("  containers:\n  - name: app\n    requests: {cpu: 1}\n")).unwrap();
     assert!(child.wait_with_output().unwrap().status.success());
 }
@@ -125,8 +125,8 @@ fn a_blocked_pipe_prints_a_notice() {
 async fn invalid_flags_are_rejected(#[case] extra_args: &[&str], #[case] expected: &[&str]) {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    let line = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
-    workdir.run(&[&line[..], extra_args].concat()).assert_error(2, expected);
+    let rollout = ["rollout", "deploy/web", "-n", "shop", "--yes", "--set=app=requests.cpu=150m"];
+    workdir.run(&[&rollout[..], extra_args].concat()).assert_error(2, expected);
     cluster.assert_untouched();
 }
 
@@ -157,11 +157,11 @@ async fn missing_or_invalid_targets(#[case] extra_args: &[&str], #[case] code: i
 #[case("rollback")]
 #[case("abort")]
 #[case("denied")]
-fn names_cannot_escape_the_request_path(#[case] verb: &str) {
+fn malicious_names_fail_with_a_printable_error(#[case] verb: &str) {
     let workdir = TestDir::new();
     for name in ["deploy/../x", "deploy/..", "deploy/a%2e", "deploy/a\x1b[2J", "deploy/a\u{202e}b"] {
         let output = workdir.run(&[verb, name, "-n", "shop", "--server=http://127.0.0.1:1"]);
-        // Either the name or the unreachable server is reported first. Neither sends a request.
+        // Either the invalid name (2) or the unreachable server (1) is reported first.
         assert!(matches!(output.code, Some(1 | 2)), "{output:?}");
         super::process::assert_printable(&output.stderr);
     }
@@ -173,7 +173,7 @@ fn names_cannot_escape_the_request_path(#[case] verb: &str) {
 #[case::garbage("garbage", "cannot read kubeconfig garbage")]
 #[case::nul("nul", "kubeconfig nul is not valid: unexpected character")]
 #[case::absent("absent", "kubeconfig absent does not exist")]
-#[case::invalid_user("other", "user \"ann\" in kubeconfig other is not valid")]
+#[case::invalid_user("invalid-user", "user \"ann\" in kubeconfig invalid-user is not valid")]
 fn invalid_kubeconfigs_are_rejected(#[case] name: &str, #[case] expected: &str) {
     let workdir = TestDir::new();
     std::fs::create_dir(workdir.dir.path().join("folder")).unwrap();
@@ -181,7 +181,7 @@ fn invalid_kubeconfigs_are_rejected(#[case] name: &str, #[case] expected: &str) 
     workdir.put("garbage", (0..=255).collect::<Vec<u8>>());
     workdir.put("nul", "clusters: [\0\x1b[2J");
     workdir.put(
-        "other",
+        "invalid-user",
         "current-context: dev\ncontexts: [{name: dev, context: {cluster: one, user: ann}}]\n\
          clusters: [{name: one, cluster: {server: 'https://127.0.0.1:1'}}]\nusers:\n- name: ann\n  user: s3cret-hunter\n",
     );

@@ -1,4 +1,5 @@
-//! Endpoints that are not API servers or that return malformed responses.
+//! Invalid or unreachable server addresses, endpoints that are not API servers, and malformed responses. The secrets in
+//! these inputs (`hunter2`, `hun/ter2`) must never be printed.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
@@ -14,6 +15,7 @@ fn serve_bytes(bytes: Vec<u8>) -> SocketAddr {
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let Ok(mut stream) = stream else { return };
+            // The request is ignored, and the client may disconnect at any time.
             let mut request = [0; 4096];
             let _ = stream.read(&mut request);
             let _ = stream.write_all(&bytes);

@@ -13,7 +13,7 @@ use super::process::{Cluster, CommandOutput, TestDir};
 const WORKLOADS: usize = 20;
 
 /// Isolates git from the user's configuration.
-const GIT: [(&str, &str); 6] = [
+const GIT_ENV: [(&str, &str); 6] = [
     ("GIT_CONFIG_GLOBAL", "/dev/null"),
     ("GIT_CONFIG_SYSTEM", "/dev/null"),
     ("GIT_AUTHOR_NAME", "Ana"),
@@ -53,7 +53,7 @@ impl Tree {
     }
 
     fn try_git(&self, args: &[&str]) -> CommandOutput {
-        Command::new("git").current_dir(&self.root).envs(GIT).args(args).output().unwrap().into()
+        Command::new("git").current_dir(&self.root).envs(GIT_ENV).args(args).output().unwrap().into()
     }
 
     #[track_caller]
@@ -75,7 +75,7 @@ impl Tree {
 
 fn commit(workdir: &TestDir, tree: &Path, args: &[&str]) -> CommandOutput {
     let repo = tree.to_str().unwrap();
-    workdir.command(&[&["commit", "-n", "shop", "--repo", repo], args].concat()).envs(GIT).output().unwrap().into()
+    workdir.command(&[&["commit", "-n", "shop", "--repo", repo], args].concat()).envs(GIT_ENV).output().unwrap().into()
 }
 
 fn manifest(name: &str) -> String {
@@ -88,7 +88,7 @@ fn manifest(name: &str) -> String {
 }
 
 /// Parses YAML documents. Returns them without the first container's CPU request, and the removed requests.
-fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
+fn split_off_cpu(text: &str) -> (Vec<Value>, Vec<Value>) {
     let mut parsed = serde_saphyr::from_multiple::<Value>(text).unwrap();
     let cpu = parsed
         .iter_mut()
@@ -97,8 +97,8 @@ fn documents(text: &str) -> (Vec<Value>, Vec<Value>) {
     (parsed, cpu)
 }
 
-/// Validates 150m of CPU for every deployment.
-async fn validated(workdir: &TestDir, names: &[String]) -> Cluster {
+/// A cluster with these Deployments, each with a validated run that raised its CPU request from 100m to 150m.
+async fn validated_cluster(workdir: &TestDir, names: &[String]) -> Cluster {
     let cluster = Cluster::start(workdir).await;
     let manifests = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
     cluster.sandbox.apply_yaml(&manifests).await.unwrap();
@@ -125,23 +125,23 @@ async fn validated(workdir: &TestDir, names: &[String]) -> Cluster {
 async fn each_workload_gets_a_commit_that_reverts_independently() {
     let workdir = TestDir::new();
     let names = (0..WORKLOADS).map(|n| format!("shop-{n}")).collect::<Vec<_>>();
-    let _cluster = validated(&workdir, &names).await;
-    let single = names.iter().map(|name| (format!("apps/{name}.yaml"), manifest(name))).collect::<Vec<_>>();
-    let single = single.iter().map(|(file, text)| (file.as_str(), text.as_str())).collect::<Vec<_>>();
-    let stream = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
-    for (tree, files) in [("single", single), ("stream", vec![("all.yaml", stream.as_str())])] {
-        let tree = Tree::new(&workdir, tree, &files);
+    let _cluster = validated_cluster(&workdir, &names).await;
+    let separate = names.iter().map(|name| (format!("apps/{name}.yaml"), manifest(name))).collect::<Vec<_>>();
+    let separate = separate.iter().map(|(file, text)| (file.as_str(), text.as_str())).collect::<Vec<_>>();
+    let combined = names.iter().map(|name| manifest(name)).collect::<Vec<_>>().join("---\n");
+    for (layout, files) in [("separate", separate), ("combined", vec![("all.yaml", combined.as_str())])] {
+        let tree = Tree::new(&workdir, layout, &files);
         let all_manifests =
             |tree: &Tree| files.iter().map(|(file, _)| tree.text(file)).collect::<Vec<_>>().join("---\n");
-        let (old, _) = documents(&all_manifests(&tree));
+        let (original_rest, _) = split_off_cpu(&all_manifests(&tree));
 
         let dry_run = commit(&workdir, &tree.root, &["--dry-run"]);
         assert_eq!((dry_run.code, tree.commits(), tree.status()), (Some(0), 1, String::new()), "{dry_run:?}");
         workdir.put("diff", &dry_run.stdout);
         let done = commit(&workdir, &tree.root, &["--yes", "-o", "json"]);
         assert_eq!((done.code, tree.commits(), tree.status()), (Some(0), 1 + WORKLOADS, String::new()), "{done:?}");
-        let (new, cpu) = documents(&all_manifests(&tree));
-        assert_eq!((&new, cpu), (&old, vec![Value::from("150m"); WORKLOADS]));
+        let (committed_rest, cpu) = split_off_cpu(&all_manifests(&tree));
+        assert_eq!((&committed_rest, cpu), (&original_rest, vec![Value::from("150m"); WORKLOADS]));
         // The dry run showed exactly what was committed.
         tree.git(&["apply", "--reverse", "--check", workdir.dir.path().join("diff").to_str().unwrap()]);
 
@@ -150,9 +150,9 @@ async fn each_workload_gets_a_commit_that_reverts_independently() {
             let (id, name) = (item["commit"].as_str().unwrap(), item["workload"]["name"].as_str().unwrap());
             let reverted = tree.try_git(&["revert", "--no-edit", id]);
             assert_eq!(reverted.code, Some(0), "{reverted:?}");
-            let (now, cpu) = documents(&all_manifests(&tree));
+            let (documents, cpu) = split_off_cpu(&all_manifests(&tree));
             let expected =
-                now.iter().map(|document| if document["metadata"]["name"] == name { "100m" } else { "150m" });
+                documents.iter().map(|document| if document["metadata"]["name"] == name { "100m" } else { "150m" });
             assert_eq!(cpu, expected.map(Value::from).collect::<Vec<_>>(), "{name}");
             tree.git(&["reset", "--hard", "--quiet", "HEAD~1"]);
         }
@@ -160,15 +160,15 @@ async fn each_workload_gets_a_commit_that_reverts_independently() {
         assert_eq!((again.code, tree.commits()), (Some(0), 1 + WORKLOADS), "{again:?}");
         assert!(again.stderr.contains("git already has the validated values"), "{again:?}");
     }
-    let piped = workdir.command(&["inject", "--proven", "-f", "single/apps/shop-3.yaml"]).output().unwrap();
-    assert_eq!(documents(&CommandOutput::from(piped).stdout).1, ["150m"]);
+    let injected = workdir.command(&["inject", "--proven", "-f", "separate/apps/shop-3.yaml"]).output().unwrap();
+    assert_eq!(split_off_cpu(&CommandOutput::from(injected).stdout).1, ["150m"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     let workdir = TestDir::new();
     let web = ["web".to_owned()];
-    let _cluster = validated(&workdir, &web).await;
+    let _cluster = validated_cluster(&workdir, &web).await;
     let old = manifest("web");
     let new = old.replace("cpu: 100m", "cpu: 150m");
 
@@ -179,14 +179,14 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
     tree.put("other.yaml", "a: 2\n");
     tree.git(&["add", "other.yaml"]);
     tree.put("notes.txt", "mine");
-    let before = tree.status();
+    let old_status = tree.status();
     commit(&workdir, &tree.root, &["deploy/web", "--yes"])
         .assert_error(7, &["git commit failed", "\nno commits on a Friday\n"]);
-    assert_eq!((tree.text("web.yaml"), tree.status(), tree.commits()), (old.clone(), before.clone(), 1));
+    assert_eq!((tree.text("web.yaml"), tree.status(), tree.commits()), (old.clone(), old_status.clone(), 1));
     // A hook that passes only if nothing but the manifest is staged.
     tree.put(".git/hooks/pre-commit", "#!/bin/sh\ntest \"$(git diff --cached --name-only -- '*.yaml')\" = web.yaml\n");
     let done = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
-    assert_eq!((done.code, tree.text("web.yaml"), tree.status()), (Some(0), new.clone(), before), "{done:?}");
+    assert_eq!((done.code, tree.text("web.yaml"), tree.status()), (Some(0), new.clone(), old_status), "{done:?}");
     assert_eq!(tree.git(&["show", "--format=", "--name-only"]), "web.yaml\n");
     let message = tree.git(&["log", "-1", "--format=%B"]);
     assert!(
@@ -233,7 +233,7 @@ async fn a_failed_commit_leaves_the_work_tree_unchanged() {
 async fn unusual_paths_submodules_and_new_files() {
     let workdir = TestDir::new();
     let web = ["web".to_owned()];
-    let _cluster = validated(&workdir, &web).await;
+    let _cluster = validated_cluster(&workdir, &web).await;
     let old = manifest("web").replace('\n', "\r\n");
     let path = "the apps/[web] *.yaml";
     let tree = Tree::new(&workdir, "a b", &[(path, &old), (".gitignore", "built\n")]);
@@ -293,9 +293,9 @@ async fn unusual_paths_submodules_and_new_files() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_branch_is_merged_through_adopt() {
+async fn an_unverified_commit_on_a_topic_branch_suggests_a_merge_through_adopt() {
     let workdir = TestDir::new();
-    let cluster = validated(&workdir, &["web".to_owned()]).await;
+    let cluster = validated_cluster(&workdir, &["web".to_owned()]).await;
     let patch = async |body: Value| {
         let path = "/apis/apps/v1/namespaces/shop/deployments/web";
         cluster.sandbox.request("PATCH", path, "application/json-patch+json", body.to_string().into()).await.unwrap();
@@ -318,6 +318,7 @@ async fn a_topic_branch_is_merged_through_adopt() {
     }
     assert!(tree.git(&["log", "-1", "--format=%B"]).contains("The edit was not verified: the source of"));
 
+    // `status` advises a commit until the values reach the template.
     let advises_commit = || workdir.run(&["status", "deploy/web", "-n", "shop"]).stdout.contains("kapr commit");
     assert!(advises_commit());
     patch(
@@ -331,7 +332,7 @@ async fn a_topic_branch_is_merged_through_adopt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_during_a_render_leaves_nothing_behind() {
     let workdir = TestDir::new();
-    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let _cluster = validated_cluster(&workdir, &["web".to_owned()]).await;
     let tree = Tree::new(
         &workdir,
         "tree",
@@ -339,11 +340,12 @@ async fn an_interrupt_during_a_render_leaves_nothing_behind() {
     );
     let [bin, scratch] = ["bin", "scratch"].map(|name| workdir.dir.path().join(name));
     [&bin, &scratch].into_iter().try_for_each(std::fs::create_dir).unwrap();
+    // A kubectl that interrupts kapr, then hangs.
     workdir.put("bin/kubectl", "#!/bin/sh\nkill -INT $PPID\nexec tail -f /dev/null\n");
     make_executable(&bin.join("kubectl"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
-    CommandOutput::from(command.envs(GIT).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
+    CommandOutput::from(command.envs(GIT_ENV).env("PATH", path).env("TMPDIR", &scratch).output().unwrap())
         .assert_error(130, &["interrupted"]);
     assert_eq!((tree.commits(), tree.status(), scratch.read_dir().unwrap().count()), (1, String::new(), 0));
 }
@@ -355,7 +357,7 @@ async fn an_interrupt_during_a_render_leaves_nothing_behind() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case] condition: &str) {
     let workdir = TestDir::new();
-    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let _cluster = validated_cluster(&workdir, &["web".to_owned()]).await;
     let tree = Tree::new(&workdir, "tree", &[("web.yaml", &manifest("web"))]);
     let hook = format!(".git/hooks/{hook}");
     tree.put(&hook, &format!("#!/bin/sh\nif {condition}; then kill -TERM $PPID; fi\n"));
@@ -370,16 +372,18 @@ async fn a_commit_is_kept_if_git_dies_after_making_it(#[case] hook: &str, #[case
 async fn an_interrupt_of_a_git_query_is_not_a_git_failure(#[values("ls-files", "status")] subcommand: &str) {
     use std::os::unix::process::CommandExt as _;
     let workdir = TestDir::new();
-    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let _cluster = validated_cluster(&workdir, &["web".to_owned()]).await;
     let tree = Tree::new(&workdir, "tree", &[("web.yaml", &manifest("web"))]);
     let bin = workdir.dir.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
+    // This wrapper signals kapr's process group, as Ctrl-C does, then runs the real git. kapr calls
+    // `git -C DIR SUBCOMMAND`, so `$3` is the subcommand.
     let interrupt = format!("[ $3 = {subcommand} ] && kill -INT -$PPID");
     workdir.put("bin/git", format!("#!/bin/sh\nPATH=${{PATH#*:}}\n{interrupt}\nexec git \"$@\"\n"));
     make_executable(&bin.join("git"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
-    let output = CommandOutput::from(command.envs(GIT).env("PATH", path).process_group(0).output().unwrap());
+    let output = CommandOutput::from(command.envs(GIT_ENV).env("PATH", path).process_group(0).output().unwrap());
     assert_eq!((output.code, tree.commits(), tree.status()), (Some(130), 1, String::new()), "{output:?}");
 }
 
@@ -388,7 +392,7 @@ async fn an_interrupt_of_a_git_query_is_not_a_git_failure(#[values("ls-files", "
 async fn an_interrupt_just_after_the_commit_still_counts_it() {
     use std::os::unix::process::CommandExt as _;
     let workdir = TestDir::new();
-    let _cluster = validated(&workdir, &["web".to_owned()]).await;
+    let _cluster = validated_cluster(&workdir, &["web".to_owned()]).await;
     let tree = Tree::new(&workdir, "tree", &[("web.yaml", &manifest("web"))]);
     let bin = workdir.dir.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
@@ -399,7 +403,7 @@ async fn an_interrupt_just_after_the_commit_still_counts_it() {
     make_executable(&bin.join("git"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
-    let output = CommandOutput::from(command.envs(GIT).env("PATH", path).process_group(0).output().unwrap());
+    let output = CommandOutput::from(command.envs(GIT_ENV).env("PATH", path).process_group(0).output().unwrap());
     assert_eq!((output.code, tree.commits(), tree.status()), (Some(130), 2, String::new()), "{output:?}");
     assert!(output.stderr.contains("stopped after 1 commit"), "{output:?}");
 }
@@ -424,13 +428,14 @@ async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
 
     let committed = commit(&workdir, &tree.root, &["deploy/web", "--yes"]);
     assert_eq!(committed.code, Some(0), "{committed:?}");
+    // The first document is the Namespace.
     let web = &serde_saphyr::from_multiple::<Value>(&tree.text("web.yaml")).unwrap()[1];
     let want = json!({"requests": {"memory": "128Mi"}, "limits": {"memory": "256Mi"}});
     assert_eq!(web["spec"]["template"]["spec"]["containers"][0]["resources"], want);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_argo_rollout_is_deployed_through_adopt() {
+async fn the_next_step_for_an_argo_rollout_is_adopt() {
     let workdir = TestDir::new();
     let _cluster = Cluster::with(&workdir, as_rollout).await;
     let tree = Tree::new(&workdir, "repo", &[("web.yaml", &as_rollout(crate::runs::harness::WEB))]);
@@ -445,7 +450,7 @@ async fn an_argo_rollout_is_deployed_through_adopt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_steps_repeat_an_explicit_context() {
     let workdir = TestDir::new();
-    let _cluster = validated(&workdir, &["api".to_owned()]).await;
+    let _cluster = validated_cluster(&workdir, &["api".to_owned()]).await;
     let tree = Tree::new(&workdir, "repo", &[("api.yaml", &manifest("api"))]);
     let output = commit(&workdir, &tree.root, &["--yes", "--context=kapr-sandbox"]);
     assert!(output.stderr.contains("kubectl kapr --context kapr-sandbox adopt deployment/api -n shop"), "{output:?}");

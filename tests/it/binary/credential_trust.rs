@@ -39,14 +39,15 @@ async fn a_downloaded_recommendation_cannot_send_a_local_file(#[case] command: &
     let (workdir, server) = (TestDir::new(), server().await);
     let cluster = Cluster::start(&workdir).await;
     workdir.put("token", TOKEN);
-    let (file, url) = (format!("-f={}/web.yaml", server.uri()), format!("--prometheus-url={}/", server.uri()));
+    let file_flag = format!("-f={}/web.yaml", server.uri());
+    let url_flag = format!("--prometheus-url={}/", server.uri());
 
-    let refused = workdir.run(&[command, &[&file]].concat());
-    refused.assert_error(7, &["/token from this machine", &format!("{url} --prometheus-token-file=token")]);
+    let refused = workdir.run(&[command, &[&file_flag]].concat());
+    refused.assert_error(7, &["/token from this machine", &format!("{url_flag} --prometheus-token-file=token")]);
     assert!(!has_received_the_token(&server).await);
     cluster.assert_untouched();
 
-    workdir.run(&[command, &[&file, &url, "--prometheus-token-file=token"]].concat());
+    workdir.run(&[command, &[&file_flag, &url_flag, "--prometheus-token-file=token"]].concat());
     assert!(has_received_the_token(&server).await);
 }
 
@@ -60,8 +61,8 @@ async fn another_user_must_pass_the_credential_flags_to_resume() {
     admin.put("token", TOKEN);
     let prometheus = format!("http://{}/prometheus", cluster.served.address());
     super::secrets::wait_for_samples(&prometheus).await;
-    let url = format!("--prometheus-url={prometheus}");
-    let flags = [url.as_str(), "--prometheus-token-file=token"];
+    let url_flag = format!("--prometheus-url={prometheus}");
+    let flags = [url_flag.as_str(), "--prometheus-token-file=token"];
     let rollout = ["rollout", "deploy/web", "-n=shop", "--set=requests.cpu=150m", "--yes", "--pause=10m"];
     let analysis = ["--analyze=memory-headroom", "--lookback=4s", "--collection-lag=1s", "--timeout=6s"];
     let started = author.run(&[&rollout[..], &analysis, &flags].concat());
@@ -71,11 +72,13 @@ async fn another_user_must_pass_the_credential_flags_to_resume() {
     let expected = ["the record of deployment/web would send /", &flags.join(" ")];
     admin.run(&resume).assert_error(7, &expected);
     admin.run(&rollout).assert_error(7, &expected);
+    // Neither flag is enough on its own.
     admin.run(&[&resume[..], &flags[..1]].concat()).assert_error(7, &expected);
     admin.run(&[&resume[..], &flags[1..]].concat()).assert_error(7, &expected);
     let fleet = admin.run(&[&resume[..], &["--parallel=2"]].concat());
     assert!(fleet.code != Some(0) && fleet.stdout.contains("refused"), "{fleet:?}");
 
+    // Exit code 5 means that the run resumed and then timed out. A user has to pass the flags only once.
     assert_eq!(author.run(&resume).code, Some(5));
     assert_eq!(admin.run(&[&resume[..], &flags].concat()).code, Some(5));
     assert_eq!(admin.run(&resume).code, Some(5));

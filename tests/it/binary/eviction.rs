@@ -1,4 +1,4 @@
-//! Warnings and prompts of `evict`, tested against the sandbox.
+//! `evict` against the sandbox: warnings, prompts, `--off-target`, interrupted evictions, and JSON errors.
 
 use std::time::Duration;
 
@@ -14,8 +14,7 @@ const ROLLOUT: &[&str] = &[
     "--yes",
 ];
 
-/// Waits until three pods are ready again.
-async fn settled(cluster: &Cluster) {
+async fn wait_for_three_ready_pods(cluster: &Cluster) {
     let ready = |view: &kapr::sandbox::ClusterSnapshot| {
         view.ready_pods("shop", "web") == 3 && view.list("pods", "shop").len() == 3
     };
@@ -31,11 +30,11 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
         .assert_error(7, &["--off-target requires an active or validated run"]);
     assert_eq!(run(ROLLOUT).code, Some(0));
 
-    let lost = "The template of deployment/web has app: requests.memory 64Mi: replacement pods lose the validated values of run 1. \
-                `kubectl kapr adopt deployment/web -n shop` keeps them.";
+    let warning = "The template of deployment/web has app: requests.memory 64Mi: replacement pods lose the validated values of run 1. \
+                   `kubectl kapr adopt deployment/web -n shop` keeps them.";
     let planned = run(&["evict", "deploy/web", "--dry-run=client"]);
-    assert!(planned.stderr.contains(&format!("Warning: {lost}\n")), "{planned:?}");
-    run(&["evict", "deploy/web"]).assert_error(2, &["Evict 3 pods of deployment/web in namespace shop", lost]);
+    assert!(planned.stderr.contains(&format!("Warning: {warning}\n")), "{planned:?}");
+    run(&["evict", "deploy/web"]).assert_error(2, &["Evict 3 pods of deployment/web in namespace shop", warning]);
 
     // No pod is off target, so there is no prompt.
     assert_eq!(run(&["evict", "deploy/web", "--off-target"]).stderr, "no pod to evict\n");
@@ -46,8 +45,8 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     let lists_records = |request: &kapr::sandbox::LoggedRequest| request.path.ends_with("/configmaps");
     assert!(!cluster.sandbox.requests().iter().any(lists_records), "only the record of its workload is read");
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
-    assert!(evicted.stderr.contains(lost), "{evicted:?}");
-    settled(&cluster).await;
+    assert!(evicted.stderr.contains(warning), "{evicted:?}");
+    wait_for_three_ready_pods(&cluster).await;
     run(&["evict", "deploy/web", "--off-target", "--yes"]).assert_error(
         7,
         &[
@@ -57,8 +56,8 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     );
     // The template now has the values, but a paused Deployment still creates pods from the old one.
     let patch = r#"{"spec":{"paused":true,"template":{"spec":{"containers":[{"name":"app","resources":{"requests":{"memory":"80Mi"}}}]}}}}"#;
-    let (path, merge) = ("/apis/apps/v1/namespaces/shop/deployments/web", "application/strategic-merge-patch+json");
-    cluster.sandbox.request("PATCH", path, merge, patch.into()).await.unwrap();
+    let path = "/apis/apps/v1/namespaces/shop/deployments/web";
+    cluster.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", patch.into()).await.unwrap();
     run(&["evict", "deploy/web", "--off-target", "--yes"]).assert_error(
         7,
         &[
@@ -74,7 +73,7 @@ async fn warns_if_replacement_pods_lose_the_validated_values() {
     assert!(!planned.stderr.contains("Warning"), "{planned:?}");
 }
 
-const DB: &str = "
+const DB_POD: &str = "
 apiVersion: v1
 kind: Pod
 metadata: {name: db-0, namespace: shop, labels: {app: db}}
@@ -83,13 +82,13 @@ spec:
   containers: [{name: app, image: kapr.test/busybox:1}]
 ";
 
-/// Starts an eviction that no controller processes, then kills kapr.
-async fn start_and_kill_eviction(workdir: &TestDir, cluster: &Cluster, target: &str, requests: usize) {
+/// Starts an eviction that no controller processes, then kills kapr once the namespace has `count` requests.
+async fn start_and_kill_eviction(workdir: &TestDir, cluster: &Cluster, target: &str, count: usize) {
     let mut child = workdir.command(&["evict", target, "-n", "shop", "--mode=request", "--yes"]).spawn().unwrap();
     let requested = cluster
         .sandbox
-        .wait_until(Duration::from_secs(30), move |view| view.list("evictionrequests", "shop").len() == requests);
-    assert!(requested.await.is_ok(), "{requests} requests");
+        .wait_until(Duration::from_secs(30), move |view| view.list("evictionrequests", "shop").len() == count);
+    assert!(requested.await.is_ok(), "{count} requests");
     child.kill().unwrap();
     child.wait().unwrap();
 }
@@ -119,25 +118,25 @@ async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
         web.replace("    spec:\n", "    spec:\n      terminationGracePeriodSeconds: 1\n")
     })
     .await;
-    let running = |view: &kapr::sandbox::ClusterSnapshot| {
+    let is_db_running = |view: &kapr::sandbox::ClusterSnapshot| {
         view.list("pods", "shop")
             .iter()
             .any(|pod| pod["metadata"]["name"] == "db-0" && pod["status"]["phase"] == "Running")
     };
-    cluster.sandbox.apply_yaml(DB).await.unwrap();
-    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
+    cluster.sandbox.apply_yaml(DB_POD).await.unwrap();
+    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), is_db_running).await.is_ok());
     start_and_kill_eviction(&workdir, &cluster, "pod/db-0", 1).await;
     start_and_kill_eviction(&workdir, &cluster, "deploy/web", 2).await;
     delete_target_pods(&cluster).await;
-    cluster.sandbox.apply_yaml(DB).await.unwrap();
-    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), running).await.is_ok());
+    cluster.sandbox.apply_yaml(DB_POD).await.unwrap();
+    assert!(cluster.sandbox.wait_until(Duration::from_secs(30), is_db_running).await.is_ok());
 
     // The first run resumes the old pod's eviction. Only the second evicts the new pod.
     let evict = || workdir.run(&["evict", "pod/db-0", "-n", "shop", "--mode=drive", "--yes"]);
     let resumed = evict();
     assert_eq!(resumed.code, Some(0), "{resumed:?}");
     assert!(resumed.stderr.contains("pod db-0 was replaced since the interrupted eviction"), "{resumed:?}");
-    assert!(running(&cluster.sandbox.view()), "the new pod is not evicted");
+    assert!(is_db_running(&cluster.sandbox.view()), "the new pod is not evicted");
     let evicted = evict();
     assert_eq!(evicted.code, Some(0), "{evicted:?}");
     let view = cluster.sandbox.view();
@@ -190,19 +189,19 @@ async fn replace_budget(cluster: &Cluster, rule: &str) {
 async fn warns_about_a_budget_that_never_allows_an_eviction() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
-    let never = "PodDisruptionBudget web can never allow an eviction (it needs 3 healthy of 3): web-";
+    let warning = "PodDisruptionBudget web can never allow an eviction (it needs 3 healthy of 3): web-";
     for (rule, remedy) in [
         ("minAvailable: 3", "Add a replica."),
         ("maxUnavailable: 0", "Use maxUnavailable: 1 instead."),
         ("minAvailable: 100%", "Use maxUnavailable: 1 instead."),
     ] {
         replace_budget(&cluster, rule).await;
-        workdir.run(&["evict", "deploy/web", "-n", "shop"]).assert_error(2, &[never, remedy]);
+        workdir.run(&["evict", "deploy/web", "-n", "shop"]).assert_error(2, &[warning, remedy]);
         let planned = workdir.run(&["evict", "deploy/web", "-n", "shop", "--dry-run=client"]);
-        assert!(planned.stderr.contains(&format!("Warning: {never}")), "{planned:?}");
+        assert!(planned.stderr.contains(&format!("Warning: {warning}")), "{planned:?}");
     }
     let tried = workdir.run(&["evict", "deploy/web", "-n", "shop", "--yes", "--timeout=1s"]);
-    assert!(tried.stderr.contains(&format!("Warning: {never}")), "{tried:?}");
+    assert!(tried.stderr.contains(&format!("Warning: {warning}")), "{tried:?}");
 }
 
 const DISRUPTIVE_WORKLOADS: &str = "
@@ -243,7 +242,7 @@ spec:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn warns_about_empty_dirs_bare_pods_and_jobs() {
+async fn warns_about_empty_dirs_bare_pods_daemon_set_budgets_and_jobs() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     cluster.sandbox.apply_yaml(DISRUPTIVE_WORKLOADS).await.unwrap();
@@ -273,6 +272,7 @@ async fn warns_about_empty_dirs_bare_pods_and_jobs() {
     let resized = workdir.run(&["rollout", "job/import", "-n", "shop", set, "--yes", "--min-ready=0s", "--pause=0s"]);
     assert_eq!(resized.code, Some(0), "{resized:?}");
     let view = cluster.sandbox.view();
+    // Of the pods with this label, only the Job's has limits.
     let pod = view.list("pods", "shop").into_iter().find(|pod| {
         pod["metadata"]["labels"]["team"] == "search"
             && !pod["status"]["containerStatuses"][0]["resources"]["limits"].is_null()
@@ -280,6 +280,7 @@ async fn warns_about_empty_dirs_bare_pods_and_jobs() {
     let pod = pod.expect("the pod of the Job");
     assert_eq!(pod["status"]["containerStatuses"][0]["resources"]["limits"]["memory"], "96Mi");
 
+    // The exported values of the Job match its pod.
     let patch = workdir.run(&["export", "job/import", "-n", "shop", "--format=ssa"]);
     assert!(patch.stdout.contains("apiVersion: batch/v1\nkind: Job"), "{patch:?}");
     workdir.put("job.yaml", workdir.run(&["export", "job/import", "-n", "shop", "--format=recommendation"]).stdout);

@@ -13,10 +13,17 @@ use super::process::{Cluster, TestDir};
 use crate::support::eventually::eventually_blocking;
 use crate::support::proxy::{Proxy, ProxyFault};
 
-fn plugin(mode: &str, script: &str) -> Value {
+/// A kubeconfig user whose credential plugin is this shell script.
+fn plugin(interactive_mode: &str, script: &str) -> Value {
     json!({"exec": {
-        "apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": mode, "command": "sh", "args": ["-c", script],
+        "apiVersion": "client.authentication.k8s.io/v1", "interactiveMode": interactive_mode,
+        "command": "sh", "args": ["-c", script],
     }})
+}
+
+/// The proxy owns a runtime, which must not be dropped in an async context.
+async fn stop_proxy(proxy: Proxy) {
+    tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
 }
 
 fn wait_for(description: &str, mut condition: impl FnMut() -> bool) {
@@ -32,12 +39,13 @@ async fn a_login_url_is_visible_while_the_plugin_waits() {
                   echo '{status: {token: t}}'";
     workdir.put("config", proxy.kubeconfig(&plugin("Never", script)));
     let mut child = workdir.command(&["status", "-n", "shop"]).spawn().unwrap();
-    let mut output = [0; 32];
+    let expected = b"log in at http://localhost:8000\n";
+    let mut output = vec![0; expected.len()];
     child.stderr.as_mut().unwrap().read_exact(&mut output).unwrap();
-    assert_eq!(output, *b"log in at http://localhost:8000\n");
+    assert_eq!(output, *expected);
     workdir.put("done", "");
     assert!(child.wait().unwrap().success());
-    tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
+    stop_proxy(proxy).await;
 }
 
 /// A pseudo-terminal with an emulated screen.
@@ -81,10 +89,10 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
-    let accepted = Arc::new(Mutex::new("Bearer one"));
-    let accepted_token = accepted.clone();
+    let valid_token = Arc::new(Mutex::new("Bearer one"));
+    let token_for_proxy = valid_token.clone();
     proxy.set(move |request| {
-        if request.authorization == *accepted_token.lock().unwrap() {
+        if request.authorization == *token_for_proxy.lock().unwrap() {
             ProxyFault::Pass
         } else {
             ProxyFault::Refused(401)
@@ -94,7 +102,7 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
     workdir.put("config", proxy.kubeconfig(&plugin("IfAvailable", script)));
 
     let mut terminal = Terminal::open();
-    let line = [
+    let args = [
         "rollout",
         "deploy/web",
         "-n",
@@ -105,13 +113,14 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
         "--pause=3s",
         "--min-ready=0s",
     ];
-    let mut command = workdir.command(&line);
+    let mut command = workdir.command(&args);
     command.env("TERM", "xterm").stdin(terminal.child_end()).stderr(terminal.child_end());
     let mut child = command.spawn().unwrap();
     wait_for("the first password prompt", || terminal.text().contains("Password for ann:"));
     terminal.test_end.write_all(b"one\n").unwrap();
     wait_for("the live view", || terminal.text().contains("deployment/web  namespace shop"));
-    *accepted.lock().unwrap() = "Bearer two";
+    // Expire the first token, so that the plugin runs again.
+    *valid_token.lock().unwrap() = "Bearer two";
     wait_for("the second password prompt", || terminal.text().trim_end().ends_with("Password for ann:"));
     assert!(!terminal.text().contains("namespace shop"), "{}", terminal.text());
     terminal.test_end.write_all(b"two\n").unwrap();
@@ -119,5 +128,5 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
     assert_eq!(terminal.text().matches("namespace shop").count(), 1, "{}", terminal.text());
     let status = child.wait().unwrap();
     assert!(status.success(), "{}", terminal.text());
-    tokio::task::spawn_blocking(move || drop(proxy)).await.unwrap();
+    stop_proxy(proxy).await;
 }

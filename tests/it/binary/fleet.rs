@@ -10,7 +10,8 @@ use super::process::{Cluster, CommandOutput, TestDir};
 
 const QUICK: [&str; 4] = ["--steps=50%,100%", "--pause=0s", "--min-ready=1s", "--yes"];
 
-/// Deployments with two pods each; those in `crashing` crash after the resize.
+/// Adds the Deployments `w0`, `w1`, … with two pods each, and writes `all.yaml`, which lowers their CPU requests from
+/// 100m to 50m. Those whose number is in `crashing` crash after the resize.
 async fn fleet(workdir: &TestDir, count: usize, crashing: &[usize]) -> Cluster {
     fleet_on(SandboxConfig::default(), workdir, count, crashing).await
 }
@@ -33,6 +34,7 @@ async fn fleet_on(config: SandboxConfig, workdir: &TestDir, count: usize, crashi
         );
     }
     cluster.sandbox.apply_yaml(&manifests).await.unwrap();
+    // The prefix also matches the three pods of `web`.
     let ready =
         cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "w") == 3 + 2 * count);
     assert!(ready.await.is_ok(), "the pods are ready");
@@ -40,35 +42,39 @@ async fn fleet_on(config: SandboxConfig, workdir: &TestDir, count: usize, crashi
     cluster
 }
 
-/// Two clusters in one kubeconfig, `one` and `two`, with the same workloads.
+/// Two clusters with the same workloads, whose contexts are `one` and `two`.
 async fn two_clusters(workdir: &TestDir) -> [Cluster; 2] {
-    let mut configs = Vec::new();
     let mut clusters = Vec::new();
     for name in ["one", "two"] {
         let cluster = fleet(workdir, 2, &[]).await;
-        let config = format!("{name}.yaml");
-        workdir.put(&config, cluster.served.kubeconfig().replace("kapr-sandbox", name));
-        configs.push(workdir.dir.path().join(config));
+        workdir.put(&format!("{name}.yaml"), cluster.served.kubeconfig().replace("kapr-sandbox", name));
         clusters.push(cluster);
     }
-    let merged = std::env::join_paths(configs).unwrap().into_string().unwrap();
-    workdir.put("merged", merged);
     clusters.try_into().unwrap_or_else(|_| panic!("expected two clusters"))
 }
 
+/// Runs a command with the kubeconfigs of `two_clusters` merged.
+fn run_with_both_kubeconfigs(workdir: &TestDir, args: &[&str]) -> CommandOutput {
+    let paths = std::env::join_paths(["one.yaml", "two.yaml"].map(|file| workdir.dir.path().join(file))).unwrap();
+    workdir.command(args).env("KUBECONFIG", paths).output().unwrap().into()
+}
+
 fn rollout_in_both(workdir: &TestDir, flags: &[&str]) -> CommandOutput {
-    let merged = std::fs::read_to_string(workdir.dir.path().join("merged")).unwrap();
     let args = [&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat();
-    workdir.command(&args).env("KUBECONFIG", merged).output().unwrap().into()
+    run_with_both_kubeconfigs(workdir, &args)
 }
 
 fn rollout(workdir: &TestDir, flags: &[&str]) -> CommandOutput {
     workdir.run(&[&["rollout", "-n", "shop", "-f", "all.yaml", "-o", "json"], &QUICK[..], flags].concat())
 }
 
+fn last_json_line(output: &CommandOutput) -> Value {
+    serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap()
+}
+
 /// Workload counts by outcome.
 fn outcomes(output: &CommandOutput) -> Vec<(String, usize)> {
-    let last: Value = serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap();
+    let last = last_json_line(output);
     assert_eq!((&last["kind"], last["exitCode"].as_i64()), (&"FleetResult".into(), output.code.map(i64::from)));
     let mut counts = std::collections::BTreeMap::<String, usize>::new();
     for item in last["items"].as_array().unwrap() {
@@ -127,6 +133,7 @@ async fn a_large_fleet_lists_and_watches_each_kind_once() {
     let log = cluster.sandbox.requests();
     for kind in ["pods", "deployments", "replicasets", "configmaps"] {
         let reads = log.iter().filter(|request| request.path.ends_with(&format!("/namespaces/shop/{kind}")));
+        // Ignore reads with one workload's label selector (`app=`).
         let reads = reads.filter(|request| request.method == "GET" && !request.query.contains("app%3D"));
         let reads = reads.map(|request| if request.query.contains("watch=true") { "watch" } else { "list" });
         assert_eq!(reads.collect::<Vec<_>>(), ["list", "watch"], "{kind}");
@@ -143,7 +150,7 @@ async fn a_large_fleet_lists_and_watches_each_kind_once() {
     assert_eq!(requests_for_one_workload(&log).len(), 8, "{:#?}", requests_for_one_workload(&log));
 }
 
-/// The requests for one workload, excluding its pod patches.
+/// The requests for `w7`, an arbitrary workload. Of its resizes, only dry runs are included.
 fn requests_for_one_workload(log: &[LoggedRequest]) -> Vec<String> {
     let names_workload =
         |request: &LoggedRequest| String::from_utf8_lossy(&request.body).contains("\"kapr-deployment-w7\"");
@@ -155,12 +162,13 @@ fn requests_for_one_workload(log: &[LoggedRequest]) -> Vec<String> {
     });
     let matching = matching.filter(|request| !request.path.ends_with("/resize") || request.query.contains("dryRun"));
     let mut requests = matching.map(|request| format!("{} {}", request.method, request.path)).collect::<Vec<_>>();
-    // The lease is acquired and released. Health probes and renewals in between depend on wall time.
+    // Count two lease writes, to acquire and release it. The number of probes and renewals depends on wall time.
     let mut lease_writes = 0;
     requests.retain(|request| {
-        let is_write = request.contains("/leases") && !request.starts_with("GET");
-        lease_writes += usize::from(is_write);
-        !request.contains("/leases") || is_write && lease_writes <= 2
+        let is_lease = request.contains("/leases");
+        let is_lease_write = is_lease && !request.starts_with("GET");
+        lease_writes += usize::from(is_lease_write);
+        !is_lease || (is_lease_write && lease_writes <= 2)
     });
     requests
 }
@@ -222,7 +230,7 @@ async fn resume_rollback_and_abort_work_on_a_fleet() {
     assert_eq!((nothing.code, outcomes(&nothing)), (Some(0), counts(&[("nothing to do", 3)])), "{nothing:?}");
     let undone = run_on_fleet("rollback");
     assert_eq!((undone.code, outcomes(&undone)), (Some(0), counts(&[("rolled back", 3)])), "{undone:?}");
-    let last: Value = serde_json::from_str(undone.stdout.lines().last().unwrap()).unwrap();
+    let last = last_json_line(&undone);
     assert_eq!(last["asks"]["millicores"], 300, "the rollback adds 50m to each of six pods");
     let view = cluster.sandbox.view();
     let cpu_requests = view.list("pods", "shop").into_iter().filter_map(|pod| {
@@ -244,13 +252,11 @@ async fn resume_rollback_and_abort_work_on_a_fleet() {
 async fn several_clusters_are_read_in_one_table() {
     let workdir = TestDir::new();
     let _clusters = two_clusters(&workdir).await;
-    let merged = std::fs::read_to_string(workdir.dir.path().join("merged")).unwrap();
-    let run =
-        |args: &[&str]| -> CommandOutput { workdir.command(args).env("KUBECONFIG", &merged).output().unwrap().into() };
+    let run = |args: &[&str]| run_with_both_kubeconfigs(&workdir, args);
     let both = "--contexts=one,two";
 
     let plan = run(&["plan", "-n", "shop", "-f", "all.yaml", both, "--exit-code", "-o", "json"]);
-    let last: Value = serde_json::from_str(plan.stdout.lines().last().unwrap()).unwrap();
+    let last = last_json_line(&plan);
     assert_eq!((plan.code, last["items"].as_array().map(Vec::len)), (Some(10), Some(4)), "{plan:?}");
 
     let output = rollout_in_both(&workdir, &[both, "--parallel=4"]);
@@ -264,7 +270,7 @@ async fn several_clusters_are_read_in_one_table() {
     assert_eq!(headings, ["context one", "context two"], "{history:?}");
 }
 
-/// Runs the Job's command locally, index by index.
+/// Runs the Job's command locally for each completion index, with its mounted files in the working directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_job_manifest_runs_every_workload() {
     let workdir = TestDir::new();
@@ -305,10 +311,6 @@ async fn the_job_manifest_runs_every_workload() {
     assert_eq!(again.code, Some(7), "two are done and one is denied: {again:?}");
 }
 
-fn result(output: &CommandOutput) -> Value {
-    serde_json::from_str(output.stdout.lines().last().unwrap()).unwrap()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fleet_plan_includes_the_server_dry_run() {
     let workdir = TestDir::new();
@@ -320,6 +322,7 @@ async fn a_fleet_plan_includes_the_server_dry_run() {
     assert_eq!(outcomes(&rollout(&workdir, &["--parallel=2", "--dry-run=server"])), counts(&[("refused", 1)]));
 }
 
+/// Seven pods of 100m fill the node. `w0` grows to 150m, so `w1`, which shrinks to 50m, must go first.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
     let workdir = TestDir::new();
@@ -328,7 +331,8 @@ async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
     let recommendations = std::fs::read_to_string(workdir.dir.path().join("all.yaml")).unwrap();
     workdir.put("all.yaml", recommendations.replacen("50m", "150m", 1));
     let output = rollout(&workdir, &["--parallel=1"]);
-    assert_eq!((output.code, &result(&output)["items"][0]["workload"]["name"]), (Some(0), &"w1".into()), "{output:?}");
+    let last = last_json_line(&output);
+    assert_eq!((output.code, &last["items"][0]["workload"]["name"]), (Some(0), &"w1".into()), "{output:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -337,7 +341,7 @@ async fn values_that_failed_in_one_wave_never_reach_the_next() {
     let [one, two] = two_clusters(&workdir).await;
     one.sandbox.behave("shop", "w0", |b| b.crash_after_resize = Some(Duration::ZERO));
     // The first attempt fails within the failure budget. The second finds the revision denied.
-    for _ in 0..2 {
+    for _attempt in 0..2 {
         let output = rollout_in_both(&workdir, &["--waves=one,two", "--parallel=2", "--max-failed=1"]);
         assert_eq!(output.code, Some(8), "{output:?}");
         assert!(output.stdout.contains("did not pass in context one"), "{output:?}");
@@ -349,7 +353,7 @@ async fn values_that_failed_in_one_wave_never_reach_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_job_keeps_its_settings_and_can_be_applied() {
+async fn a_job_keeps_its_settings_and_needs_no_ca_certificates_for_plain_http() {
     let workdir = TestDir::new();
     let cluster = fleet(&workdir, 1, &[]).await;
     let url = format!("--prometheus-url=http://{}/prometheus", cluster.served.address());
@@ -369,16 +373,15 @@ async fn a_job_keeps_its_settings_and_can_be_applied() {
 async fn adopt_takes_the_same_files_and_contexts() {
     let workdir = TestDir::new();
     let clusters = two_clusters(&workdir).await;
-    let merged = std::fs::read_to_string(workdir.dir.path().join("merged")).unwrap();
     let adopt = |more: &[&str]| -> CommandOutput {
         let args = ["adopt", "-n", "shop", "-f", "all.yaml", "--contexts=one,two", "--parallel=1", "--yes"];
-        workdir.command(&[&args, more].concat()).env("KUBECONFIG", &merged).output().unwrap().into()
+        run_with_both_kubeconfigs(&workdir, &[&args, more].concat())
     };
     assert_eq!(adopt(&[]).code, Some(7), "no workload has a run");
     assert_eq!(rollout_in_both(&workdir, &["--contexts=one,two"]).code, Some(0));
     // The command runs only once all four are held, although they start one at a time.
-    let held = adopt(&["--", "false"]);
-    assert_eq!((held.code, held.stdout.matches("not adopted").count()), (Some(1), 4), "{held:?}");
+    let failed = adopt(&["--", "false"]);
+    assert_eq!((failed.code, failed.stdout.matches("not adopted").count()), (Some(1), 4), "{failed:?}");
     let output = adopt(&[]);
     assert!(output.code == Some(0) && output.stdout.contains("w1 (context two) adopted"), "{output:?}");
     for cluster in &clusters {
@@ -396,21 +399,24 @@ fn resume(workdir: &TestDir) -> (Option<i32>, Vec<(String, usize)>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_approval_gate_succeeds_only_when_every_workload_has_the_values() {
+async fn resume_exits_with_0_only_when_every_workload_has_the_values_of_the_file() {
     let workdir = TestDir::new();
     let _cluster = fleet(&workdir, 2, &[]).await;
     let start = |flags: &[&str]| {
         let common = ["rollout", "-n=shop", "-f=all.yaml", "--steps=1,100%", "--pause=manual", "--min-ready=0s", "-y"];
         workdir.run(&[&common[..], flags].concat()).code
     };
+    // Only the first wave starts, and pauses for approval.
     assert_eq!(start(&["--waves=50%,100%"]), Some(9));
     assert_eq!(resume(&workdir), (Some(8), counts(&[("not started", 1), ("validated", 1)])));
 
+    // Neither workload has a run for other values.
     let file = std::fs::read_to_string(workdir.dir.path().join("all.yaml")).unwrap();
     workdir.put("all.yaml", file.replace("50m", "60m"));
     assert_eq!(resume(&workdir), (Some(8), counts(&[("not started", 2)])));
     workdir.put("all.yaml", &file);
 
+    // The second workload pauses. A file with other values cannot approve it.
     assert_eq!(start(&[]), Some(9));
     workdir.put("all.yaml", file.replace("50m", "60m"));
     assert_eq!(resume(&workdir), (Some(8), counts(&[("not started", 1), ("refused", 1)])));
@@ -462,7 +468,7 @@ async fn a_rerun_keeps_started_workloads_in_their_wave() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rerun_does_not_count_a_failed_workload_as_its_first_wave() {
+async fn after_a_failed_first_wave_a_rerun_tries_one_other_workload_first() {
     let workdir = TestDir::new();
     let _cluster = fleet(&workdir, 3, &[0, 1]).await;
     let run = || outcomes(&rollout(&workdir, &["--waves=10%,100%", "--parallel=2"]));

@@ -50,18 +50,20 @@ impl Drop for KillOnDrop {
 fn the_tutorial_ends_with_committed_and_adopted_values() {
     let directory = TestDir::new();
     let mut blocks = TUTORIAL.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
+    // The first block starts the sandbox, which keeps running. The others form one script.
     let mut sandbox = KillOnDrop(shell(&directory, blocks.next().unwrap()).stderr(Stdio::piped()).spawn().unwrap());
     let mut log = BufReader::new(sandbox.0.stderr.take().unwrap()).lines();
     assert!(log.any(|line| line.unwrap().starts_with("serving on")), "the sandbox did not start");
 
+    // Turn the tutorial's "# exit code 3" comments into assertions.
     let script = blocks.collect::<String>().replace("# exit code 3", "&& exit 1 || [ $? = 3 ]");
     let output = CommandOutput::from(shell(&directory, &script).output().unwrap());
     assert_eq!(output.code, Some(0), "{}\n{}", output.stdout, output.stderr);
     for expected in ["- metrics: passed", "- startup: passed", "+          requests: {cpu: 50m, memory: 72Mi}"] {
         assert!(output.stdout.contains(expected), "no {expected:?} in {}", output.stdout);
     }
-    let state = "-o=jsonpath={.run.state}";
-    let status = directory.run(&["status", "deployment/web", "-n=shop", "--kubeconfig=sandbox.yaml", state]);
+    let print_state = "-o=jsonpath={.run.state}";
+    let status = directory.run(&["status", "deployment/web", "-n=shop", "--kubeconfig=sandbox.yaml", print_state]);
     assert_eq!(status.stdout, "Persisted", "{status:?}");
 }
 

@@ -1,4 +1,4 @@
-//! `check` and `plan` agree with `rollout` about the metrics server.
+//! `check`, `plan` and dry runs report the Prometheus problems for which `rollout` refuses to start.
 
 use rstest::rstest;
 use serde_json::json;
@@ -12,6 +12,7 @@ use crate::metrics::servers::victoria;
 async fn check_reports_the_error_that_refuses_a_rollout() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
+    // A mock of VictoriaMetrics with a storage node down, so that its results are partial.
     let server = victoria().await;
     let url = format!("--prometheus-url={}", server.uri());
     let message = format!("{}: returned a partial result (isPartial)", server.uri());

@@ -1,4 +1,5 @@
-//! Missing permissions, as reported by `check` and the preflight together with the RBAC manifests that grant them.
+//! `check` and the preflight report missing permissions, with the RBAC manifests that grant them. `check` also reports
+//! a missing namespace.
 
 use std::sync::Arc;
 
@@ -21,30 +22,6 @@ async fn a_resize_that_restarts_containers_requires_listing_pdbs() {
         .run(&ROLLOUT)
         .assert_error(7, &["would restart", "cannot be read", "poddisruptionbudgets", "kind: RoleBinding"]);
     cluster.assert_untouched();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn a_plan_reports_a_denied_revision() {
-    let workdir = TestDir::new();
-    let cluster = Cluster::start(&workdir).await;
-    let huge = "--set=app=requests.cpu=500";
-    let plan = ["plan", "deploy/web", "-n", "shop", huge, "--exit-code"];
-    assert_eq!(workdir.run(&plan).code, Some(10));
-    let failed = workdir.run(&["rollout", "deploy/web", "-n", "shop", "--yes", huge]);
-    assert_eq!(failed.code, Some(3), "{failed:?}");
-    let planned = workdir.run(&plan);
-    assert_eq!(planned.code, Some(7), "{planned:?}");
-    for phrase in
-        ["denied     run 1 by ", "Infeasible", "a rollout is refused until you run: kubectl kapr allow deployment/web "]
-    {
-        assert!(planned.stdout.contains(phrase), "no {phrase:?} in {}", planned.stdout);
-    }
-    let json = workdir.run(&[&plan[..], &["-o", "json"]].concat());
-    let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
-    assert_eq!(json["denied"]["cause"]["reason"], "Infeasible");
-    // Without --exit-code, a plan exits with 0.
-    assert_eq!(workdir.run(&plan[..5]).code, Some(0));
-    drop(cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,11 +48,11 @@ async fn missing_permissions_are_listed_with_rbac_manifests() {
     ] {
         assert!(checked.stdout.contains(phrase), "no {phrase:?} in {}", checked.stdout);
     }
-    let grant = workdir.run(&["check", "-n", "shop", "--grant"]).stdout;
-    assert!(checked.stdout.contains(&grant), "{}", checked.stdout);
+    let manifests = workdir.run(&["check", "-n", "shop", "--grant"]).stdout;
+    assert!(checked.stdout.contains(&manifests), "{}", checked.stdout);
 
-    for line in [&ROLLOUT[..], &["resume", "deploy/web", "-n", "shop"], &["rollback", "deploy/web", "-n", "shop"]] {
-        let refused = workdir.run(line);
+    for args in [&ROLLOUT[..], &["resume", "deploy/web", "-n", "shop"], &["rollback", "deploy/web", "-n", "shop"]] {
+        let refused = workdir.run(args);
         refused.assert_error(
             7,
             &["no permission to patch pods/resize, create leases", "in namespace \"shop\"", "kind: RoleBinding"],
@@ -96,7 +73,7 @@ async fn a_missing_namespace_fails_the_check() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn grant_fails_if_the_permissions_cannot_be_checked() {
+async fn check_grant_fails_if_the_permissions_cannot_be_checked() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     cluster.sandbox.intercept(Some(Arc::new(|_, request| {
@@ -107,7 +84,7 @@ async fn grant_fails_if_the_permissions_cannot_be_checked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn grant_reports_that_no_permissions_are_missing() {
+async fn check_grant_prints_manifests_only_if_permissions_are_missing() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let granted = workdir.run(&["check", "-n", "shop", "--grant"]);

@@ -1,11 +1,11 @@
-//! Persistence and `export` against the sandbox.
+//! `--persist` with an admission policy, `export`, and the deploy command of `adopt`, against the sandbox.
 
 use std::time::Duration;
 
 use super::process::{Cluster, TestDir};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deploying_the_old_manifest_persists_the_values() {
+async fn the_policy_keeps_the_values_when_a_new_image_is_deployed_with_the_old_ones() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
@@ -13,15 +13,14 @@ async fn deploying_the_old_manifest_persists_the_values() {
     let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &flags[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
 
-    let old = r#"{"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "kapr.test/busybox:2",
+    let patch = r#"{"spec": {"template": {"spec": {"containers": [{"name": "app", "image": "kapr.test/busybox:2",
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}}}]}}}}"#;
     let path = "/apis/apps/v1/namespaces/shop/deployments/web";
-    cluster.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", old.into()).await.unwrap();
+    cluster.sandbox.request("PATCH", path, "application/strategic-merge-patch+json", patch.into()).await.unwrap();
     let created = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
-        let pods = view.list("pods", "shop");
-        let cpu = |pod: &serde_json::Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "150m";
-        let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "kapr.test/busybox:2" && cpu(pod));
-        new.count() == 3
+        let containers = view.list("pods", "shop").into_iter().map(|pod| &pod["spec"]["containers"][0]);
+        let with_new_image = containers.filter(|container| container["image"] == "kapr.test/busybox:2");
+        with_new_image.filter(|container| container["resources"]["requests"]["cpu"] == "150m").count() == 3
     });
     assert!(created.await.is_ok(), "the new pods are created with the values");
     let status = run(&["status", "deploy/web"]);
@@ -79,7 +78,7 @@ async fn a_field_manager_that_flux_reverts_gets_a_warning() {
     for (manager, is_warned) in [("kubectl-mine", true), ("kubectl-kapr", false), ("mine", false)] {
         let args = ["adopt", "deploy/web", "--yes", "--hold-timeout=1s", "--field-manager", manager, "--", "true"];
         let adopted = run(&args);
-        // `true` deploys nothing.
+        // `true` deploys nothing, so the hold times out.
         assert_eq!((adopted.code, adopted.stderr.contains(warning)), (Some(5), is_warned), "{adopted:?}");
     }
 }
@@ -94,17 +93,17 @@ async fn the_deploy_command_runs_only_if_adopt_paused_the_workload() {
     let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &quick[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
 
-    let mut other = workdir.command(&["adopt", "deploy/web", "-n", "shop", "--yes", "--hold"]).spawn().unwrap();
+    let mut holder = workdir.command(&["adopt", "deploy/web", "-n", "shop", "--yes", "--hold"]).spawn().unwrap();
     let held = cluster.sandbox.wait_until(Duration::from_secs(30), |view| {
         view.list("deployments", "shop").iter().any(|web| web["spec"]["paused"] == true)
     });
     assert!(held.await.is_ok(), "the other process did not pause the Deployment");
-    let late = run(&["adopt", "deploy/web", "--yes", "--", "touch", "deployed"]);
-    assert!(!matches!(late.code, Some(0)), "{late:?}");
-    assert!(!workdir.dir.path().join("deployed").exists(), "{late:?}");
-    let interrupt = format!("kill -INT {}", other.id());
+    let blocked = run(&["adopt", "deploy/web", "--yes", "--", "touch", "deployed"]);
+    assert!(!matches!(blocked.code, Some(0)), "{blocked:?}");
+    assert!(!workdir.dir.path().join("deployed").exists(), "{blocked:?}");
+    let interrupt = format!("kill -INT {}", holder.id());
     assert!(std::process::Command::new("sh").args(["-c", &interrupt]).status().unwrap().success());
-    assert_eq!(other.wait().unwrap().code(), Some(130));
+    assert_eq!(holder.wait().unwrap().code(), Some(130));
     assert!(cluster.sandbox.view().list("deployments", "shop").iter().all(|web| web["spec"]["paused"] != true));
 
     // Once the workload is free, the command runs.

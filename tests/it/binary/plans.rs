@@ -1,4 +1,4 @@
-//! The output of `plan` and the confirmation prompt, against the sandbox.
+//! The output and exit codes of `plan` and the confirmation prompt, against the sandbox. Also `version`.
 
 use super::process::{Cluster, TestDir};
 
@@ -35,13 +35,35 @@ async fn plan_exit_code_distinguishes_a_refusal_from_a_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_plan_reports_a_denied_revision() {
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
+    let huge = "--set=app=requests.cpu=500";
+    let plan = ["plan", "deploy/web", "-n", "shop", huge, "--exit-code"];
+    assert_eq!(workdir.run(&plan).code, Some(10));
+    let failed = workdir.run(&["rollout", "deploy/web", "-n", "shop", "--yes", huge]);
+    assert_eq!(failed.code, Some(3), "{failed:?}");
+    let planned = workdir.run(&plan);
+    assert_eq!(planned.code, Some(7), "{planned:?}");
+    for phrase in
+        ["denied     run 1 by ", "Infeasible", "a rollout is refused until you run: kubectl kapr allow deployment/web "]
+    {
+        assert!(planned.stdout.contains(phrase), "no {phrase:?} in {}", planned.stdout);
+    }
+    let json = workdir.run(&[&plan[..], &["-o", "json"]].concat());
+    let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
+    assert_eq!(json["denied"]["cause"]["reason"], "Infeasible");
+    // Without --exit-code, a plan exits with 0.
+    assert_eq!(workdir.run(&["plan", "deploy/web", "-n", "shop", huge]).code, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn several_containers_require_a_name() {
     let workdir = TestDir::new();
     let second = "      containers:\n      - {name: log, image: kapr.test/busybox:1}\n";
-    let cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
+    let _cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
     let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     planned.assert_error(2, &["deployment/web has these containers: log, app", "--set log=requests.cpu=150m"]);
-    drop(cluster);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,13 +94,14 @@ async fn a_plan_does_not_record_that_values_reached_the_template() {
         assert_eq!(output.code, Some(0), "{output:?}");
     };
     run("rollout --set requests.cpu=150m --persist=template --steps=100% --pause=0s --min-ready=0s -y");
+    // The next template change applies the values. `status` records that, but a plan or dry run must not write.
     let deploy = r#"[{"op": "add", "path": "/spec/template/spec/containers/0/image", "value": "web:2"}]"#;
     cluster
         .sandbox
         .request("PATCH", "/apis/apps/v1/namespaces/shop/deployments/web", "application/json-patch+json", deploy.into())
         .await
         .unwrap();
-    for (line, writes) in [
+    for (line, writes_record) in [
         ("plan --set requests.cpu=200m", false),
         ("rollout --set requests.cpu=200m --dry-run=client", false),
         ("status", true),
@@ -87,7 +110,7 @@ async fn a_plan_does_not_record_that_values_reached_the_template() {
         run(line);
         assert_eq!(
             cluster.sandbox.requests().iter().any(|request| request.is_write() && request.path.contains("/configmaps")),
-            writes,
+            writes_record,
             "{line}"
         );
     }

@@ -18,7 +18,7 @@ fn pod_level_values(cluster: &Cluster) -> Vec<[Value; 2]> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn defaulted_values_follow_a_resize_and_its_rollback() {
+async fn defaulted_pod_level_requests_follow_a_resize_and_its_rollback() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir, "{limits: {memory: 256Mi}}").await;
     let run = |args: &[&str]| workdir.run(&[args, &["deploy/web", "-n", "shop"]].concat());
@@ -44,7 +44,7 @@ async fn defaulted_values_follow_a_resize_and_its_rollback() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn template_values_are_kept_and_bound_the_resize() {
+async fn explicit_pod_level_values_limit_the_resize_and_do_not_change() {
     let workdir = TestDir::new();
     let cluster = cluster(&workdir, "{requests: {cpu: 200m}, limits: {memory: 256Mi}}").await;
     let rollout = |set: &str| {

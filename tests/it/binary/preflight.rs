@@ -16,30 +16,35 @@ fn plan(workdir: &TestDir, values: &str) -> Value {
     serde_json::from_str(&run(workdir, &format!("plan -o json --set {values}"))).unwrap()
 }
 
-/// Adds a line to the container.
-fn with_field(manifest: &str, field: &str) -> String {
+/// Adds a YAML field to the container.
+fn with_container_field(manifest: &str, field: &str) -> String {
     manifest.replace("        resources:", &format!("        {field}\n        resources:"))
 }
 
 #[rstest]
-#[case::plain("command: [java, -jar, app.jar]", "tooSmall", 0)]
-#[case::secret("command: [java, App]\n        envFrom: [{secretRef: {name: s}}]", "unknown", 0)]
-#[case::explicit("command: [java, -Xmx64m, App]", "tooSmall", 1)]
+#[case::default_heap("command: [java, -jar, app.jar]", "tooSmall", 0)]
+#[case::maybe_set_in_a_secret("command: [java, App]\n        envFrom: [{secretRef: {name: s}}]", "unknown", 0)]
+#[case::explicit_heap("command: [java, -Xmx64m, App]", "tooSmall", 1)]
 #[tokio::test(flavor = "multi_thread")]
-async fn a_default_heap_is_a_warning(#[case] field: &str, #[case] verdict: &str, #[case] errors: usize) {
+async fn a_low_limit_is_an_error_for_an_explicit_heap_and_otherwise_a_warning(
+    #[case] field: &str,
+    #[case] verdict: &str,
+    #[case] error_count: usize,
+) {
     let workdir = TestDir::new();
-    let _cluster = Cluster::with(&workdir, |web| with_field(web, field)).await;
+    let _cluster = Cluster::with(&workdir, |web| with_container_field(web, field)).await;
     let plan = plan(&workdir, "requests.memory=32Mi,limits.memory=48Mi");
     assert_eq!(plan["runtimes"][0]["verdict"], verdict);
-    assert_eq!(plan["objections"].as_array().unwrap().len(), errors);
-    assert_eq!(plan["notes"].to_string().contains("JVM"), errors == 0, "{plan}");
+    assert_eq!(plan["objections"].as_array().unwrap().len(), error_count);
+    assert_eq!(plan["notes"].to_string().contains("JVM"), error_count == 0, "{plan}");
 }
 
+/// The JVM started with a limit of 4Gi and never restarts, so its maximum heap stays at 2Gi.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_heap_follows_the_limit_at_startup_after_adopt() {
+async fn the_heap_is_computed_from_the_startup_limit_even_after_adopted_resizes() {
     let workdir = TestDir::new();
     let command = "command: [java, '-XX:MaxRAMPercentage=50', App]";
-    let _cluster = Cluster::with(&workdir, |web| with_field(web, command).replace("128Mi", "4Gi")).await;
+    let _cluster = Cluster::with(&workdir, |web| with_container_field(web, command).replace("128Mi", "4Gi")).await;
     for values in ["requests.cpu=150m", "limits.memory=3Gi", "limits.memory=2800Mi"] {
         run(&workdir, &format!("rollout --set {values} --persist=adopt --steps=100% --pause=0s --min-ready=0s -y"));
         let heap = plan(&workdir, "limits.memory=1950Mi")["runtimes"][0].clone();
@@ -48,30 +53,35 @@ async fn the_heap_follows_the_limit_at_startup_after_adopt() {
 }
 
 #[rstest]
-#[case::above("{medium: Memory, sizeLimit: 100Mi}", "96Mi", true)]
-#[case::below("{medium: Memory, sizeLimit: 16Mi}", "96Mi", false)]
+#[case::size_above_the_limit("{medium: Memory, sizeLimit: 100Mi}", "96Mi", true)]
+#[case::size_below_the_limit("{medium: Memory, sizeLimit: 16Mi}", "96Mi", false)]
 #[case::unbounded("{medium: Memory}", "96Mi", true)]
 #[case::raised_limit("{medium: Memory}", "256Mi", false)]
 #[case::on_disk("{sizeLimit: 1Gi}", "96Mi", false)]
 #[tokio::test(flavor = "multi_thread")]
-async fn memory_backed_volumes(#[case] volume: &str, #[case] limit: &str, #[case] warns: bool) {
+async fn warns_if_a_memory_backed_volume_can_fill_a_lowered_limit(
+    #[case] volume: &str,
+    #[case] limit: &str,
+    #[case] warns: bool,
+) {
     let workdir = TestDir::new();
     let volumes = format!("      volumes: [{{name: spool, emptyDir: {volume}}}]\n      containers:");
     let mount = "volumeMounts: [{name: spool, mountPath: /spool}]";
-    let _cluster = Cluster::with(&workdir, |web| with_field(web, mount).replace("      containers:", &volumes)).await;
+    let _cluster =
+        Cluster::with(&workdir, |web| with_container_field(web, mount).replace("      containers:", &volumes)).await;
     let notes = plan(&workdir, &format!("limits.memory={limit}"))["notes"].to_string();
     assert_eq!(notes.contains("emptyDir spool"), warns, "{notes}");
 }
 
-/// One pod grows to 60% of its node.
+/// The only pod runs on a node with 2 CPUs. At 1200m, a second pod no longer fits there; at 900m it does.
 #[rstest]
 #[case::only_node(&["2"], true)]
 #[case::second_node_is_too_small(&["2", "50m"], true)]
 #[case::second_node_fits(&["2", "2"], false)]
 #[tokio::test(flavor = "multi_thread")]
-async fn capacity_for_a_surge_pod(#[case] cpus: &[&str], #[case] warns: bool) {
+async fn warns_if_no_node_has_capacity_for_a_surge_pod(#[case] node_cpus: &[&str], #[case] warns: bool) {
     let workdir = TestDir::new();
-    let nodes = cpus.iter().enumerate().map(|(at, cpu)| NodeConfig::new(&format!("n{at}"), cpu, "64Gi")).collect();
+    let nodes = node_cpus.iter().enumerate().map(|(i, cpu)| NodeConfig::new(&format!("n{i}"), cpu, "64Gi")).collect();
     let config = SandboxConfig { nodes, ..SandboxConfig::default() };
     let cluster = Cluster::with_config(&workdir, config, str::to_owned).await;
     let scale = r#"{"spec": {"replicas": 1}}"#.into();
