@@ -73,12 +73,12 @@ pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::Startup
     /// Patches `pods/resize` with the changed keys and the pod's UID. Does not retry.
     fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> impl Future<Output = ResizeResponse> + Send;
 
-    /// The pods that the pods in `by` have preempted after `since`, as `namespace/name`. Based on events, which are
+    /// The pods that `preemptors` have preempted after `since`, as `namespace/name` by UID. Based on events, which are
     /// retained for an hour. Limited to the namespace if the user cannot list events cluster-wide.
     fn preempted(
         &self,
         namespace: &str,
-        by: &[PodUid],
+        preemptors: &[PodUid],
         since: Timestamp,
     ) -> impl Future<Output = Result<BTreeMap<PodUid, String>, ClusterError>> + Send;
 
@@ -127,6 +127,7 @@ pub enum WatchEvent<T = PodView> {
 /// A failed request, with a one-line reason.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ClusterError {
+    /// Any failure other than `Forbidden`. A write may or may not have taken effect.
     #[error("{operation}: {reason}")]
     Unknown { operation: String, reason: String },
     /// A 403, or a 401 after a credential refresh. Not retryable.

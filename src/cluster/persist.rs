@@ -34,12 +34,12 @@ pub trait PolicyClient: Send + Sync {
     /// Dry-runs a template patch and returns the template after admission.
     fn probe<'a>(&'a self, workload: &'a WorkloadRef, probe: &'a Probe) -> AdmissionFuture<'a, TemplateResources>;
 
-    /// Dry-runs the creation of a pod from the template and returns it after admission. `owner` is the UID of the
+    /// Dry-runs the creation of a pod from the template and returns it after admission. `owner_uid` identifies the
     /// pod's controller; `overrides` replaces the template's resources.
     fn dry_run_create_pod<'a>(
         &'a self,
         workload: &'a WorkloadRef,
-        owner: &'a str,
+        owner_uid: &'a str,
         overrides: Option<&'a TemplateResources>,
     ) -> AdmissionFuture<'a, TemplateResources>;
 
@@ -49,7 +49,8 @@ pub trait PolicyClient: Send + Sync {
         workload: Option<&'a WorkloadRef>,
     ) -> BoxFuture<'a, Result<Vec<InstalledPolicy>, ClusterError>>;
 
-    /// Whether the fleet's cached list of policies has none for this workload.
+    /// Whether the cached list of mutating policies has none for this workload. Always `false` outside a fleet, because
+    /// only a fleet caches that list.
     fn cached_as_absent<'a>(&'a self, _: &'a WorkloadRef) -> BoxFuture<'a, bool> {
         std::future::ready(false).boxed()
     }
@@ -123,18 +124,18 @@ impl PolicyClient for KubeCluster {
     fn dry_run_create_pod<'a>(
         &'a self,
         workload: &'a WorkloadRef,
-        owner: &'a str,
+        owner_uid: &'a str,
         overrides: Option<&'a TemplateResources>,
     ) -> AdmissionFuture<'a, TemplateResources> {
         async move {
             let operation = format!("cannot dry-run a new pod of {workload}");
             let object = get_resolved_workload(&self.read, workload).await?;
             let Some(object) = object else { return Ok(Err(AdmissionRejection(format!("{workload} is gone")))) };
-            let body = pod_from_template(&object, workload, owner, overrides).to_string().into_bytes();
+            let body = pod_from_template(&object, workload, owner_uid, overrides).to_string().into_bytes();
             let params = PostParams { dry_run: true, ..PostParams::default() };
             let request = core_requests(workload, "pods").create(&params, body);
             let response = split_rejection(&operation, send_json(&self.read, request).await)?;
-            // Wrap the pod as a workload, which is the shape that `parse_template` parses.
+            // `parse_template` expects a workload with a UID, so the pod becomes the template of a dummy workload.
             Ok(response.and_then(|pod| parse_template(&json!({"metadata": {"uid": ""}, "spec": {"template": pod}}))))
         }
         .boxed()
@@ -172,6 +173,7 @@ impl PolicyClient for KubeCluster {
                 field_validation: Some(ValidationDirective::Strict),
                 ..PatchParams::default()
             };
+            // The first document is the policy, the second its binding.
             for (index, document) in manifest.text.split("\n---\n").enumerate() {
                 let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
                 let resource = if index == 0 { POLICIES } else { BINDINGS };
@@ -204,13 +206,13 @@ impl PolicyClient for KubeCluster {
 fn pod_from_template(
     workload: &Value,
     reference: &WorkloadRef,
-    owner: &str,
+    owner_uid: &str,
     overrides: Option<&TemplateResources>,
 ) -> Value {
     let template = &workload["spec"]["template"];
-    let kind = reference.kind.pod_owner();
+    let owner_kind = reference.kind.pod_owner();
     let mut spec = template["spec"].clone();
-    for container in overrides.into_iter().flat_map(|template| &template.containers) {
+    for container in overrides.into_iter().flat_map(|overrides| &overrides.containers) {
         // The template may have changed since `overrides` was read.
         if let Some(target) = spec[container.list].get_mut(container.position) {
             target["resources"] = json!(container.block);
@@ -226,7 +228,8 @@ fn pod_from_template(
         spec["volumes"] = volumes.into();
     }
     let owner = json!({
-        "apiVersion": kind.api_version(), "kind": kind.name(), "name": reference.name, "uid": owner, "controller": true,
+        "apiVersion": owner_kind.api_version(), "kind": owner_kind.name(), "name": reference.name, "uid": owner_uid,
+        "controller": true,
     });
     json!({
         "apiVersion": "v1",
@@ -280,6 +283,7 @@ async fn get_policy(
     Ok(InstalledPolicy::of(&policy, bound))
 }
 
+/// Lists kapr's policies of the same Kubernetes kind as `policy_type`, for all workloads.
 async fn list_policies(client: &Client, policy_type: PolicyType) -> kube::Result<Vec<InstalledPolicy>> {
     let params = ListParams::default().labels(MANAGED_BY_SELECTOR);
     let read = |resource| send_json_opt(client, policy_requests(policy_type, resource).list(&params));

@@ -17,15 +17,16 @@ pub(super) struct ResizeMutation {
 }
 
 pub(super) fn find_mutation(pod: &PodView, resize: &Resize) -> Option<ResizeMutation> {
-    // If another client also wrote to the pod, only the keys in this patch are compared.
+    // This patch raises the generation by one. If it rose further, another client also wrote to the pod, so only the
+    // keys in this patch are compared.
     let is_only_write = pod.generation <= resize.generation + 1;
     resize.expected.iter().find_map(|(name, expected)| {
         let actual = pod.containers.get(name.as_str())?.desired;
         let patched = resize.changes.get(name).copied().unwrap_or_default();
-        let is_changed = |key: &ResourceKey| {
+        let is_mutated = |key: &ResourceKey| {
             actual.get(*key) != expected.get(*key) && (is_only_write || patched.get(*key).is_some())
         };
-        let key = ResourceKey::ALL.into_iter().find(is_changed)?;
+        let key = ResourceKey::ALL.into_iter().find(is_mutated)?;
         Some(ResizeMutation { container: name.clone(), key, actual: actual.get(key), expected: expected.get(key) })
     })
 }
@@ -84,10 +85,11 @@ mod tests {
         Some("container app requests.cpu became 50m, not 30m: the policy changed it")
     )]
     fn detects_admission_mutations(#[case] response: &str, #[case] generation: i64, #[case] want: Option<&str>) {
+        // The pod starts at generation 1, so a response at generation 3 includes another client's write.
         let before = pod(&[("app", "requests.cpu=70m,requests.memory=8Mi")]);
         let resize = Resize::new(&before, containers(&[("app", "requests.cpu=30m")]), &Resources::default());
-        let mutated = PodView { generation, ..pod(&[("app", response)]) };
-        let message = find_mutation(&mutated, &resize).map(|mutation| mutation.message(WriteMode::Real, "the policy"));
+        let returned = PodView { generation, ..pod(&[("app", response)]) };
+        let message = find_mutation(&returned, &resize).map(|mutation| mutation.message(WriteMode::Real, "the policy"));
         assert_eq!(message.as_deref(), want);
     }
 }

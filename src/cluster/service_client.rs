@@ -31,7 +31,7 @@ pub(crate) enum ServiceError {
     NotFound(String),
 }
 
-/// The fields of a Service that discovery uses.
+/// The fields of a Service that Prometheus discovery uses.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ServiceInfo {
     pub namespace: String,
@@ -61,15 +61,16 @@ impl ServiceClient {
         Ok(service_response(response))
     }
 
-    /// Sends a request through a port-forward to one of the Service's running pods.
+    /// Sends a request through a port-forward to one of the Service's running pods. `service_port` is a name or a
+    /// number, and may be omitted if the Service has only one port.
     pub(crate) async fn through_port_forward(
         &self,
         namespace: &str,
         service: &str,
-        port: Option<&str>,
+        service_port: Option<&str>,
         mut request: http::Request<Vec<u8>>,
     ) -> Result<ServiceResponse, ServiceError> {
-        let (pod, port) = self.resolve_backend(namespace, service, port).await?;
+        let (pod, port) = self.resolve_backend(namespace, service, service_port).await?;
         let api = Api::<Pod>::namespaced(self.streaming.clone(), namespace);
         let mut forward = api.portforward(&pod, &[port]).await.map_err(|error| service_error(&error))?;
         let stream = forward
@@ -84,6 +85,7 @@ impl ServiceClient {
         let connection_task = tokio::spawn(async move {
             // Connection errors surface when the body is read.
             let _ = connection.await;
+            // The task owns the port-forward to keep it open until the connection ends.
             drop(forward);
         });
         let response = sender.send_request(request.map(|body| Full::new(Bytes::from(body)))).await;

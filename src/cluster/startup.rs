@@ -12,7 +12,7 @@ use super::error_class::ApiErrorClass;
 use super::json_api::{core_requests, resolve_workload_ref, send_json, send_json_opt, workload_requests};
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
-use super::{ClusterError, KubeCluster, errors};
+use super::{ClusterError, KubeCluster, WriteMode, errors};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::startup::preflight::{TrialContext, claim_names};
@@ -52,19 +52,20 @@ impl KubeCluster {
     }
 
     async fn perform(&self, request: &Request) -> kube::Result<Response> {
-        let name = pod_name(&request.workload, &request.workload_uid);
+        let trial_name = pod_name(&request.workload, &request.workload_uid);
         match &request.action {
             Action::CreateTrial { values, deadline } => self.create_trial(&request.workload, values, *deadline).await,
             Action::DeleteReplacement(pod) => self.delete_pod(&request.workload, &pod.name, Some(&pod.uid.0)).await,
             Action::GetTrial | Action::DeleteTrial => {
-                let get_pod = core_requests(&request.workload, "pods").get(&name, &GetParams::default());
+                let get_pod = core_requests(&request.workload, "pods").get(&trial_name, &GetParams::default());
                 let pod = send_json_opt(&self.read, get_pod).await?;
-                // A pod that merely has the same name is never deleted.
+                // A pod with this name but without this workload's trial label counts as not found, so it is never
+                // deleted.
                 match pod.filter(|pod| pod["metadata"]["labels"][TRIAL] == *request.workload_uid) {
                     None => Ok(Response::NotFound),
                     Some(pod) if pod["metadata"]["deletionTimestamp"].is_string() => Ok(Response::Terminating),
                     Some(pod) if request.action == Action::GetTrial => self.pod_response(&pod),
-                    Some(pod) => self.delete_pod(&request.workload, &name, pod["metadata"]["uid"].as_str()).await,
+                    Some(pod) => self.delete_pod(&request.workload, &trial_name, pod["metadata"]["uid"].as_str()).await,
                 }
             }
         }
@@ -84,17 +85,18 @@ impl KubeCluster {
         let Some(pod) = manifest(workload, &context.workload, values, deadline) else {
             return Ok(Response::Rejected(format!("cannot parse the pod template of {workload}")));
         };
-        let create = |dry_run| {
+        let create = |mode: WriteMode| {
+            let dry_run = mode == WriteMode::DryRun;
             let params = PostParams { dry_run, field_manager: Some(self.field_manager.clone()) };
             send_json(&self.write, core_requests(workload, "pods").create(&params, pod.to_string().into_bytes()))
         };
         // Admission webhooks add readiness gates, so only a dry run reveals them.
-        if let Some(gate) = load_balancer_gate(&create(true).await?) {
+        if let Some(gate) = load_balancer_gate(&create(WriteMode::DryRun).await?) {
             return Ok(Response::Rejected(format!(
                 "a load balancer would send traffic to the trial pod (readiness gate {gate}); use --verify-startup=replace"
             )));
         }
-        match create(false).await {
+        match create(WriteMode::Real).await {
             Ok(pod) => self.pod_response(&pod),
             Err(error) => Ok(error_response(&error, Response::Lost)),
         }
@@ -115,6 +117,7 @@ impl KubeCluster {
                 .find(|condition| condition["type"] == kind && condition["status"] == status);
             condition?[field].as_str().map(errors::one_line)
         };
+        // `status.reason` is set if the pod was stopped from outside, for example by a kubelet eviction.
         let reason = pod["status"]["reason"].as_str().map(str::to_owned);
         if let Some(reason) = reason.or_else(|| condition_field("DisruptionTarget", "True", "reason")) {
             return Ok(Response::Disrupted(reason));

@@ -1,5 +1,7 @@
 //! `kubectl kapr denied` and `kubectl kapr allow`: the deny-list of a workload.
 
+use std::ops::RangeInclusive;
+
 use clap::Args;
 
 use super::args::formats;
@@ -14,6 +16,9 @@ use crate::core::model::revision::{Revision, SHORT};
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
+
+/// The number of hex digits that `allow` accepts as a revision: from a short prefix to the full hash.
+const REVISION_DIGITS: RangeInclusive<usize> = 4..=64;
 
 /// List the recommendations that failed on a workload
 ///
@@ -55,11 +60,11 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
     if let Ok(reference) = parse(&args.words, &session.connection.namespace) {
         return list_denied(session, &reference).await;
     }
-    let Some((prefix, workload)) = args.words.split_last() else {
+    let Some((prefix, workload_words)) = args.words.split_last() else {
         return Err(CommandError::usage("specify a workload and a revision"));
     };
-    let reference = parse(workload, &session.connection.namespace)?;
-    if prefix.len() < 4 || prefix.len() > 64 || !prefix.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+    let reference = parse(workload_words, &session.connection.namespace)?;
+    if !REVISION_DIGITS.contains(&prefix.len()) || !prefix.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(CommandError::usage(format!(
             "{prefix:?} is not a revision: specify at least its first 4 hex digits"
         ))
@@ -84,7 +89,8 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
         write_stderr(&format!("no revision is denied on {reference}\n"));
         return Ok(Exit::Done);
     };
-    print(&session.output.list(history::denied_table(&record, false, columns(), session.clock.now())))?;
+    let wide = false;
+    print(&session.output.list(history::denied_table(&record, wide, columns(), session.clock.now())))?;
     let example = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
     let hint = format!("\nto allow one: kubectl kapr allow {reference} {example} -n {}\n", reference.namespace);
     write_stderr(&hint);
@@ -105,7 +111,7 @@ fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> Comma
         [] if denied.is_empty() => format!("no revision is denied on {workload}"),
         [] => format!("revision {prefix} is not denied on {workload}; denied revisions: {}", list(&denied, false)),
         several => {
-            // If the short forms are identical, print the full revisions.
+            // A prefix this long covers the short form, so only the full revisions can tell the matches apart.
             let in_full = prefix.len() >= SHORT;
             format!("{prefix} matches several denied revisions of {workload}: {}", list(several, in_full))
         }

@@ -49,7 +49,7 @@ pub struct Permission {
 }
 
 impl Permission {
-    /// `pods/resize`, as RBAC rules name it.
+    /// The resource as RBAC rules name it, without its group: `pods/resize`, `deployments`.
     pub fn resource_path(&self) -> String {
         match self.subresource {
             "" => self.resource.to_owned(),
@@ -246,8 +246,8 @@ pub async fn missing_permissions(
     results.try_filter_map(|missing| async move { Ok(missing) }).try_collect().await
 }
 
-/// The subresource has its own field: otherwise `pods/resize` is read as a pod named "resize", which the admin role may
-/// patch.
+/// Builds the review of one permission. The subresource must go in its own field: otherwise `pods/resize` is read as a
+/// pod named "resize", which the admin role may patch.
 fn access_review(permission: &Permission, namespace: &str) -> SelfSubjectAccessReview {
     let attributes = ResourceAttributes {
         group: Some(permission.group.to_owned()),
@@ -276,11 +276,10 @@ pub async fn user_name(client: &kube::Client) -> Result<String, OperationError> 
 ///
 /// Names are content hashes, so applying a second grant does not replace the first.
 pub(crate) fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str) -> String {
-    let (namespaced, cluster_scoped): (Vec<Permission>, Vec<Permission>) =
+    let (namespaced, cluster_wide): (Vec<Permission>, Vec<Permission>) =
         permissions.iter().copied().partition(|permission| permission.namespaced);
     let mut documents = Vec::new();
-    for (kind, namespace, permissions) in [("Role", Some(namespace), namespaced), ("ClusterRole", None, cluster_scoped)]
-    {
+    for (kind, namespace, permissions) in [("Role", Some(namespace), namespaced), ("ClusterRole", None, cluster_wide)] {
         if !permissions.is_empty() {
             let name = grant_name(&permissions, user);
             documents.extend([role(kind, &name, namespace, &permissions), binding(kind, &name, namespace, user)]);
@@ -292,7 +291,7 @@ pub(crate) fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str
 /// Generates `docs/rbac.yaml`, with one role per feature.
 pub(crate) fn reference_yaml() -> String {
     let rollout = permissions_for(RbacFeature::Rollout);
-    let (namespaced, cluster_scoped): (Vec<Permission>, Vec<Permission>) =
+    let (namespaced, cluster_wide): (Vec<Permission>, Vec<Permission>) =
         rollout.into_iter().partition(|permission| permission.namespaced);
     let mut text = String::from(
         "# The permissions that kubectl-kapr can use. Generated from the code; `kubectl kapr check` checks the same list.\n\
@@ -309,7 +308,7 @@ pub(crate) fn reference_yaml() -> String {
     );
     let roles = [
         ("kapr-rollout", namespaced),
-        ("kapr-cluster", cluster_scoped),
+        ("kapr-cluster", cluster_wide),
         ("kapr-analyze", permissions_for(RbacFeature::Analyze)),
         ("kapr-evict", permissions_for(RbacFeature::Evict)),
         ("kapr-persist", permissions_for(RbacFeature::Persist)),
@@ -321,8 +320,9 @@ pub(crate) fn reference_yaml() -> String {
 }
 
 fn grant_name(permissions: &[Permission], user: &str) -> String {
+    const HASH_DIGITS: usize = 8;
     let lines = std::iter::once(user.to_owned()).chain(permissions.iter().map(ToString::to_string));
-    format!("kapr-{}", hex_digest(lines.collect::<Vec<_>>().join("\n"), 8))
+    format!("kapr-{}", hex_digest(lines.collect::<Vec<_>>().join("\n"), HASH_DIGITS))
 }
 
 fn role(kind: &str, name: &str, namespace: Option<&str>, permissions: &[Permission]) -> String {

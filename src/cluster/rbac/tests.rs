@@ -27,7 +27,7 @@ fn permissions_are_listed_once_per_feature() {
 }
 
 #[test]
-fn the_subresource_has_its_own_field() {
+fn an_access_review_sets_subresource_and_namespace_only_where_they_apply() {
     let attributes = access_review(&permission_named("patch pods/resize"), "shop").spec.resource_attributes.unwrap();
     assert_eq!(attributes.resource.as_deref(), Some("pods"));
     assert_eq!(attributes.subresource.as_deref(), Some("resize"));
@@ -37,7 +37,7 @@ fn the_subresource_has_its_own_field() {
 }
 
 #[test]
-fn a_grant_holds_exactly_what_was_missing() {
+fn a_grant_contains_exactly_the_given_permissions() {
     let permissions =
         ["get pods", "list pods", "patch pods/resize", "get nodes", "get deployments.apps"].map(permission_named);
     insta::assert_snapshot!(grant_yaml(&permissions, "shop", "o'hara: \"x\""), @r#"

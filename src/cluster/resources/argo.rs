@@ -31,15 +31,15 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let sets = list_replica_sets(client, &view).await?;
     let is_stable = |set: &&ReplicaSetInfo| status.stable_hash.is_none() || set.template_hash == status.stable_hash;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
-    // During an update, as when paused, new pods may come from an older template.
+    // An update in progress counts as paused, because in both cases new pods may come from an older template.
     let is_paused = view.is_paused || status.current_pod_hash != status.stable_hash;
-    let required_count = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
-    let stale_hash = required_count.filter(|count| *count > status.collision_count);
+    let min_count = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
+    let required_collision_count = min_count.filter(|count| *count > status.collision_count);
     Ok(Some(WorkloadView {
         template_hash: status.current_pod_hash,
         pod_owners,
         is_paused,
-        stale_hash,
+        stale_hash: required_collision_count,
         ..with_replica_sets(view, sets)
     }))
 }
@@ -56,7 +56,7 @@ pub(crate) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
         return count.parse().ok();
     }
     // Earlier kapr versions left no annotation. Their edit shows as a field manager that owns the resources but not the
-    // selector; the ReplicaSet's creator owns both.
+    // selector; the ReplicaSet's creator owns both. The count is then assumed to be 1, the first above the default.
     let mut owned_specs =
         set.managed_fields.iter().flatten().filter_map(|entry| Some(&entry.fields_v1.as_ref()?.0["f:spec"]));
     owned_specs
@@ -136,9 +136,10 @@ mod tests {
         assert_eq!(context.workload["spec"]["template"]["spec"]["containers"][0]["name"], "app");
     }
 
-    fn entry_owning(spec: &[&str]) -> Value {
+    /// A `managedFields` entry that owns these fields of `spec`, each with container resources below it.
+    fn entry_owning(spec_fields: &[&str]) -> Value {
         let fields = json!({"f:spec": {"f:containers": {"k:{\"name\":\"app\"}": {"f:resources": {}}}}});
-        let spec = spec.iter().map(|key| ((*key).to_owned(), fields.clone())).collect::<Value>();
+        let spec = spec_fields.iter().map(|key| ((*key).to_owned(), fields.clone())).collect::<Value>();
         json!({"fieldsV1": {"f:spec": spec}})
     }
 

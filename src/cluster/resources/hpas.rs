@@ -39,12 +39,12 @@ fn hpa_view(hpa: HorizontalPodAutoscaler) -> Hpa {
 
 /// Converts a utilization target. Other target types do not depend on requests.
 fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> Option<UtilizationTarget> {
-    let (name, container, target) = match (&metric.resource, &metric.container_resource) {
-        (Some(pod), _) => (&pod.name, None, &pod.target),
-        (_, Some(metric)) => (&metric.name, Some(metric.container.clone()), &metric.target),
+    let (resource_name, container, target) = match (&metric.resource, &metric.container_resource) {
+        (Some(per_pod), _) => (&per_pod.name, None, &per_pod.target),
+        (_, Some(per_container)) => (&per_container.name, Some(per_container.container.clone()), &per_container.target),
         _ => return None,
     };
-    let key = match name.as_str() {
+    let key = match resource_name.as_str() {
         "cpu" => ResourceKey::RequestsCpu,
         "memory" => ResourceKey::RequestsMemory,
         _ => return None,
@@ -52,9 +52,11 @@ fn utilization_target(metric: &MetricSpec, current_metrics: &[MetricStatus]) -> 
     let percent = target.average_utilization.filter(|_| target.type_ == "Utilization")?.try_into().ok()?;
     let current_percent = current_metrics.iter().find_map(|status| {
         let current = match (&status.resource, &status.container_resource) {
-            (Some(pod), _) if container.is_none() && pod.name == *name => &pod.current,
-            (_, Some(metric)) if container.as_ref() == Some(&metric.container) && metric.name == *name => {
-                &metric.current
+            (Some(per_pod), _) if container.is_none() && per_pod.name == *resource_name => &per_pod.current,
+            (_, Some(per_container))
+                if container.as_ref() == Some(&per_container.container) && per_container.name == *resource_name =>
+            {
+                &per_container.current
             }
             _ => return None,
         };

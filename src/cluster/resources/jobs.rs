@@ -53,7 +53,7 @@ fn view(job: Object<Spec, Status>) -> JobView {
     }
 }
 
-/// Every evicted pod has the condition `DisruptionTarget`.
+/// Whether the rule applies to evicted pods, which all have the condition `DisruptionTarget`.
 fn matches_disruption(rule: &PodFailurePolicyRule) -> bool {
     rule.on_pod_conditions.iter().flatten().any(|condition| condition.type_ == "DisruptionTarget")
 }

@@ -22,7 +22,7 @@ pub(crate) async fn read(client: &Client, namespace: &str) -> Result<LimitRanges
 }
 
 fn limit_range(item: &api::LimitRangeItem) -> LimitRange {
-    // The memory ratio is also parsed as millicores, which gives thousandths.
+    // A ratio has no unit. Parsing it as millicores gives thousandths, for memory as well as for CPU.
     let thousandths =
         |name| Millicores::parse(&item.max_limit_request_ratio.as_ref()?.get(name)?.0).ok().map(Millicores::get);
     LimitRange {

@@ -6,25 +6,27 @@ use kube::api::ListParams;
 use kube::core::Request;
 use serde_json::Value;
 
-const GROUP: &str = "/apis/admissionregistration.k8s.io/v1";
+const ADMISSION_API: &str = "/apis/admissionregistration.k8s.io/v1";
 
-/// Names all candidates, such as `MutatingAdmissionPolicy cpu-floor`, or returns a generic name if there are none.
+/// A phrase for messages that names everything that may mutate a resize, such as `MutatingAdmissionPolicy cpu-floor`.
+/// `an admission controller` if nothing matches.
 pub(crate) async fn resize_mutators(client: &Client) -> String {
-    let read = async |plural: &str| {
-        let request = Request::new(format!("{GROUP}/{plural}")).list(&ListParams::default()).ok()?;
+    let list = async |plural: &str| {
+        let request = Request::new(format!("{ADMISSION_API}/{plural}")).list(&ListParams::default()).ok()?;
         client.request::<Value>(request).await.ok()
     };
-    let (policies, webhooks) = tokio::join!(read("mutatingadmissionpolicies"), read("mutatingwebhookconfigurations"));
+    let (policies, webhooks) = tokio::join!(list("mutatingadmissionpolicies"), list("mutatingwebhookconfigurations"));
     mutator_names(&policies.unwrap_or_default(), &webhooks.unwrap_or_default())
 }
 
 fn mutator_names(policies: &Value, webhooks: &Value) -> String {
     let policy_matches = |object: &Value| matches_resize(&object["spec"]["matchConstraints"]["resourceRules"]);
-    let webhook_matches = |object: &Value| list(&object["webhooks"]).any(|webhook| matches_resize(&webhook["rules"]));
+    let webhook_matches =
+        |object: &Value| elements(&object["webhooks"]).any(|webhook| matches_resize(&webhook["rules"]));
     let name = |kind: &str, object: &Value| format!("{kind} {}", object["metadata"]["name"].as_str().unwrap_or("?"));
-    let policies = list(&policies["items"]).filter(|object| policy_matches(object));
+    let policies = elements(&policies["items"]).filter(|object| policy_matches(object));
     let policies = policies.map(|object| name("MutatingAdmissionPolicy", object));
-    let webhooks = list(&webhooks["items"]).filter(|object| webhook_matches(object));
+    let webhooks = elements(&webhooks["items"]).filter(|object| webhook_matches(object));
     let webhooks = webhooks.map(|object| name("MutatingWebhookConfiguration", object));
     let names = policies.chain(webhooks).collect::<Vec<_>>();
     if names.is_empty() { "an admission controller".to_owned() } else { names.join(" or ") }
@@ -32,15 +34,15 @@ fn mutator_names(policies: &Value, webhooks: &Value) -> String {
 
 fn matches_resize(rules: &Value) -> bool {
     let contains_any =
-        |array: &Value, names: &[&str]| list(array).any(|item| item.as_str().is_some_and(|n| names.contains(&n)));
-    list(rules).any(|rule| {
+        |array: &Value, names: &[&str]| elements(array).any(|item| item.as_str().is_some_and(|n| names.contains(&n)));
+    elements(rules).any(|rule| {
         contains_any(&rule["apiGroups"], &["", "*"])
             && contains_any(&rule["operations"], &["UPDATE", "*"])
             && contains_any(&rule["resources"], &["pods/resize", "pods/*", "*/resize", "*/*"])
     })
 }
 
-fn list(value: &Value) -> impl Iterator<Item = &Value> {
+fn elements(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 

@@ -1,4 +1,5 @@
-//! Names of objects and containers, for shell completion and `--set`. A list reads one page and is empty on failure.
+//! Names of objects and containers, for shell completion and `--set`. Object names come from the first page of a list
+//! request; if that request fails, no names are returned.
 
 use k8s_openapi::api::core::v1::{Namespace, Pod};
 use kube::api::ListParams;
@@ -15,22 +16,22 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 const MAX_NAMES: u32 = 500;
 
 pub(crate) async fn namespaces(connection: Connection) -> Vec<String> {
-    names(&Api::<Namespace>::all(connection.read), "").await
+    list_names(&Api::<Namespace>::all(connection.read), "").await
 }
 
 /// Names such as `deployment/web`, in the connection's namespace.
 pub(crate) async fn workloads(connection: Connection) -> Vec<String> {
     use WorkloadKind::{DaemonSet, Deployment, Job, Rollout, StatefulSet};
-    let names = [Deployment, StatefulSet, DaemonSet, Job, Rollout].map(|kind| {
+    let lists = [Deployment, StatefulSet, DaemonSet, Job, Rollout].map(|kind| {
         let api = api::<Status>(&connection.read, kind, &connection.namespace);
-        async move { names(&api, &format!("{}/", kind.singular())).await }
+        async move { list_names(&api, &format!("{}/", kind.singular())).await }
     });
-    futures::future::join_all(names).await.concat()
+    futures::future::join_all(lists).await.concat()
 }
 
 /// Names such as `pod/web-0`, in the connection's namespace.
 pub(crate) async fn pods(connection: Connection) -> Vec<String> {
-    names(&Api::<Pod>::namespaced(connection.read, &connection.namespace), "pod/").await
+    list_names(&Api::<Pod>::namespaced(connection.read, &connection.namespace), "pod/").await
 }
 
 /// The containers of a workload's template, excluding init containers and injected sidecars.
@@ -40,7 +41,7 @@ pub(crate) async fn containers(connection: &Connection, workload: &WorkloadRef) 
     Ok(containers.iter().filter_map(|container| container["name"].as_str()).map(str::to_owned).collect())
 }
 
-async fn names<K>(api: &Api<K>, prefix: &str) -> Vec<String>
+async fn list_names<K>(api: &Api<K>, prefix: &str) -> Vec<String>
 where
     K: Resource + Clone + DeserializeOwned + std::fmt::Debug,
 {

@@ -29,14 +29,14 @@ const MAX_CONCURRENT_READS: usize = 10;
 /// A short-lived cache of node capacity. A fleet's workloads share nodes, and listing each node's pods is slow.
 #[derive(Clone, Default)]
 pub struct NodeCapacityCache {
-    cache: Arc<TtlCache<CacheKey, NodeCapacity>>,
+    capacities: Arc<TtlCache<CacheKey, NodeCapacity>>,
     node_list: Arc<TtlCache<(), Option<Arc<[Value]>>>>,
     /// Enabled only for fleets.
     pub(crate) informer: Arc<OnceLock<NodeInformer>>,
 }
 
-/// The node name, the level of detail and, for preemption reads, the namespace: the user may lack permission to list
-/// PDBs in other namespaces.
+/// The node name, the level of detail and, for [`NodeDetail::Preemption`], the namespace. That level includes PDBs,
+/// which differ by namespace if the user cannot list them cluster-wide.
 type CacheKey = (Arc<str>, NodeDetail, Option<String>);
 
 impl NodeCapacityCache {
@@ -65,11 +65,11 @@ impl NodeCapacityCache {
             None => BTreeMap::new(),
         };
         let is_preemption = detail == NodeDetail::Preemption;
-        let budgets = if is_preemption { budgets(client, namespace).await } else { Vec::new() };
+        let pdbs = if is_preemption { list_pdbs(client, namespace).await } else { Vec::new() };
         let reads = futures::stream::iter(names).map(|name| {
             let from_informer = informer_capacities.remove(&name);
             let cache_key = (Arc::clone(&name), detail, is_preemption.then(|| namespace.to_owned()));
-            let capacity = read_node(client, namespace, name, &budgets, detail);
+            let from_api = read_node(client, namespace, name, &pdbs, detail);
             // A pod list limited to one namespace is not valid for other namespaces, so it is not cached.
             let clone_if_cacheable = move |capacity: &NodeCapacity| {
                 (capacity.has_all_pods || detail == NodeDetail::Allocatable).then(|| capacity.clone())
@@ -78,8 +78,8 @@ impl NodeCapacityCache {
                 if from_informer.is_some() {
                     return from_informer;
                 }
-                self.cache
-                    .get_or_load(cache_key, DEFAULT_TTL, clone_if_cacheable, async { capacity.await.ok_or(()) })
+                self.capacities
+                    .get_or_load(cache_key, DEFAULT_TTL, clone_if_cacheable, async { from_api.await.ok_or(()) })
                     .await
                     .ok()
             }
@@ -89,20 +89,20 @@ impl NodeCapacityCache {
 }
 
 /// Lists PDBs in all namespaces, falling back to `namespace`.
-async fn budgets(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget> {
+async fn list_pdbs(client: &Client, namespace: &str) -> Vec<PodDisruptionBudget> {
     let params = ListParams::default();
-    let budgets = match Api::<PodDisruptionBudget>::all(client.clone()).list(&params).await {
-        Ok(budgets) => Ok(budgets),
+    let list = match Api::<PodDisruptionBudget>::all(client.clone()).list(&params).await {
+        Ok(list) => Ok(list),
         Err(_) => Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace).list(&params).await,
     };
-    budgets.map(|budgets| budgets.items).unwrap_or_default()
+    list.map(|list| list.items).unwrap_or_default()
 }
 
 async fn read_node(
     client: &Client,
     namespace: &str,
     name: Arc<str>,
-    budgets: &[PodDisruptionBudget],
+    pdbs: &[PodDisruptionBudget],
     detail: NodeDetail,
 ) -> Option<NodeCapacity> {
     // Untyped, because `podPreemptionPolicy` is newer than the k8s-openapi types.
@@ -121,16 +121,17 @@ async fn read_node(
         // Fall back to the namespace if the user cannot list pods cluster-wide.
         Err(_) => PodsApi::new(client, namespace).list(&on_node).await.ok()?,
     };
-    let mut node_pods = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, budgets)).collect::<Vec<_>>();
+    let mut node_pods = pods.items.iter().flatten().filter_map(|pod| node_pod(pod, pdbs)).collect::<Vec<_>>();
     if detail == NodeDetail::Preemption {
-        let nominated = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
-        let nominated = pods_api.list(&nominated).await.ok().and_then(|page| page.items).unwrap_or_default();
+        // An empty `spec.nodeName` selects the pods that are not bound yet.
+        let params = ListParams::default().fields(&format!("status.nominatedNodeName={name},spec.nodeName="));
+        let nominated = pods_api.list(&params).await.ok().and_then(|page| page.items).unwrap_or_default();
         let nominated = nominated.iter().filter_map(|pod| node_pod(pod, &[]));
         node_pods.extend(nominated.map(|pod| NodePod { is_nominated: true, ..pod }));
     }
-    let allowed = |budget: &PodDisruptionBudget| budget.status.as_ref().and_then(|status| status.disruptions_allowed);
-    let budgets = budgets.iter().map(|budget| allowed(budget).unwrap_or_default().into()).collect();
-    Some(NodeCapacity { pods: node_pods, has_all_pods, budgets, ..node })
+    let allowed = |pdb: &PodDisruptionBudget| pdb.status.as_ref().and_then(|status| status.disruptions_allowed);
+    let disruptions_allowed = pdbs.iter().map(|pdb| allowed(pdb).unwrap_or_default().into()).collect();
+    Some(NodeCapacity { pods: node_pods, has_all_pods, budgets: disruptions_allowed, ..node })
 }
 
 /// Converts a node, without its pods.
@@ -144,12 +145,12 @@ pub(crate) fn node_capacity(node: &Value) -> Option<NodeCapacity> {
     })
 }
 
-/// Matches a PDB as the scheduler does: an empty selector matches no pod.
-fn covers(budget: &PodDisruptionBudget, pod: &Meta) -> bool {
-    let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+/// Whether a PDB covers a pod. As in the scheduler, an empty selector or a pod without labels never matches.
+fn covers(pdb: &PodDisruptionBudget, pod: &Meta) -> bool {
+    let selector = pdb.spec.as_ref().and_then(|spec| spec.selector.as_ref());
     let selector = selector.filter(|selector| **selector != LabelSelector::default());
     let labels = pod.labels.as_ref().filter(|labels| !labels.is_empty());
-    budget.metadata.namespace.as_deref() == pod.namespace.as_deref()
+    pdb.metadata.namespace.as_deref() == pod.namespace.as_deref()
         && selector.zip(labels).is_some_and(|(selector, labels)| workloads::selects(selector, labels))
 }
 
@@ -159,26 +160,26 @@ fn is_set(value: &Value) -> bool {
 }
 
 /// Converts a pod, with its requests as the scheduler counts them. `None` if it has terminated.
-pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Option<NodePod> {
+pub(crate) fn node_pod(pod: &PartialPod, pdbs: &[PodDisruptionBudget]) -> Option<NodePod> {
     let (spec, status) = (pod.spec.as_ref()?, pod.status.as_ref());
     if matches!(status.and_then(|status| status.phase.as_deref()), Some("Succeeded" | "Failed")) {
         return None;
     }
     let conditions = status.and_then(|status| status.conditions.as_deref()).unwrap_or_default();
-    // A Deferred or Infeasible resize has not been granted its requests.
-    let is_pending = conditions.iter().any(|condition| &*condition.kind == "PodResizePending");
+    // While a resize is Deferred or Infeasible, the requests in the spec are not allocated and do not count.
+    let is_resize_pending = conditions.iter().any(|condition| &*condition.kind == "PodResizePending");
     let requests = |partial: &Option<PartialResources>| {
         partial.as_ref().map(|partial| partial.resources().requests).unwrap_or_default()
     };
     let container_resources = |container: &Container, statuses: Option<&Vec<ContainerStatus>>| {
         let status = statuses.into_iter().flatten().find(|status| status.name == container.name);
-        let requested = requests(&container.resources);
-        let admitted = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
+        let desired = requests(&container.resources);
+        let allocated = status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts);
         let actual = status.map(|status| requests(&status.resources));
-        let allocated = admitted.unwrap_or_default().combine(actual.unwrap_or_default(), u64::max);
-        let requests =
-            if is_pending && !allocated.is_empty() { allocated } else { requested.combine(allocated, u64::max) };
-        Resources { requests, limits: Amounts::default() }
+        let reserved = allocated.unwrap_or_default().combine(actual.unwrap_or_default(), u64::max);
+        let counted =
+            if is_resize_pending && !reserved.is_empty() { reserved } else { desired.combine(reserved, u64::max) };
+        Resources { requests: counted, limits: Amounts::default() }
     };
     let (statuses, init_statuses) = status
         .map_or((None, None), |status| (status.container_statuses.as_ref(), status.init_container_statuses.as_ref()));
@@ -188,17 +189,18 @@ pub(crate) fn node_pod(pod: &PartialPod, budgets: &[PodDisruptionBudget]) -> Opt
     let regular = regular.map(|container| (ContainerRole::Regular, container_resources(container, statuses)));
     let container_total = effective_resources(init.chain(regular)).requests;
     let pod_level = requests(&spec.resources);
-    let requested =
+    let pod_requests =
         Amounts { cpu: pod_level.cpu.or(container_total.cpu), memory: pod_level.memory.or(container_total.memory) };
     let overhead = spec.overhead.as_ref().map(Quantities::amounts).unwrap_or_default();
     let meta = &pod.metadata;
+    let pdb_indexes = (0..pdbs.len()).filter(|index| covers(&pdbs[*index], meta)).collect();
     Some(NodePod {
         uid: PodUid::new(meta.uid.as_deref()?),
         name: format!("{}/{}", meta.namespace.as_deref()?, meta.name.as_deref()?).into(),
         priority: spec.priority.unwrap_or(0),
-        requests: requested.combine(overhead, u64::saturating_add),
+        requests: pod_requests.combine(overhead, u64::saturating_add),
         started_at: status.and_then(|status| status.start_time),
-        budgets: (0..budgets.len()).filter(|index| covers(&budgets[*index], meta)).collect(),
+        budgets: pdb_indexes,
         is_nominated: false,
     })
 }

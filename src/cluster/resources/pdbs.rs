@@ -13,16 +13,19 @@ use crate::cluster::cache::list_watch::list;
 use crate::cluster::{ClusterError, errors};
 use crate::core::eviction::budget::BudgetView;
 
+const PAGE_SIZE: u32 = 500;
+
 /// The PDBs of a namespace, with their selectors.
 pub(crate) struct PdbList(Vec<(LabelSelector, BudgetView)>);
 
 impl PdbList {
     pub(crate) async fn list(client: &Client, namespace: &str) -> Result<Self, ClusterError> {
         let api = Api::<PodDisruptionBudget>::namespaced(client.clone(), namespace);
-        list(&api, ListParams::default().limit(500), "PodDisruptionBudgets", view).await.map(Self)
+        list(&api, ListParams::default().limit(PAGE_SIZE), "PodDisruptionBudgets", view).await.map(Self)
     }
 
-    /// Whether the PDBs might block an eviction right now. The Eviction API rejects a pod that has several PDBs.
+    /// Whether the PDBs might block an eviction right now: one allows no disruption, or there are several, which may
+    /// select the same pod. The Eviction API rejects such a pod.
     pub(crate) fn may_block(&self) -> bool {
         self.0.len() > 1 || self.0.iter().any(|(_, budget)| budget.allowed <= 0)
     }

@@ -14,6 +14,7 @@ use crate::core::model::pod::PodUid;
 
 const PREEMPTED_SELECTOR: &str = "reason=Preempted";
 
+/// Watches the preemption events of all namespaces, as the `cache` of [`preempted`].
 pub(crate) fn watch(client: &Client) -> Reflector<Event> {
     Reflector::of(Api::<Event>::all(client.clone()), Config::default().fields(PREEMPTED_SELECTOR), |event| {
         Some(event.clone())
@@ -56,6 +57,7 @@ fn is_preempted_by(event: &Event, preemptors: &BTreeSet<&str>) -> bool {
     related.is_some_and(|uid| preemptors.contains(uid)) || words.any(|word| preemptors.contains(word))
 }
 
+/// The preempted pod's UID and `namespace/name`. If the event has no UID, the name serves as one.
 fn victim(event: &Event) -> (PodUid, String) {
     let pod = &event.involved_object;
     let name = format!("{}/{}", pod.namespace.as_deref().unwrap_or_default(), pod.name.as_deref().unwrap_or_default());

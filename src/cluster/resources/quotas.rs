@@ -11,16 +11,16 @@ use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::core::preflight::capacity::QuotaUsage;
 
-/// The quotas that apply to all long-running pods with requests; empty if unreadable. Quotas with other scopes are left
-/// to the server dry run.
+/// The quotas that are unscoped, or scoped only to long-running pods or to pods with requests; empty if unreadable.
+/// Quotas with other scopes are checked only by the server dry run.
 pub(crate) async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> {
     let api = Api::<ResourceQuota>::namespaced(client.clone(), namespace);
     let Ok(quotas) = api.list(&ListParams::default()).await else { return Vec::new() };
     let quotas = quotas.items.into_iter().filter_map(|quota| {
         let spec = quota.spec?;
-        let covers_all_pods = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
+        let is_supported = |scope: &String| matches!(scope.as_str(), "NotTerminating" | "NotBestEffort");
         let status = quota.status.unwrap_or_default();
-        (spec.scope_selector.is_none() && spec.scopes.iter().flatten().all(covers_all_pods)).then(|| QuotaUsage {
+        (spec.scope_selector.is_none() && spec.scopes.iter().flatten().all(is_supported)).then(|| QuotaUsage {
             name: quota.metadata.name.unwrap_or_default().into(),
             hard: quota_resources(&status.hard.or(spec.hard).unwrap_or_default()),
             used: quota_resources(&status.used.unwrap_or_default()),
@@ -29,7 +29,7 @@ pub(crate) async fn quotas(client: &Client, namespace: &str) -> Vec<QuotaUsage> 
     quotas.collect()
 }
 
-/// `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.
+/// Parses a quota's `hard` or `used`. `cpu` and `memory` are aliases for `requests.cpu` and `requests.memory`.
 fn quota_resources(list: &BTreeMap<String, Quantity>) -> Resources {
     let mut resources = Resources::default();
     let names = |key: ResourceKey| [Some(key.path()), key.path().strip_prefix("requests.")];

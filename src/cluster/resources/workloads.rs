@@ -1,4 +1,4 @@
-//! Reads of workloads, their ReplicaSets and conflicting controllers.
+//! Reads of workloads, their ReplicaSets, VPAs and conflicting controllers, and label selector matching.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,7 +44,7 @@ pub(crate) async fn read(client: &Client, reference: &WorkloadRef) -> Result<Opt
         }
         WorkloadKind::DaemonSet => {
             let desired = object.status.and_then(|status| u64::try_from(status.desired_number_scheduled?).ok());
-            let template_hash = newest_revision(client, &view).await;
+            let template_hash = newest_revision_hash(client, &view).await;
             WorkloadView { replicas: desired.unwrap_or(1), template_hash, ..view }
         }
         WorkloadKind::ReplicaSet => with_owner(client, view, &object.metadata).await,
@@ -165,9 +165,10 @@ pub(crate) struct ReplicaSetInfo {
     /// The UID of its controller.
     pub owner: String,
     name: String,
-    has_pods: bool,
+    is_scaled_up: bool,
     revision: u64,
     pub template_hash: Option<String>,
+    /// Only for a ReplicaSet of an Argo Rollout; see [`argo::min_collision_count`].
     pub min_collision_count: Option<i64>,
 }
 
@@ -179,7 +180,7 @@ impl ReplicaSetInfo {
             uid: meta.uid.clone()?,
             owner: owner.uid.clone(),
             name: meta.name.clone()?,
-            has_pods: set.spec.replicas != Some(0),
+            is_scaled_up: set.spec.replicas != Some(0),
             revision: revision_number(meta),
             min_collision_count: WorkloadKind::from_kind(&owner.kind)
                 .filter(|kind| kind.is_argo_rollout())
@@ -193,10 +194,10 @@ pub(crate) fn with_replica_sets(view: WorkloadView, sets: Vec<ReplicaSetInfo>) -
     let newest = sets.iter().max_by_key(|set| set.revision);
     let template_hash = newest.and_then(|set| set.template_hash.clone());
     let pod_owners = sets.iter().map(|set| set.uid.clone()).collect();
-    let with_pods = sets.into_iter().filter(|set| set.has_pods);
+    let scaled_up = sets.into_iter().filter(|set| set.is_scaled_up);
     let to_related =
         |set: ReplicaSetInfo| related_workload(&view.reference, WorkloadKind::ReplicaSet, set.name, set.uid);
-    let related = with_pods.map(to_related).collect();
+    let related = scaled_up.map(to_related).collect();
     WorkloadView { template_hash, pod_owners, related, ..view }
 }
 
@@ -204,8 +205,8 @@ fn related_workload(workload: &WorkloadRef, kind: WorkloadKind, name: String, ui
     RelatedWorkload { reference: WorkloadRef { kind, namespace: workload.namespace.clone(), name }, uid }
 }
 
-/// Whether a partition holds pods at an older revision. Once all pods have the current revision, new pods get it
-/// regardless of the partition.
+/// Whether a StatefulSet's partition keeps pods at an older revision. Once all pods have the latest revision, new pods
+/// get it regardless of the partition.
 fn partition_holds_pods(set: &PartialWorkload) -> bool {
     let rolling = set.spec.update_strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let has_partition = rolling.and_then(|rolling| rolling.partition).unwrap_or(0) > 0;
@@ -229,18 +230,20 @@ fn revision_number(meta: &ObjectMeta) -> u64 {
 }
 
 /// The hash of a DaemonSet's latest revision. `None` if unreadable, which affects only `--only-current`.
-async fn newest_revision(client: &Client, view: &WorkloadView) -> Option<String> {
+async fn newest_revision_hash(client: &Client, view: &WorkloadView) -> Option<String> {
     let api = Api::<ControllerRevision>::namespaced(client.clone(), &view.reference.namespace);
     let revisions = api.list(&ListParams::default().labels(&view.selector)).await.ok()?;
     let owned = revisions.items.into_iter().filter(|revision| is_owned_by(&revision.metadata, &view.uid));
     owned.max_by_key(|revision| revision.revision)?.metadata.labels?.get(REVISION_HASH_LABEL).cloned()
 }
 
+/// Converts the fields that all workload kinds share. The caller adds those that depend on the kind.
 pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S>) -> WorkloadView {
     let (meta, spec) = (&object.metadata, &object.spec);
     let uid = meta.uid.clone().unwrap_or_default();
     let template = spec.template.as_ref();
-    let pod = template.and_then(|template| template.spec.as_ref());
+    let pod_spec = template.and_then(|template| template.spec.as_ref());
+    let pod_level = pod_spec.and_then(|pod_spec| pod_spec.resources.as_ref());
     let template_meta = template.and_then(|template| template.metadata.as_ref());
     let replicas = spec.replicas.or(spec.parallelism);
     WorkloadView {
@@ -249,8 +252,8 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         uid,
         terminating: meta.deletion_timestamp.is_some(),
         replicas: replicas.and_then(|n| u64::try_from(n).ok()).unwrap_or(1),
-        template: pod.map(template_resources).unwrap_or_default(),
-        pod_level: pod.and_then(|pod| pod.resources.as_ref()).map(PartialResources::resources).unwrap_or_default(),
+        template: pod_spec.map(template_resources).unwrap_or_default(),
+        pod_level: pod_level.map(PartialResources::resources).unwrap_or_default(),
         template_hash: meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash").cloned()),
         selector: spec.selector.as_ref().map(selector_text).unwrap_or_default(),
         revision_annotation: template_meta.and_then(|meta| meta.annotations.as_ref()?.get(REVISION).cloned()),
@@ -286,7 +289,7 @@ pub(crate) async fn conflicting_controllers(client: &Client, reference: &Workloa
 fn conflicting_vpa(vpa: DynamicObject, reference: &WorkloadRef) -> Option<ConflictingController> {
     let spec = &vpa.data["spec"];
     let is_target = spec["targetRef"]["kind"] == reference.kind.name() && spec["targetRef"]["name"] == reference.name;
-    // The default mode updates pods.
+    // Without `updateMode`, a VPA recreates pods.
     let mode = spec["updatePolicy"]["updateMode"].as_str().unwrap_or("Recreate").to_owned();
     is_target.then_some(ConflictingController::Vpa { name: vpa.metadata.name.unwrap_or_default(), mode })
 }
@@ -304,8 +307,8 @@ mod tests {
     #[case::fully_rolled_out(2, 2, "new", false)]
     fn a_partition_keeps_pods_at_an_older_template(
         #[case] partition: i32,
-        #[case] observed: i64,
-        #[case] current: &str,
+        #[case] observed_generation: i64,
+        #[case] current_revision: &str,
         #[case] want: bool,
     ) {
         let set = json!({
@@ -315,7 +318,8 @@ mod tests {
                 "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": partition}},
             },
             "status": {
-                "replicas": 3, "observedGeneration": observed, "currentRevision": current, "updateRevision": "new",
+                "replicas": 3, "observedGeneration": observed_generation,
+                "currentRevision": current_revision, "updateRevision": "new",
             },
         });
         assert_eq!(partition_holds_pods(&serde_json::from_value(set).unwrap()), want);

@@ -23,10 +23,11 @@ pub(crate) struct Annotations {
     pub boosted: Vec<Box<str>>,
 }
 
+/// The value of [`CPU_BOOST_ANNOTATION`]. The maps are keyed by container name.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct CpuBoost {
-    /// Absent in versions that remove the annotation when the boost ends.
+    /// Absent in versions of kube-startup-cpu-boost that remove the annotation when the boost ends.
     #[serde(default)]
     state: Option<Box<str>>,
     #[serde(default, rename = "initCPURequests")]
@@ -35,7 +36,8 @@ struct CpuBoost {
     limits: BTreeMap<Box<str>, Box<str>>,
 }
 
-/// The boosted containers. An unparsable annotation counts as no boost, because it will never be reverted.
+/// The containers that [`CPU_BOOST_ANNOTATION`] marks as boosted. An unparsable annotation counts as no boost, because
+/// the boost controller cannot revert it either.
 fn boosted_containers(text: &str) -> Vec<Box<str>> {
     let boost = serde_json::from_str::<CpuBoost>(text).ok();
     let boost = boost.filter(|boost| boost.state.as_deref().is_none_or(|state| state == "Active"));

@@ -22,7 +22,7 @@ use crate::core::rollout::types::effect::Resize;
 const HASH_LABELS: [&str; 3] = ["pod-template-hash", "rollouts-pod-template-hash", "controller-revision-hash"];
 
 /// Converts a pod. `None` if it has no name, UID or spec, which an API server never returns.
-pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
+pub fn pod_view(pod: &PartialPod, interner: &StringInterner) -> Option<PodView> {
     let meta = &pod.metadata;
     let spec = pod.spec.as_ref()?;
     let status = pod.status.as_ref();
@@ -36,10 +36,10 @@ pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
         resource_version: meta.resource_version.clone().unwrap_or_default(),
         generation: meta.generation.unwrap_or_default(),
         observed_generation: status.and_then(|status| status.observed_generation),
-        node: spec.node_name.as_deref().map(|node| names.intern(node)),
-        owner_uid: owner.map(|owner| names.intern(&owner.uid)),
+        node: spec.node_name.as_deref().map(|node| interner.intern(node)),
+        owner_uid: owner.map(|owner| interner.intern(&owner.uid)),
         created_at: meta.creation_timestamp,
-        template_hash: hash.map(|hash| names.intern(hash)),
+        template_hash: hash.map(|hash| interner.intern(hash)),
         phase: phase(status.and_then(|status| status.phase.as_deref())),
         terminating: meta.deletion_timestamp.is_some(),
         qos: qos(status.and_then(|status| status.qos_class.as_deref())),
@@ -51,8 +51,8 @@ pub fn pod_view(pod: &PartialPod, names: &StringInterner) -> Option<PodView> {
         ready_since: true_condition("Ready").map(|c| c.last_transition_time.unwrap_or(jiff::Timestamp::UNIX_EPOCH)),
         resize_pending: true_condition("PodResizePending").map(resize_condition),
         resize_in_progress: true_condition("PodResizeInProgress").map(resize_condition),
-        resized_by: meta.resized_by().map(|manager| names.intern(manager)),
-        containers: containers(pod, names),
+        resized_by: meta.resized_by().map(|manager| interner.intern(manager)),
+        containers: containers(pod, interner),
     })
 }
 
@@ -94,7 +94,7 @@ fn resize_condition(condition: &Condition) -> ResizeCondition {
     }
 }
 
-fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
+fn containers(pod: &PartialPod, interner: &StringInterner) -> Containers {
     let Some(spec) = &pod.spec else { return Containers::default() };
     let boosted = pod.metadata.annotations.as_ref().map(|annotations| &*annotations.boosted).unwrap_or_default();
     let status = pod.status.as_ref();
@@ -104,18 +104,18 @@ fn containers(pod: &PartialPod, names: &StringInterner) -> Containers {
         let status = statuses.iter().find(|status| status.name == container.name);
         let is_boosted = boosted.contains(&container.name);
         let view = ContainerView { position, is_boosted, ..container_view(container, role, status) };
-        (names.intern(&container.name), view)
+        (interner.intern(&container.name), view)
     };
     let regular = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
-    let regular = regular.map(|(at, container)| view(at, container, ContainerRole::Regular, regular_statuses));
+    let regular = regular.map(|(index, container)| view(index, container, ContainerRole::Regular, regular_statuses));
     let init = spec.init_containers.as_deref().unwrap_or_default().iter().enumerate();
-    let init = init.map(|(at, container)| view(at, container, container.init_role(), init_statuses));
+    let init = init.map(|(index, container)| view(index, container, container.init_role(), init_statuses));
     regular.chain(init).collect()
 }
 
 /// The caller sets `position` and `is_boosted`.
 fn container_view(container: &Container, role: ContainerRole, status: Option<&ContainerStatus>) -> ContainerView {
-    let restarts = |resource: &str| {
+    let restarts_on = |resource: &str| {
         let mut policies = container.resize_policy.iter().flatten();
         policies.any(|policy| &*policy.resource_name == resource && &*policy.restart_policy == "RestartContainer")
     };
@@ -126,7 +126,7 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
         allocated: status.and_then(|status| status.allocated_resources.as_ref()).map(Quantities::amounts),
         actual: status.and_then(|status| status.resources.as_ref()).map(PartialResources::resources),
         fractions: container.resources.as_ref().map(PartialResources::fractions).unwrap_or_default(),
-        restarts_on: RestartsOn { cpu: restarts("cpu"), memory: restarts("memory") },
+        restarts_on: RestartsOn { cpu: restarts_on("cpu"), memory: restarts_on("memory") },
         is_boosted: false,
         restart_count: status.map_or(0, |status| u32::try_from(status.restart_count).unwrap_or_default()),
         state: status.map_or(ContainerState::Unknown, container_state),
@@ -172,8 +172,8 @@ pub(crate) fn template_resources(spec: &Spec) -> ContainerResources {
         .collect()
 }
 
-/// The strategic merge patch for a resize, with only the changed keys. The UID guards against a recreated pod of the
-/// same name (422 `field is immutable`).
+/// The strategic merge patch for a resize, with only the changed keys. It includes the UID, so that a recreated pod of
+/// the same name is not resized: the server then returns 422 `field is immutable`.
 pub(crate) fn resize_patch(resize: &Resize) -> Value {
     let patches = |names: &[String]| {
         let container_patch = |name: &String| {

@@ -1,5 +1,5 @@
 //! The pod fields that kapr decodes from JSON or protobuf. Decoding only these keeps a page of 500 pods small.
-//! `convert.rs` converts them to core types.
+//! `convert.rs` converts them to core types, with the [`StringInterner`] defined here.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -157,6 +157,7 @@ pub(crate) struct ContainerStatus {
     pub resources: Option<PartialResources>,
 }
 
+/// A container's state. At most one field is set.
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct State {
     pub running: Option<Running>,
@@ -235,6 +236,7 @@ impl PartialResources {
         Resources { requests: amounts(&self.requests), limits: amounts(&self.limits) }
     }
 
+    /// Whether the memory request and limit had a fractional byte, which [`Self::resources`] rounds down.
     pub(crate) fn fractions(&self) -> FractionalBytes {
         let has_fraction = |quantities: &Option<Quantities>| {
             quantities.as_ref().and_then(|quantities| quantities.memory).is_some_and(|(_, is_fractional)| is_fractional)

@@ -1,5 +1,5 @@
-//! The workload fields that kapr decodes, for all kinds. The full k8s-openapi types would increase binary size and
-//! build time.
+//! The workload fields that kapr decodes, for all kinds, and the kube `Api` that returns them. The full k8s-openapi
+//! types would increase binary size and build time.
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta};
 use kube::api::{ApiResource, GroupVersionKind};

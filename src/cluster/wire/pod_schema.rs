@@ -1,5 +1,5 @@
-//! The protobuf schema of the pod fields that kapr reads. Field numbers come from Kubernetes' `generated.proto` and are
-//! stable.
+//! The protobuf schemas of the pod fields that kapr reads, of pod lists and of error responses. Field numbers come from
+//! Kubernetes' `generated.proto` and are stable.
 
 use super::protobuf::Field;
 use super::protobuf::Kind::{Bool, List, Map, Message, Number, Quantity, Text, Time};

@@ -44,6 +44,7 @@ pub(crate) struct Page<P = PartialPod> {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PageMeta {
     pub resource_version: Option<String>,
+    /// The token for the next page. Absent or empty on the last page.
     #[serde(rename = "continue")]
     pub next: Option<String>,
 }
@@ -57,10 +58,12 @@ impl PodsApi {
         Self { client: client.clone(), requests: RequestBuilder::new(Pod::url_path(&(), None)) }
     }
 
+    /// Fetches and decodes one page. It is the whole list unless `params` sets a limit.
     pub(crate) async fn list(&self, params: &ListParams) -> kube::Result<Page> {
-        self.page(params).await?.read(PAGE)
+        self.page(params).await?.decode(PAGE)
     }
 
+    /// Fetches one page without decoding it.
     pub(crate) async fn page(&self, params: &ListParams) -> kube::Result<RawResponse> {
         self.fetch(with_operation("list", self.requests.list(params))?).await
     }
@@ -75,12 +78,13 @@ impl PodsApi {
 
     pub(crate) async fn resize(&self, name: &str, params: &PatchParams, body: Value) -> kube::Result<PartialPod> {
         let request = self.requests.patch_subresource("resize", name, params, &Patch::Strategic(body));
-        self.fetch(with_operation("patch_subresource", request)?).await?.read(POD)
+        self.fetch(with_operation("patch_subresource", request)?).await?.decode(POD)
     }
 
     pub(crate) async fn watch(&self, params: &WatchParams, version: &str) -> kube::Result<Events> {
         let mut request = with_operation("watch", self.requests.watch(params, version))?;
-        // Since 1.37 the server would gzip each event separately, and the client decompresses only the first.
+        // No compression: since Kubernetes 1.37 each event is gzipped separately, and the client would decompress only
+        // the first.
         request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
         let (parts, body) = self.send(request).await?.into_parts();
         Ok(watch_events::read(body.into_data_stream().boxed(), is_protobuf(&parts.headers)))
@@ -101,7 +105,7 @@ impl PodsApi {
 }
 
 fn is_protobuf(headers: &HeaderMap) -> bool {
-    headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(PROTOBUF.as_bytes()))
+    headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(PROTOBUF.as_bytes()))
 }
 
 /// An undecoded response. Decoding is deferred so that it overlaps with fetching the next page.
@@ -114,7 +118,7 @@ impl RawResponse {
     }
 
     fn error_status(&self) -> Status {
-        let mut status = self.read(ERROR_STATUS).unwrap_or_else(|_| {
+        let mut status = self.decode(ERROR_STATUS).unwrap_or_else(|_| {
             let text = String::from_utf8_lossy(self.0.body());
             Status::failure(text.trim(), "Failed to parse error data").with_code(self.0.status().as_u16())
         });
@@ -133,21 +137,21 @@ impl RawResponse {
 
     /// Decodes only the list metadata.
     pub(crate) fn metadata(&self) -> kube::Result<PageMeta> {
-        Ok(self.read::<Page<IgnoredAny>>(PAGE)?.metadata)
+        Ok(self.decode::<Page<IgnoredAny>>(PAGE)?.metadata)
     }
 
     pub(crate) fn pods(&self) -> kube::Result<Vec<PartialPod>> {
-        Ok(self.read::<Page>(PAGE)?.items.unwrap_or_default())
+        Ok(self.decode::<Page>(PAGE)?.items.unwrap_or_default())
     }
 
-    fn read<T: DeserializeOwned>(&self, fields: &'static [Field]) -> kube::Result<T> {
+    fn decode<T: DeserializeOwned>(&self, fields: &'static [Field]) -> kube::Result<T> {
         let body = self.0.body();
-        let read = if is_protobuf(self.0.headers()) {
+        let decoded = if is_protobuf(self.0.headers()) {
             protobuf::read(body, fields).map_err(serde_json::Error::custom)
         } else {
             serde_json::from_slice(body)
         };
-        read.map_err(kube::Error::SerdeError)
+        decoded.map_err(kube::Error::SerdeError)
     }
 }
 

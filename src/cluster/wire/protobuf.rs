@@ -11,6 +11,19 @@ pub(crate) const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 /// The prefix of every Kubernetes protobuf body.
 const MAGIC: &[u8] = b"k8s\0";
 
+// Field numbers of the messages that have no schema.
+const ENVELOPE_RAW: u32 = 2;
+const WATCH_EVENT_TYPE: u32 = 1;
+const WATCH_EVENT_OBJECT: u32 = 2;
+const RAW_EXTENSION_RAW: u32 = 1;
+const QUANTITY_TEXT: u32 = 1;
+const TIME_SECONDS: u32 = 1;
+const MAP_KEY: u32 = 1;
+const MAP_VALUE: u32 = 2;
+
+/// A varint has seven value bits per byte, so 64 bits take this many bytes.
+const MAX_VARINT_LEN: u32 = 10;
+
 /// A field's type.
 #[derive(Clone, Copy)]
 pub(crate) enum Kind {
@@ -39,9 +52,9 @@ pub(crate) fn read<'de, T: Deserialize<'de>>(body: &'de [u8], fields: &'static [
 /// Splits a watch event into its type and its enveloped object.
 pub(crate) fn event(frame: &[u8]) -> Result<(&str, &[u8]), Error> {
     let field = |message, number| find(message, number)?.ok_or_else(truncated);
-    let event_type = field(frame, 1)?.text()?;
-    let raw_extension = field(frame, 2)?.bytes();
-    Ok((event_type, field(raw_extension, 1)?.bytes()))
+    let event_type = field(frame, WATCH_EVENT_TYPE)?.text()?;
+    let raw_extension = field(frame, WATCH_EVENT_OBJECT)?.bytes();
+    Ok((event_type, field(raw_extension, RAW_EXTENSION_RAW)?.bytes()))
 }
 
 /// Whether the body contains a complete object.
@@ -49,11 +62,11 @@ pub(crate) fn has_complete_object(body: &[u8]) -> bool {
     object(body).is_ok()
 }
 
-/// The object inside a `runtime.Unknown` envelope, which is its field 2 (`raw`).
+/// The object inside a `runtime.Unknown` envelope.
 fn object(body: &[u8]) -> Result<Raw<'_>, Error> {
     let mut rest = body.strip_prefix(MAGIC).ok_or_else(|| Error::custom("the response is not Kubernetes protobuf"))?;
     while let Some((number, value)) = next_field(&mut rest)? {
-        if number == 2 {
+        if number == ENVELOPE_RAW {
             return Ok(value);
         }
     }
@@ -86,7 +99,7 @@ impl<'de> Raw<'de> {
         std::str::from_utf8(self.bytes()).map_err(Error::custom)
     }
 
-    /// Go encodes unset fields as zero values, whereas JSON omits them.
+    /// Whether the JSON encoding would have this field. Go's protobuf encodes an unset field as its zero value.
     const fn is_set(self, kind: Kind) -> bool {
         match (self, kind) {
             (Self::Number(number), _) => number != 0,
@@ -114,7 +127,7 @@ fn varint(rest: &mut &[u8]) -> Result<u64, Error> {
         return Ok((*byte).into());
     }
     let mut value = 0;
-    for index in 0..10 {
+    for index in 0..MAX_VARINT_LEN {
         let (byte, tail) = rest.split_first().ok_or_else(truncated)?;
         *rest = tail;
         value |= u64::from(byte & 0x7f) << (7 * index);
@@ -166,6 +179,7 @@ struct Value<'a, 'de> {
 
 struct RemainingElements<'a, 'de> {
     number: u32,
+    /// The unread bytes of the enclosing message.
     rest: &'a mut &'de [u8],
 }
 
@@ -189,8 +203,8 @@ impl<'de> Deserializer<'de> for Value<'_, 'de> {
             Kind::Text => visitor.visit_borrowed_str(raw.text()?),
             Kind::Number => visitor.visit_i64(raw.number()?),
             Kind::Bool => visitor.visit_bool(raw.number()? != 0),
-            Kind::Quantity => visitor.visit_borrowed_str(find(raw.bytes(), 1)?.map_or(Ok(""), Raw::text)?),
-            Kind::Time => visitor.visit_i64(find(raw.bytes(), 1)?.map_or(Ok(0), Raw::number)?),
+            Kind::Quantity => visitor.visit_borrowed_str(find(raw.bytes(), QUANTITY_TEXT)?.map_or(Ok(""), Raw::text)?),
+            Kind::Time => visitor.visit_i64(find(raw.bytes(), TIME_SECONDS)?.map_or(Ok(0), Raw::number)?),
             Kind::Message(fields) => visitor.visit_map(Message { fields, rest: raw.bytes(), pending: None }),
             Kind::List(kind) => {
                 visitor.visit_seq(RepeatedAccess { kind: *kind, first: Some(raw), remaining, value: raw })
@@ -245,10 +259,11 @@ impl<'de> MapAccess<'de> for Message<'de> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
         while let Some((number, value)) = next_field(&mut self.rest)? {
-            let known = self.fields.iter().find(|field| field.0 == number);
-            if let Some(field) = known.filter(|field| value.is_set(field.2)) {
+            let known = self.fields.iter().find(|Field(known_number, ..)| *known_number == number);
+            if let Some(field) = known.filter(|Field(.., kind)| value.is_set(*kind)) {
+                let Field(_, name, _) = *field;
                 self.pending = Some((*field, value));
-                return seed.deserialize(field.1.into_deserializer()).map(Some);
+                return seed.deserialize(name.into_deserializer()).map(Some);
             }
         }
         Ok(None)
@@ -267,6 +282,7 @@ impl<'de> MapAccess<'de> for Message<'de> {
 
 /// A list or a map.
 struct RepeatedAccess<'a, 'de> {
+    /// The type of the list's elements or the map's values.
     kind: Kind,
     first: Option<Raw<'de>>,
     remaining: Option<RemainingElements<'a, 'de>>,
@@ -297,8 +313,8 @@ impl<'de> MapAccess<'de> for RepeatedAccess<'_, 'de> {
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Error> {
         let Some(entry) = self.next()? else { return Ok(None) };
-        let key = find(entry.bytes(), 1)?.map_or(Ok(""), Raw::text)?;
-        self.value = find(entry.bytes(), 2)?.unwrap_or(Raw::Bytes(&[]));
+        let key = find(entry.bytes(), MAP_KEY)?.map_or(Ok(""), Raw::text)?;
+        self.value = find(entry.bytes(), MAP_VALUE)?.unwrap_or(Raw::Bytes(&[]));
         seed.deserialize(BorrowedStrDeserializer::new(key)).map(Some)
     }
 
@@ -318,7 +334,8 @@ mod tests {
     use crate::cluster::wire::pod_schema::{ERROR_STATUS, PAGE};
     use crate::cluster::wire::pods_api::Page;
 
-    /// Two pods from a real cluster in both encodings: a restarting pod with a sidecar, and an unschedulable one.
+    /// Two pods of namespace `fix`, from a real cluster, in both encodings: a restarting pod with a sidecar, and an
+    /// unschedulable one.
     const PODS: &[u8] = include_bytes!("../../../tests/fixtures/wire/pods.pb");
     const AS_JSON: &[u8] = include_bytes!("../../../tests/fixtures/wire/pods.json");
 
@@ -354,7 +371,7 @@ mod tests {
 
     #[test]
     fn a_truncated_body_is_rejected() {
-        // Two empty fields follow the object.
+        // The last four bytes are two empty envelope fields; without them the object is still complete.
         for end in 0..PODS.len() - 4 {
             assert!(!has_complete_object(&PODS[..end]) && read::<Page>(&PODS[..end], PAGE).is_err(), "{end} bytes");
         }

@@ -1,5 +1,5 @@
-//! Decoding of a pod watch stream: protobuf frames, or JSON lines if the server supports only JSON. Controllers watch
-//! in protobuf, so the server has already serialized each event that way.
+//! Decoding of a pod watch stream: protobuf frames, or JSON lines if the server supports only JSON. Protobuf is
+//! cheaper for the server, which has already serialized each event that way for the controllers.
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -24,6 +24,9 @@ pub(crate) enum Event {
     Failed(Status),
 }
 
+/// The size of the big-endian length that precedes each protobuf frame.
+const PREFIX_LEN: usize = 4;
+
 /// Maximum frame size, well above etcd's 1.5 MB object limit.
 const MAX_FRAME_LEN: usize = 16 << 20;
 
@@ -41,16 +44,16 @@ pub(crate) fn read(body: BoxStream<'static, kube::Result<Bytes>>, is_protobuf: b
     events.boxed()
 }
 
-/// Decodes one frame, which starts with a four-byte length.
+/// Removes one frame from the buffer and decodes it. `None` if the frame is incomplete.
 fn decode_frame(buffer: &mut BytesMut) -> Result<Option<Event>, Error> {
     let Some(length) = buffer.first_chunk().map(|length| u32::from_be_bytes(*length)) else { return Ok(None) };
     let length = usize::try_from(length).ok().filter(|length| *length <= MAX_FRAME_LEN);
-    let end = 4 + length.ok_or_else(|| Error::custom("watch event is too large"))?;
+    let end = PREFIX_LEN + length.ok_or_else(|| Error::custom("watch event is too large"))?;
     if buffer.len() < end {
         return Ok(None);
     }
     let frame = buffer.split_to(end);
-    let (kind, object) = protobuf::event(&frame[4..]).map_err(Error::custom)?;
+    let (kind, object) = protobuf::event(&frame[PREFIX_LEN..]).map_err(Error::custom)?;
     Object::Protobuf(object).event(kind).map(Some)
 }
 
@@ -119,7 +122,8 @@ mod tests {
         let expected = ["+one", "+one", "-one", "version", "410"];
         for (bytes, is_protobuf) in [(FRAMES, true), (LINES, false)] {
             assert_eq!(decode_all(bytes, chunk_size, is_protobuf).await, expected);
-            assert_eq!(decode_all(&bytes[..bytes.len() - 1], chunk_size, is_protobuf).await, expected[..4]);
+            let truncated = &bytes[..bytes.len() - 1];
+            assert_eq!(decode_all(truncated, chunk_size, is_protobuf).await, expected[..4]);
             assert_eq!(decode_all(bytes, chunk_size, !is_protobuf).await, ["unreadable"]);
         }
     }

@@ -19,7 +19,7 @@ use crate::render::term::text::{sanitize, wrap_paragraphs};
 /// Delay between the end of the command and the notice that the manifests have not arrived.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
 
-/// A workload that did not have to be held, with the values of its pods.
+/// A workload that is not held because its template already has the values of its pods, and those values.
 pub(crate) type Unchanged<'a> = (&'a Session, WorkloadRef, ContainerResources);
 
 pub(crate) struct DeployCommand<'a> {
@@ -37,12 +37,12 @@ impl<'a> DeployCommand<'a> {
         Self { command, command_line, is_running: watch::Sender::new(false), stop: watch::Sender::new(None) }
     }
 
-    pub(crate) fn stopped(&self) -> watch::Receiver<Option<i32>> {
+    pub(crate) fn stop_signal(&self) -> watch::Receiver<Option<i32>> {
         self.stop.subscribe()
     }
 
-    /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and whether
-    /// the command ran.
+    /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and that of
+    /// the command: `Ok(false)` if it had to be skipped.
     pub(crate) async fn run_alongside(
         &self,
         adoptions: impl Future<Output = Vec<CommandResult>> + Unpin,
@@ -51,7 +51,7 @@ impl<'a> DeployCommand<'a> {
         let signals =
             tokio::spawn(handle_signals(self.stop.clone(), self.is_running.subscribe(), self.command_line.clone()));
         let outcome = match select(adoptions, Box::pin(self.run_when_held(gates))).await {
-            Either::Left((results, deploy)) => {
+            Either::Left((results, pending_command)) => {
                 let is_adopted = results.iter().all(|result| matches!(result, Ok(Exit::Done)));
                 if *self.is_running.borrow() && !is_adopted {
                     let command_line = &self.command_line;
@@ -59,9 +59,9 @@ impl<'a> DeployCommand<'a> {
                         "Warning: the workloads are released, but `{command_line}` is still running: any manifest that it applies now replaces the pods"
                     ));
                 }
-                (results, deploy.await)
+                (results, pending_command.await)
             }
-            Either::Right((deployed, adoptions)) => (self.finish_with_notice(adoptions).await, deployed),
+            Either::Right((command_result, adoptions)) => (self.finish_with_notice(adoptions).await, command_result),
         };
         signals.abort();
         outcome
@@ -92,11 +92,14 @@ impl<'a> DeployCommand<'a> {
         let Some((program, arguments)) = self.command.split_first() else { return Ok(true) };
         let all_held = !futures::future::join_all(gates.iter().map(DeployGate::ready)).await.contains(&false);
         // The first workload may have been released before the last one was held.
-        if !all_held || gates.iter().any(DeployGate::is_cancelled) || self.stop.borrow().is_some() {
+        let any_released = gates.iter().any(DeployGate::is_cancelled);
+        let is_interrupted = self.stop.borrow().is_some();
+        if !all_held || any_released || is_interrupted {
             gates.iter().for_each(DeployGate::cancel);
             return Ok(false);
         }
-        // The command is never killed, which could leave a release half upgraded. It receives Ctrl-C directly.
+        // kapr never kills the command, because that could leave a release half upgraded. The command receives Ctrl-C
+        // from the terminal.
         self.is_running.send_replace(true);
         let status = Process::new(program).args(arguments).status().await;
         self.is_running.send_replace(false);
@@ -113,13 +116,18 @@ impl<'a> DeployCommand<'a> {
 
     /// The exit code that the deploy command contributes. Warns if it changed the resources of an `unchanged` workload,
     /// which was not held.
-    pub(crate) async fn exit_code(&self, deployed: CommandResult<bool>, unchanged: &[Unchanged<'_>]) -> CommandResult {
+    pub(crate) async fn exit_code(
+        &self,
+        command_result: CommandResult<bool>,
+        unchanged: &[Unchanged<'_>],
+    ) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
         if let Some(signal) = *self.stop.borrow() {
             return Ok(Exit::from_signal(signal));
         }
         let command_line = &self.command_line;
-        if !deployed? {
+        let was_skipped = !command_result?;
+        if was_skipped {
             write_quoting_command(&format!(
                 "Warning: `{command_line}` was not run: a workload could not be held, so its pods would have been replaced"
             ));
@@ -140,7 +148,7 @@ impl<'a> DeployCommand<'a> {
     }
 }
 
-/// Writes a line that quotes the user's command. That is not a suggestion, so it must not get the connection flags.
+/// Writes a line that quotes the user's command. Unlike `write_stderr`, it adds no connection flags to the command.
 fn write_quoting_command(message: &str) {
     write_stderr_verbatim(&wrap_paragraphs(&format!("{}\n", sanitize(message)), stderr_columns()));
 }

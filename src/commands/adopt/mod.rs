@@ -105,7 +105,7 @@ struct AdoptTarget<'a> {
     session: &'a Session,
     /// The workload's name in the output.
     label: String,
-    checked: Adoptable,
+    adoptable: Adoptable,
 }
 
 impl AdoptArgs {
@@ -125,6 +125,7 @@ impl AdoptArgs {
 
 pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::expect(&output.output, "adopt")?;
+    // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.
     if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
     }
@@ -154,7 +155,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let deploy = DeployCommand::new(&args.command);
     let slots = Semaphore::new(args.parallel.of(targets.len()).min(targets.len()));
     let adoptions = targets.into_iter().zip(&gates).map(|(target, gate)| {
-        let (slots, stop) = (&slots, deploy.stopped());
+        let (slots, stop) = (&slots, deploy.stop_signal());
         async move {
             let slot = slots.acquire().await;
             // A held workload frees its slot, because the command runs only when all are held.
@@ -162,12 +163,13 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
                 gate.ready().await;
                 drop(slot);
             };
-            tokio::join!(Box::pin(adopt(args, target, gate, stop)), free_slot).0
+            let (exit, ()) = tokio::join!(Box::pin(adopt(args, target, gate, stop)), free_slot);
+            exit
         }
     });
-    let (exits, deployed) = deploy.run_alongside(join_all(adoptions), &gates).await;
+    let (exits, command_result) = deploy.run_alongside(join_all(adoptions), &gates).await;
     // Reported before any workload's error, so that the user knows whether the command ran.
-    let deploy_exit = deploy.exit_code(deployed, &unchanged).await;
+    let deploy_exit = deploy.exit_code(command_result, &unchanged).await;
     let worst = exits.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
     Ok(worst.max(deploy_exit?).max(min_exit))
 }
@@ -179,26 +181,26 @@ async fn check_all<'a>(
     selected: Vec<(&'a Session, WorkloadRef)>,
 ) -> CommandResult<(Vec<AdoptTarget<'a>>, Vec<Unchanged<'a>>)> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
-        let checked = session.preflight().check_adoption(&reference, args.options(session.clock.now())).await;
-        if checked.is_err() {
+        let result = session.preflight().check_adoption(&reference, args.options(session.clock.now())).await;
+        if result.is_err() {
             fail_if_locked(session, &reference).await?;
         }
         let label = label(args, session, &reference);
-        let checked = checked.map_err(|error| match CommandError::from(error) {
+        let adoptable = result.map_err(|error| match CommandError::from(error) {
             error if args.clusters.is_set() => error.hint(format!("the affected workload is {label}")),
             error => error,
         })?;
-        Ok::<_, CommandError>(AdoptTarget { session, label, checked })
+        Ok::<_, CommandError>(AdoptTarget { session, label, adoptable })
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
     let (mut targets, mut unchanged) = (Vec::new(), Vec::new());
     while let Some(target) = checks.next().await.transpose()? {
         progress::advance();
-        let Adoptable { workload, validated, warnings, .. } = &target.checked;
+        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
         target.session.warn(&warnings.collect::<Vec<_>>());
         target.session.warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
-        if target.checked.is_already_adopted(args.verify_startup) {
+        if target.adoptable.is_already_adopted(args.verify_startup) {
             let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
             let line = format!("{} unchanged: the template has the values of its pods{hold_note}\n", target.label);
             // stdout may share the terminal with the progress bar.
@@ -239,6 +241,8 @@ async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandRe
         )))
 }
 
+/// The workloads to adopt, in every cluster. Workloads that are named for a single cluster are selected even without a
+/// run, so that preflight reports the error. In other selections, workloads without a run are skipped.
 async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
     let mut selected = Vec::new();
     for session in sessions {
@@ -268,7 +272,8 @@ async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<
 
 async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
     let labelled = session.cluster.list_workloads(Some(&session.connection.namespace), selector).await?;
-    let records = super::status::list_records(session, false).await?;
+    let all_namespaces = false;
+    let records = super::status::list_records(session, all_namespaces).await?;
     let validated = records.into_iter().filter(|row| row.record.as_ref().is_ok_and(preflight::has_validated_run));
     Ok(validated.map(|row| row.workload).filter(|workload| labelled.contains(workload)).collect())
 }
@@ -302,14 +307,14 @@ async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandRes
 
 fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
     let describe = |target: &AdoptTarget<'_>| {
-        let Adoptable { workload, validated, new_pods, .. } = &target.checked;
+        let Adoptable { workload, validated, new_pods, .. } = &target.adoptable;
         let changes = changes(&validated.target, std::slice::from_ref(&workload.template), "→").join("; ");
         let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
         format!("{}: {changes}{}", target.label, if *new_pods == 0 { "" } else { &resizes })
     };
     let distinct = |names: BTreeSet<&str>| names.into_iter().collect::<Vec<_>>().join(", ");
     let namespace =
-        distinct(targets.iter().map(|target| target.checked.workload.reference.namespace.as_str()).collect());
+        distinct(targets.iter().map(|target| target.adoptable.workload.reference.namespace.as_str()).collect());
     let context = distinct(targets.iter().map(|target| context_name(target.session)).collect());
     let hold_timeout = humantime::format_duration(args.hold_timeout);
     let hold = if args.hold {
@@ -332,13 +337,13 @@ async fn adopt(
     deploy_gate: &DeployGate,
     stop: watch::Receiver<Option<i32>>,
 ) -> CommandResult {
-    let AdoptTarget { session, label, checked } = target;
+    let AdoptTarget { session, label, adoptable } = target;
     // Interrupted while it waited for a slot. The exit code comes from the signal.
     if stop.borrow().is_some() {
         deploy_gate.set_ready(false);
         return Ok(Exit::Done);
     }
-    let (reference, confirmed) = (checked.workload.reference.clone(), checked.validated.clone());
+    let (reference, confirmed) = (adoptable.workload.reference.clone(), adoptable.validated.clone());
     let options = args.options(session.clock.now());
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
@@ -346,7 +351,7 @@ async fn adopt(
             Screen::new(Box::new(AdoptReporter::new(label, session.streams(), stderr_columns())), session.clock)
         }
     };
-    let is_in_template = checked.is_in_template();
+    let is_in_template = adoptable.is_in_template();
     let decide = move |record: &Record| {
         let validated = preflight::adoptable_values(record, &reference)?;
         if validated != confirmed {
@@ -356,8 +361,8 @@ async fn adopt(
         Ok(options.entries(record, validated, is_in_template))
     };
     let task = RunTask {
-        revision: checked.validated.revision.clone(),
-        workload: checked.workload,
+        revision: adoptable.validated.revision.clone(),
+        workload: adoptable.workload,
         read_at: None,
         record: None,
         confirmation: ConsentDecision::Yes,
@@ -370,7 +375,7 @@ async fn adopt(
     let exit =
         execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
     let exit = exit.map(|result| Exit::from_code(result.exit_code));
-    // A workload that has the values already needs no hold.
+    // Sets the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
     let is_done = matches!(exit, Ok(Exit::Done));
     deploy_gate.set_ready(is_done);
     if !is_done {

@@ -48,7 +48,7 @@ pub struct AnalysisFlags {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=100))]
     pub percent: Option<u8>,
     /// What to compare canary pods with [default: auto]
-    #[arg(long, value_name = "GROUP", value_parser = control())]
+    #[arg(long, value_name = "GROUP", value_parser = control_mode())]
     pub control: Option<ControlMode>,
     /// Failed measurements in non-overlapping windows needed to fail a step [default: 2]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
@@ -75,7 +75,7 @@ pub struct PrometheusFlags {
     #[arg(long, value_name = "SERVICE", value_parser = SERVICE_PARSER)]
     pub prometheus_service: Option<ServiceRef>,
     /// How to reach the Service [default: proxy]
-    #[arg(long, value_name = "TRANSPORT", value_parser = via(), requires = "prometheus_service")]
+    #[arg(long, value_name = "TRANSPORT", value_parser = service_transport(), requires = "prometheus_service")]
     pub prometheus_via: Option<ServiceTransport>,
     /// Path prefix of /api/v1/query on the Service
     #[arg(long, value_name = "PATH", requires = "prometheus_service")]
@@ -153,7 +153,7 @@ fn aggregation() -> impl TypedValueParser<Value = Aggregation> {
     ])
 }
 
-fn control() -> impl TypedValueParser<Value = ControlMode> {
+fn control_mode() -> impl TypedValueParser<Value = ControlMode> {
     let auto = "Pods not yet resized, and each pod's own baseline";
     choice([
         (PossibleValue::new("auto").help(auto), ControlMode::Auto),
@@ -169,7 +169,7 @@ fn on_inconclusive() -> impl TypedValueParser<Value = OnInconclusive> {
     ])
 }
 
-fn via() -> impl TypedValueParser<Value = ServiceTransport> {
+fn service_transport() -> impl TypedValueParser<Value = ServiceTransport> {
     let port_forward = "Through a port-forward to a pod of the Service";
     choice([
         (PossibleValue::new("proxy").help("Through the API server proxy"), ServiceTransport::Proxy),
@@ -186,15 +186,15 @@ fn parse_pair(text: &str) -> Result<(String, String), String> {
 
 fn parse_promql(text: &str) -> Result<PromqlCheck, String> {
     let expected_syntax = "expected NAME>VALUE=QUERY or NAME<VALUE=QUERY, such as 'errors>0.01=sum(rate(…[$window]))'";
-    let at = text.find(['<', '>']).ok_or(expected_syntax)?;
-    let (name, rest) = (&text[..at], &text[at + 1..]);
-    let (value, query) = rest.split_once('=').ok_or(expected_syntax)?;
+    let operator_index = text.find(['<', '>']).ok_or(expected_syntax)?;
+    let (name, rest) = (&text[..operator_index], &text[operator_index + 1..]);
+    let (threshold, query) = rest.split_once('=').ok_or(expected_syntax)?;
     if name.is_empty() || query.trim().is_empty() {
         return Err(expected_syntax.to_owned());
     }
-    let value = value.trim().parse::<Decimal>().map_err(|error| error.to_string())?;
-    let above = text[at..].starts_with('>').then_some(value);
-    let below = above.is_none().then_some(value);
+    let threshold = threshold.trim().parse::<Decimal>().map_err(|error| error.to_string())?;
+    let above = text[operator_index..].starts_with('>').then_some(threshold);
+    let below = above.is_none().then_some(threshold);
     Ok(PromqlCheck { name: name.trim().to_owned(), query: query.trim().to_owned(), above, below })
 }
 

@@ -38,7 +38,7 @@ impl FleetArgs {
         self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_set()
     }
 
-    /// The contexts to connect to; `None` is the current context.
+    /// The contexts to connect to, from `--contexts` or else `--waves`. A `None` element is the current context.
     pub fn contexts(&self) -> Vec<Option<String>> {
         match (&self.clusters.contexts[..], &self.waves) {
             ([], Some(Waves::Contexts(names))) => names.iter().cloned().map(Some).collect(),

@@ -26,7 +26,7 @@ const GLOBAL_DISPLAY_ORDER: usize = 100;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection options")]
 pub struct KubeFlags {
-    /// Set for read-only commands.
+    /// Not a flag: set after parsing, for commands that must write nothing.
     #[arg(skip)]
     pub is_read_only: bool,
     /// Path to the kubeconfig file to use for CLI requests
@@ -121,12 +121,13 @@ impl KubeFlags {
         }
     }
 
-    /// The flags that select the cluster and the user, without the token or any credentials in the server's URL.
+    /// The flags to repeat in suggested commands: those that select the cluster and the user, without the token or any
+    /// credentials in the server's URL.
     pub(crate) fn connection_flags(&self) -> ConnectionFlags {
         let options = self.connect_options();
         let path = |path: Option<PathBuf>| path.map(|path| path.to_string_lossy().into_owned());
         let Impersonation { user, groups, uid, extras } = options.impersonate;
-        let single = [
+        let single_valued = [
             ("--kubeconfig", path(options.kubeconfig)),
             ("--cluster", options.cluster),
             ("--user", options.user),
@@ -139,10 +140,10 @@ impl KubeFlags {
             ("--as", user),
             ("--as-uid", uid),
         ];
-        let mut others = single.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect::<Vec<_>>();
-        others.extend(groups.into_iter().map(|group| ("--as-group", group)));
-        others.extend(extras.into_iter().map(|(key, value)| ("--as-user-extra", format!("{key}={value}"))));
-        ConnectionFlags::new(options.context, others)
+        let mut flags = single_valued.into_iter().filter_map(|(flag, value)| Some((flag, value?))).collect::<Vec<_>>();
+        flags.extend(groups.into_iter().map(|group| ("--as-group", group)));
+        flags.extend(extras.into_iter().map(|(key, value)| ("--as-user-extra", format!("{key}={value}"))));
+        ConnectionFlags::new(options.context, flags)
     }
 }
 
@@ -195,7 +196,9 @@ pub(crate) fn choice<T: Copy + Send + Sync + 'static>(
 ) -> impl TypedValueParser<Value = T> {
     let choices = choices.into_iter().map(|(name, value)| (name.into(), value)).collect::<Vec<(PossibleValue, T)>>();
     PossibleValuesParser::new(choices.iter().map(|(possible, _)| possible.clone())).map(move |given| {
-        let matching = choices.iter().find(|(possible, _)| possible.matches(&given, true));
+        // clap has already rejected a wrong case, unless the argument allows it.
+        let ignore_case = true;
+        let matching = choices.iter().find(|(possible, _)| possible.matches(&given, ignore_case));
         matching.expect("clap accepts only the listed values").1
     })
 }

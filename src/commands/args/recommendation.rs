@@ -1,4 +1,5 @@
-//! The recommendation flags `-f`, `--set` and `--from`, shared by `rollout`, `plan` and `revision`.
+//! The recommendation flags `-f`, `--set` and `--from`, the loading of what they name, and the fitting of a
+//! recommender's output to the live workload.
 
 use std::io::{self, IsTerminal as _, Read};
 use std::sync::{Mutex, PoisonError};
@@ -13,6 +14,7 @@ use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::progress;
+use crate::core::digest::MAX_NAME_LEN;
 use crate::core::exit::Exit;
 use crate::core::model::policy::Policy;
 use crate::core::model::recommendation::is_valid_name;
@@ -143,13 +145,13 @@ impl SourceArgs {
             )),
             ([], [], None) => {
                 let message = "no recommendation was given: pass a file with -f, or values with --set";
-                let workload = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
+                let example = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
                 let values = "--set app=requests.cpu=250m,limits.memory=256Mi";
-                let target = named.map_or_else(String::new, |named| format!(" {named}"));
+                let named_arg = named.map_or_else(String::new, |named| format!(" {named}"));
                 Err(CommandError::usage(message)
-                    .hint(format!("for example: kubectl kapr plan {workload} -n {namespace} {values}"))
+                    .hint(format!("for example: kubectl kapr plan {example} -n {namespace} {values}"))
                     .hint(format!(
-                        "to compute values from usage history: kubectl kapr recommend{target} -n {namespace}"
+                        "to compute values from usage history: kubectl kapr recommend{named_arg} -n {namespace}"
                     )))
             }
             ([], set, None) => {
@@ -214,6 +216,7 @@ impl Read for ReplayedStdin {
         let count = if self.position < buffered.len() {
             (&buffered[self.position..]).read(into)?
         } else {
+            // The progress bar would overwrite what the user types.
             if io::stdin().is_terminal() {
                 progress::clear();
             }
@@ -233,8 +236,8 @@ async fn from_cluster(
     session: Option<&Session>,
 ) -> CommandResult<Vec<LoadedRecommendation>> {
     const TYPES: [&str; 3] = ["vpa", "verticalpodautoscaler", "verticalpodautoscalers"];
-    let name = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, 253));
-    let Some((_, name)) = name else {
+    let vpa = from.split_once('/').filter(|(kind, name)| TYPES.contains(kind) && is_valid_name(name, MAX_NAME_LEN));
+    let Some((_, name)) = vpa else {
         return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME")));
     };
     let Some(session) = session else {
@@ -249,7 +252,7 @@ async fn from_cluster(
         CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
             .hint(format!("kubectl get vpa -n {namespace}"))
     })?;
-    // Errors omit the line and column, which are meaningless in a single line of JSON.
+    // The user never sees the VPA's JSON, so errors omit the line and column.
     let refused = |reason: &str| CommandError::refused(format!("vpa/{name}: {reason}"));
     let parsed = document::read(&format!("vpa/{name}"), &text, namespace);
     let parsed = parsed.map_err(|diagnostic| refused(diagnostic.message()))?;
@@ -265,8 +268,8 @@ pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, no
     let workload = session.workload(&loaded.recommendation.workload).await?;
     let (origin, reference) = (loaded.origin.to_string(), &workload.reference);
     let recommended = loaded.recommendation.containers();
-    let is_in_template = recommended.keys().all(|name| workload.template.contains_key(name));
-    let injected = if is_in_template { ContainerResources::new() } else { injected(session, &workload).await? };
+    let all_in_template = recommended.keys().all(|name| workload.template.contains_key(name));
+    let injected = if all_in_template { ContainerResources::new() } else { injected(session, &workload).await? };
     let limit_range = if options.caps_to_limit_range {
         // If the range is unreadable, the server dry run reports violations instead.
         session.cluster.limit_ranges(&reference.namespace).await.unwrap_or_default().container
