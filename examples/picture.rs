@@ -18,14 +18,14 @@ use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 use vt100::{Cell, Color, Parser, Screen};
 
-/// Minimum duration of a frame.
-const FRAME: Duration = Duration::from_millis(900);
-/// Duration of the last frame.
-const LAST: Duration = Duration::from_secs(7);
+const MIN_FRAME_DURATION: Duration = Duration::from_millis(900);
+const LAST_FRAME_DURATION: Duration = Duration::from_secs(7);
 /// Cell size and margin, in pixels.
-const WIDTH: f32 = 8.4;
-const HEIGHT: f32 = 18.0;
-const EDGE: f32 = 14.0;
+const CELL_WIDTH: f32 = 8.4;
+const CELL_HEIGHT: f32 = 18.0;
+const MARGIN: f32 = 14.0;
+/// Distance from the bottom of a cell to the text baseline, in pixels.
+const BASELINE_OFFSET: f32 = 5.0;
 
 struct Frame {
     svg: String,
@@ -33,89 +33,92 @@ struct Frame {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let mut words = std::env::args().skip(1);
-    let (Some(file), Some(columns), Some(rows), Some(program)) =
-        (words.next(), words.next(), words.next(), words.next())
+    let mut args = std::env::args().skip(1);
+    let (Some(file), Some(columns), Some(rows), Some(program)) = (args.next(), args.next(), args.next(), args.next())
     else {
         return Err("usage: picture FILE COLUMNS ROWS COMMAND…".into());
     };
     let (columns, rows) = (columns.parse()?, rows.parse()?);
-    let keys = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY)?;
-    grantpt(&keys)?;
-    unlockpt(&keys)?;
-    tcsetwinsize(&keys, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })?;
-    let name = ptsname(&keys, Vec::new())?;
-    let side = OpenOptions::new().read(true).write(true).open(OsStr::from_bytes(name.to_bytes()))?;
-    let (send, seen) = channel();
-    let mut from = File::from(keys);
+    let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY)?;
+    grantpt(&master)?;
+    unlockpt(&master)?;
+    tcsetwinsize(&master, Winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 })?;
+    let name = ptsname(&master, Vec::new())?;
+    let slave = OpenOptions::new().read(true).write(true).open(OsStr::from_bytes(name.to_bytes()))?;
+    let (sender, output) = channel();
+    let mut reader = File::from(master);
     std::thread::spawn(move || {
         let mut bytes = [0; 4096];
-        while let Ok(count @ 1..) = from.read(&mut bytes) {
-            if send.send(bytes[..count].to_vec()).is_err() {
+        while let Ok(count @ 1..) = reader.read(&mut bytes) {
+            if sender.send(bytes[..count].to_vec()).is_err() {
                 break;
             }
         }
     });
     let mut child = Command::new(program)
-        .args(words)
+        .args(args)
         .env("TERM", "xterm-256color")
         .env_remove("CI")
-        .stdin(side.try_clone()?)
-        .stdout(side.try_clone()?)
-        .stderr(side)
+        .stdin(slave.try_clone()?)
+        .stdout(slave.try_clone()?)
+        .stderr(slave)
         .spawn()?;
-    let frames = watch(&seen, Parser::new(rows, columns, 0), || child.try_wait().is_ok_and(|ended| ended.is_some()));
-    std::fs::write(file, picture(&frames, columns, rows)?)?;
+    let scrollback_lines = 0;
+    let terminal = Parser::new(rows, columns, scrollback_lines);
+    let frames = record(&output, terminal, || child.try_wait().is_ok_and(|status| status.is_some()));
+    std::fs::write(file, animated_svg(&frames, columns, rows)?)?;
     Ok(())
 }
 
 /// Captures frames until the command has exited and its output is drained.
-fn watch(seen: &Receiver<Vec<u8>>, mut terminal: Parser, mut has_ended: impl FnMut() -> bool) -> Vec<Frame> {
-    let (mut frames, mut since) = (Vec::<Frame>::new(), Instant::now());
+fn record(output: &Receiver<Vec<u8>>, mut terminal: Parser, mut has_exited: impl FnMut() -> bool) -> Vec<Frame> {
+    let (mut frames, mut captured_at) = (Vec::<Frame>::new(), Instant::now());
     loop {
-        let is_over = match seen.recv_timeout(Duration::from_millis(100)) {
+        let is_over = match output.recv_timeout(Duration::from_millis(100)) {
             Ok(bytes) => {
                 terminal.process(&bytes);
                 false
             }
-            Err(RecvTimeoutError::Timeout) => has_ended(),
+            Err(RecvTimeoutError::Timeout) => has_exited(),
             Err(RecvTimeoutError::Disconnected) => true,
         };
-        if !is_over && since.elapsed() < FRAME {
+        if !is_over && captured_at.elapsed() < MIN_FRAME_DURATION {
             continue;
         }
-        let svg = drawn(terminal.screen());
+        let svg = render_screen(terminal.screen());
         if let Some(last) = frames.last_mut() {
-            last.seconds += since.elapsed().as_secs_f32();
+            last.seconds += captured_at.elapsed().as_secs_f32();
         }
         if frames.last().is_none_or(|last| last.svg != svg) {
             frames.push(Frame { svg, seconds: 0.0 });
         }
-        since = Instant::now();
+        captured_at = Instant::now();
         if is_over {
             if let Some(last) = frames.last_mut() {
-                last.seconds = LAST.as_secs_f32();
+                last.seconds = LAST_FRAME_DURATION.as_secs_f32();
             }
             return frames;
         }
     }
 }
 
-fn picture(frames: &[Frame], columns: u16, rows: u16) -> Result<String, std::fmt::Error> {
-    let (width, height) = (f32::from(columns) * WIDTH + 2.0 * EDGE, f32::from(rows) * HEIGHT + 2.0 * EDGE);
-    let all = frames.iter().map(|frame| frame.seconds).sum::<f32>();
+fn animated_svg(frames: &[Frame], columns: u16, rows: u16) -> Result<String, std::fmt::Error> {
+    let width = f32::from(columns) * CELL_WIDTH + 2.0 * MARGIN;
+    let height = f32::from(rows) * CELL_HEIGHT + 2.0 * MARGIN;
+    let total_seconds = frames.iter().map(|frame| frame.seconds).sum::<f32>();
     let mut out = format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {width:.0} {height:.0}\" role=\"img\">\n<style>\n\
          text{{font:14px ui-monospace,SFMono-Regular,Menlo,Consolas,'DejaVu Sans Mono',monospace;white-space:pre}}\n\
-         .f{{visibility:hidden;animation:{all:.1}s step-end infinite}}\n"
+         .f{{visibility:hidden;animation:{total_seconds:.1}s step-end infinite}}\n"
     );
-    let (mut styles, mut groups, mut at) = (String::new(), String::new(), 0.0);
+    let (mut styles, mut groups, mut elapsed) = (String::new(), String::new(), 0.0);
     for (number, frame) in frames.iter().enumerate() {
-        let (from, to) = (100.0 * at / all, 100.0 * (at + frame.seconds) / all);
-        at += frame.seconds;
-        let hides = if number + 1 == frames.len() { String::new() } else { format!("{to:.2}%{{visibility:hidden}}") };
-        let first = if number == 0 { "" } else { "0%{visibility:hidden}" };
-        writeln!(styles, "@keyframes k{number}{{{first}{from:.2}%{{visibility:visible}}{hides}}}")?;
+        let (from, to) = (100.0 * elapsed / total_seconds, 100.0 * (elapsed + frame.seconds) / total_seconds);
+        elapsed += frame.seconds;
+        let is_last = number + 1 == frames.len();
+        let hide_after = if is_last { String::new() } else { format!("{to:.2}%{{visibility:hidden}}") };
+        let hide_before = if number == 0 { "" } else { "0%{visibility:hidden}" };
+        writeln!(styles, "@keyframes k{number}{{{hide_before}{from:.2}%{{visibility:visible}}{hide_after}}}")?;
         writeln!(styles, "#f{number}{{animation-name:k{number}}}")?;
         writeln!(groups, "<g class=\"f\" id=\"f{number}\">{}</g>", frame.svg)?;
     }
@@ -129,16 +132,16 @@ fn picture(frames: &[Frame], columns: u16, rows: u16) -> Result<String, std::fmt
 }
 
 /// Renders a screen as SVG, with one element per run of equally styled cells.
-fn drawn(screen: &Screen) -> String {
+fn render_screen(screen: &Screen) -> String {
     let (rows, columns) = screen.size();
     let mut out = String::new();
     for row in 0..rows {
         let mut column = 0;
         while column < columns {
-            let first = column;
-            let look = style(screen.cell(row, column));
+            let first_column = column;
+            let attributes = style_attributes(screen.cell(row, column));
             let mut text = String::new();
-            while column < columns && style(screen.cell(row, column)) == look {
+            while column < columns && style_attributes(screen.cell(row, column)) == attributes {
                 let cell = screen.cell(row, column).map(Cell::contents).filter(|cell| !cell.is_empty());
                 text.push_str(cell.unwrap_or(" "));
                 column += 1;
@@ -147,15 +150,16 @@ fn drawn(screen: &Screen) -> String {
                 continue;
             }
             let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-            let (x, y) = (EDGE + f32::from(first) * WIDTH, EDGE + f32::from(row + 1) * HEIGHT - 5.0);
-            let length = f32::from(column - first) * WIDTH;
-            let _ = write!(out, "<text x=\"{x:.1}\" y=\"{y:.0}\" textLength=\"{length:.1}\"{look}>{text}</text>");
+            let x = MARGIN + f32::from(first_column) * CELL_WIDTH;
+            let y = MARGIN + f32::from(row + 1) * CELL_HEIGHT - BASELINE_OFFSET;
+            let length = f32::from(column - first_column) * CELL_WIDTH;
+            let _ = write!(out, "<text x=\"{x:.1}\" y=\"{y:.0}\" textLength=\"{length:.1}\"{attributes}>{text}</text>");
         }
     }
     out
 }
 
-fn style(cell: Option<&Cell>) -> String {
+fn style_attributes(cell: Option<&Cell>) -> String {
     const COLORS: [&str; 16] = [
         "#5c6370", "#f07178", "#a5d66f", "#ffcb6b", "#82aaff", "#c792ea", "#6fd3e6", "#d7dae0", "#7f8693", "#ff8b92",
         "#c3e88d", "#ffe08a", "#9cc4ff", "#ddb0ff", "#9ae6f4", "#ffffff",

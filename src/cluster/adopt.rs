@@ -35,7 +35,7 @@ pub trait AdoptionApi: Send + Sync {
     /// The field manager of all writes to workloads.
     fn workload_manager(&self) -> &str;
 
-    /// Reads the workload with its ReplicaSets or pods; `None` if it does not exist.
+    /// Reads the workload with its ReplicaSets or, for a kind that has none, its pods. `None` if it does not exist.
     fn snapshot<'a>(
         &'a self,
         workload: &'a WorkloadRef,
@@ -64,15 +64,16 @@ impl AdoptionApi for KubeCluster {
     ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>> {
         async move {
             let Some(object) = get_workload(&self.read, workload).await? else { return Ok(None) };
-            // Read after `object`, so that the revision hash is at least as new.
+            // Read after `object`, so that `view.template_hash` is at least as new as the template in `object`.
             let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
-            let has_sets = workload.kind.has_replica_sets();
-            let sets = if has_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
+            let has_replica_sets = workload.kind.has_replica_sets();
+            let sets =
+                if has_replica_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
             let is_owned = |set: &Value| {
                 let mut owners = set["metadata"]["ownerReferences"].as_array().into_iter().flatten();
                 owners.any(|owner| owner["controller"] == true && owner["uid"] == view.uid.as_str())
             };
-            let pods = if has_sets {
+            let pods = if has_replica_sets {
                 Vec::new()
             } else {
                 let api = PodsApi::new(&self.read, &workload.namespace);
@@ -135,7 +136,7 @@ impl AdoptionApi for KubeCluster {
                     | ApiErrorClass::NotFound
                     | ApiErrorClass::Retryable
                     | ApiErrorClass::WebhookUnavailable => Ok(WriteOutcome::Retry),
-                    // The UID test failed: the pod was replaced by one with the same name.
+                    // The patch's `test` of the UID failed: the pod was replaced by one with the same name.
                     ApiErrorClass::Invalid if matches!(write, AdoptionWrite::Pod { .. }) => Ok(WriteOutcome::Retry),
                     ApiErrorClass::Denied
                     | ApiErrorClass::Invalid

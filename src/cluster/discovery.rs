@@ -1,4 +1,4 @@
-//! API server version and discovery.
+//! Discovery of what a cluster has: its version, API groups, `pods/resize` and namespaces.
 
 use std::fmt;
 

@@ -45,7 +45,8 @@ impl ApiErrorClass {
         if message.contains("failed calling webhook ") {
             return Self::WebhookUnavailable;
         }
-        if has_cause("NamespaceTerminating") || is_about("namespaces") && status.code == 404 {
+        let is_namespace_deleted = is_about("namespaces") && status.code == 404;
+        if has_cause("NamespaceTerminating") || is_namespace_deleted {
             return Self::NamespaceTerminating;
         }
         if has_cause("FieldValueTooLong") || status.code == 413 || message.contains("request is too large") {

@@ -1,5 +1,7 @@
-//! One-line messages for client errors. `kube::Error` repeats the same text three times in its source chain, and
-//! presents a proxy's error page as the server's response. The commands add hints.
+//! Request and operation errors, and one-line messages for kube's errors. The commands add hints.
+//!
+//! A `kube::Error` is not shown as is: it repeats the same text three times in its source chain, and presents a proxy's
+//! error page as the server's response.
 
 use std::error::Error;
 use std::time::Duration;
@@ -22,11 +24,11 @@ pub enum RequestError {
     /// The connection broke: the request may have been applied.
     #[error("the connection to the API server {server} broke during {request}: {reason}")]
     ConnectionLost { server: String, request: String, reason: String },
-    /// An intermediary responded instead of the API server.
+    /// An intermediary responded instead of the API server. `status_text` is empty or starts with a space.
     #[error(
-        "{server} answered {request} with a web page (HTTP {status}{title}): a proxy or login page intercepted the request"
+        "{server} answered {request} with a web page (HTTP {status}{status_text}): a proxy or login page intercepted the request"
     )]
-    WebPage { server: String, request: String, status: u16, title: String },
+    WebPage { server: String, request: String, status: u16, status_text: String },
     /// An intermediary responded, or the address is not an API server.
     #[error(
         "{server} answered {request} with a redirect (HTTP {status}): a login page intercepted the request, or this is not an API server"
@@ -37,7 +39,7 @@ pub enum RequestError {
     Credentials { reason: String },
 }
 
-/// A failed API operation, for callers outside this module.
+/// A failed API operation as text, for layers that must not name kube's types.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {operation}: {reason}")]
 pub struct OperationError {
@@ -141,6 +143,7 @@ pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
         last = cause;
     }
     match last.downcast_ref::<std::io::Error>().and_then(std::io::Error::raw_os_error) {
+        // "Connection refused (os error 111)" becomes "connection refused".
         Some(_) => lowercase_first(last.to_string().split(" (os error").next().unwrap_or_default()),
         None => one_line(&last.to_string()),
     }
@@ -179,22 +182,22 @@ mod tests {
 
     use super::*;
 
-    fn api(message: &str, reason: &str, code: u16) -> kube::Error {
+    fn api_error(message: &str, reason: &str, code: u16) -> kube::Error {
         kube::Error::Api(Box::new(Status::failure(message, reason).with_code(code)))
     }
 
     #[rstest]
-    #[case::server_message(api("pods \"web-0\" not found", "NotFound", 404), "pods \"web-0\" not found")]
-    #[case::no_message(api("", "Forbidden", 403), "Forbidden (HTTP 403)")]
-    #[case::only_a_code(api("", "", 500), "HTTP 500")]
-    #[case::control_characters(api("a\u{1b}[2J\r\nb", "x", 400), "a [2J b")]
+    #[case::server_message(api_error("pods \"web-0\" not found", "NotFound", 404), "pods \"web-0\" not found")]
+    #[case::no_message(api_error("", "Forbidden", 403), "Forbidden (HTTP 403)")]
+    #[case::only_a_code(api_error("", "", 500), "HTTP 500")]
+    #[case::control_characters(api_error("a\u{1b}[2J\r\nb", "x", 400), "a [2J b")]
     fn formats_api_errors(#[case] error: kube::Error, #[case] expected: &str) {
         assert_eq!(explain(&error), expected);
     }
 
     #[test]
     fn long_messages_are_truncated() {
-        let text = explain(&api(&"word ".repeat(10_000), "x", 502));
+        let text = explain(&api_error(&"word ".repeat(10_000), "x", 502));
         assert!(text.len() < 420 && text.ends_with('…'), "{text}");
     }
 

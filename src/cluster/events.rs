@@ -14,7 +14,7 @@ use crate::core::model::workload::WorkloadView;
 
 /// How long a finished run waits for Events that are still in flight.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
-/// Leaves space for the timestamp suffix in an Event's name.
+/// Maximum length of the workload name in an Event's name, which also has a timestamp suffix.
 const MAX_NAME_PREFIX: usize = 200;
 
 /// Creates Events in the background. Best effort: every error is ignored, including a missing permission.

@@ -1,5 +1,5 @@
-//! Best-effort reads that locate a workload's source: Argo CD and Flux objects, and Helm's release Secret. A missing
-//! permission or kind is not an error, because the repository usually has the same information.
+//! Best-effort reads that locate a workload's source: Argo CD and Flux objects, Helm's release Secret, and the cluster
+//! ID. A missing permission or kind is not an error, because the repository usually has the same information.
 
 use std::io::Read as _;
 
@@ -16,7 +16,7 @@ use super::client::connection::Connection;
 /// The largest decompressed release that is read.
 const MAX_RELEASE_BYTES: u64 = 64 << 20;
 
-/// A custom resource as JSON. Without a namespace it is looked up in `argocd`, then in all namespaces.
+/// A custom resource as JSON. If `namespace` is `None`, it is looked up in the `argocd` namespace, then in all.
 pub(crate) async fn object(
     connection: &Connection,
     [group, version, kind]: [&str; 3],

@@ -1,4 +1,5 @@
-//! The kube implementation of [`Cluster`]. Reads are retried by the client; writes are sent once.
+//! [`KubeCluster`]: the kube implementation of [`Cluster`], with the informers and caches that a fleet shares. Reads
+//! are retried by the client; writes are sent once.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -52,6 +53,7 @@ pub struct KubeCluster {
     pub(super) field_manager: String,
     /// The field manager for writes to workloads.
     pub workload_manager: String,
+    /// Interns the strings that pods share, such as node and container names.
     pub(super) names: StringInterner,
     pub capacity: NodeCapacityCache,
     /// Preemption events. Watched from first use, if the node informer is enabled.
@@ -91,9 +93,9 @@ impl KubeCluster {
         self.services.get_or_load((), SERVICES_TTL, |services| Some(Arc::clone(services)), list).await
     }
 
-    /// Enables shared informers for nodes and preemption events, for a fleet of this many workloads.
-    pub fn enable_node_informer(&self, workloads: usize) {
-        self.capacity.informer.get_or_init(|| NodeInformer::new(self.read.clone(), workloads));
+    /// Enables shared informers for nodes and preemption events, for a fleet.
+    pub fn enable_node_informer(&self, workload_count: usize) {
+        self.capacity.informer.get_or_init(|| NodeInformer::new(self.read.clone(), workload_count));
     }
 
     /// Starts shared informers for the pods and Deployments of a namespace. Cached reads and all runs use them.
@@ -242,20 +244,20 @@ impl Cluster for KubeCluster {
 
     async fn budget(&self, workload: &WorkloadView) -> Result<DisruptionBudget, ClusterError> {
         let api = Api::<PodDisruptionBudget>::namespaced(self.read.clone(), &workload.reference.namespace);
-        let budgets = match api.list(&ListParams::default()).await {
-            Ok(budgets) => budgets,
+        let pdbs = match api.list(&ListParams::default()).await {
+            Ok(pdbs) => pdbs,
             Err(kube::Error::Api(status)) if status.is_forbidden() => {
                 return Ok(DisruptionBudget::Unreadable { message: errors::one_line(&status.message) });
             }
             Err(error) => return Err(ClusterError::of("cannot list PodDisruptionBudgets", &error)),
         };
-        let covers = |budget: &PodDisruptionBudget| {
-            let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+        let covers = |pdb: &PodDisruptionBudget| {
+            let selector = pdb.spec.as_ref().and_then(|spec| spec.selector.as_ref());
             selector.is_some_and(|selector| workloads::selects(selector, &workload.pod_labels))
         };
-        let budgets = budgets.items.into_iter().filter(covers).map(|budget| {
-            let name = budget.metadata.name.unwrap_or_default();
-            let status = budget.status.unwrap_or_default();
+        let allowed_and_budgets = pdbs.items.into_iter().filter(covers).map(|pdb| {
+            let name = pdb.metadata.name.unwrap_or_default();
+            let status = pdb.status.unwrap_or_default();
             let mut messages = status.conditions.into_iter().flatten().map(|condition| condition.message);
             if let Some(message) =
                 messages.find(|message| message.ends_with("does not implement the scale subresource"))
@@ -267,8 +269,8 @@ impl Cluster for KubeCluster {
             (allowed, DisruptionBudget::Limited { name, allowed })
         });
         // On a tie, `NeverAllows` wins, because `false` sorts first.
-        let strictest =
-            budgets.min_by_key(|(allowed, budget)| (*allowed, !matches!(budget, DisruptionBudget::NeverAllows { .. })));
+        let is_limited = |budget: &DisruptionBudget| matches!(budget, DisruptionBudget::Limited { .. });
+        let strictest = allowed_and_budgets.min_by_key(|(allowed, budget)| (*allowed, is_limited(budget)));
         Ok(strictest.map_or(DisruptionBudget::Unlimited, |(_, budget)| budget))
     }
 }
@@ -290,9 +292,9 @@ fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
         ApiErrorClass::Denied | ApiErrorClass::Invalid | ApiErrorClass::TooLarge => {
             ResizePatchResult::Refused { message }
         }
-        // Every patch needs the webhook: preflight fails without it, while a run in progress waits.
+        // No patch can succeed while the webhook is down, so a dry run fails preflight. A real patch is retried below.
         ApiErrorClass::WebhookUnavailable if mode == WriteMode::DryRun => ResizePatchResult::Refused { message },
-        // The engine reads the pod before it retries.
+        // The patch may have been applied, so the engine reads the pod before it retries.
         ApiErrorClass::UnknownOutcome => ResizePatchResult::Lost { message },
         ApiErrorClass::Retryable if status.code == 429 => {
             let seconds = status.details.as_ref().map_or(0, |details| details.retry_after_seconds);

@@ -18,7 +18,7 @@ use crate::core::backoff::Backoff;
 /// or it treats them as stalled.
 const RETRY_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(2) };
 
-/// Lists all objects of a kind, with pagination.
+/// Lists all pages of objects and converts each object with `view`. `resource` names them in errors.
 pub(crate) async fn list<K, V>(
     api: &Api<K>,
     mut params: ListParams,
@@ -64,9 +64,10 @@ where
         watcher::Event::Apply(object) => view(&object).map(WatchEvent::Applied),
         watcher::Event::Delete(object) => Some(WatchEvent::Deleted(object.meta().uid.clone()?.into())),
     };
-    // Convert first: every `Ok` item resets the backoff, and the watcher emits `Init` before each attempt to list.
+    // Drop `Init` before applying the backoff. The watcher emits it before each attempt to list, and like every `Ok`
+    // item it would reset the backoff.
     let events = watcher(api, config).try_filter_map(move |event| futures::future::ok(convert(event)));
-    events.backoff(WatcherBackoff::default()).map(|event| event.unwrap_or_else(|error| disconnected(&error))).boxed()
+    events.backoff(WatcherBackoff::default()).map(|event| event.unwrap_or_else(|error| error_event(&error))).boxed()
 }
 
 /// [`RETRY_BACKOFF`] as a kube `Backoff`. Holds the number of consecutive failures.
@@ -89,7 +90,7 @@ impl utils::Backoff for WatcherBackoff {
     }
 }
 
-fn disconnected<T>(error: &watcher::Error) -> WatchEvent<T> {
+fn error_event<T>(error: &watcher::Error) -> WatchEvent<T> {
     match error {
         watcher::Error::InitialListFailed(error)
         | watcher::Error::WatchStartFailed(error)

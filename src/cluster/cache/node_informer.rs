@@ -48,13 +48,15 @@ impl NodeInformer {
         names: &[Arc<str>],
         detail: NodeDetail,
     ) -> Option<BTreeMap<Arc<str>, NodeCapacity>> {
+        // Preemption needs PDBs and nominated pods, which are not cached.
         if names.is_empty() || detail == NodeDetail::Preemption {
             return None;
         }
         // A few small workloads do not justify listing a large cluster.
         let node_count = (*self.node_count.get_or_init(|| self.count_nodes()).await)?;
         let estimated_node_reads = self.workload_count * names.len();
-        if estimated_node_reads < node_count && self.nodes.get().is_none() {
+        let is_watching = self.nodes.get().is_some();
+        if estimated_node_reads < node_count && !is_watching {
             return None;
         }
         let config = Config::default().page_size(PAGE_SIZE);
@@ -78,19 +80,22 @@ impl NodeInformer {
     }
 
     async fn count_nodes(&self) -> Option<usize> {
-        let list = self.api().list(&ListParams::default().limit(1)).await.ok()?.metadata;
-        let others = if list.continue_.is_none_or(|token| token.is_empty()) { 0 } else { list.remaining_item_count? };
-        usize::try_from(1 + others).ok()
+        let page = self.api().list(&ListParams::default().limit(1)).await.ok()?.metadata;
+        let is_last_page = page.continue_.is_none_or(|token| token.is_empty());
+        let remaining = if is_last_page { 0 } else { page.remaining_item_count? };
+        usize::try_from(1 + remaining).ok()
     }
 
     fn watch_pods(&self) -> Reflector<CachedPod> {
         let api = PodsApi::all_namespaces(&self.client);
-        Reflector::new(pod_watch::watch(api, String::new(), StringInterner::default(), cached_pod, None))
+        let (selector, initial_list) = (String::new(), None);
+        Reflector::new(pod_watch::watch(api, selector, StringInterner::default(), cached_pod, initial_list))
     }
 }
 
-fn cached_pod(pod: &PartialPod, names: &StringInterner) -> Option<(Arc<str>, CachedPod)> {
-    let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| names.intern(node));
+fn cached_pod(pod: &PartialPod, interner: &StringInterner) -> Option<(Arc<str>, CachedPod)> {
+    let node = pod.spec.as_ref()?.node_name.as_deref().map(|node| interner.intern(node));
     let uid = pod.metadata.uid.as_deref()?.into();
-    Some((uid, node.zip(node_pod(pod, &[])).map(|(node, pod)| Arc::new(ScheduledPod { node, pod }))))
+    let no_pdbs = &[];
+    Some((uid, node.zip(node_pod(pod, no_pdbs)).map(|(node, pod)| Arc::new(ScheduledPod { node, pod }))))
 }

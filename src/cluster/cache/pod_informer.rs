@@ -26,10 +26,10 @@ struct LabelledPod {
 }
 
 impl LabelledPod {
-    fn of(pod: &PartialPod, names: &StringInterner) -> Option<Self> {
+    fn of(pod: &PartialPod, interner: &StringInterner) -> Option<Self> {
         let labels = pod.metadata.labels.iter().flat_map(|labels| labels.iter());
         let labels = labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(",");
-        Some(Self { labels: labels.into(), pod: pod_view(pod, names)? })
+        Some(Self { labels: labels.into(), pod: pod_view(pod, interner)? })
     }
 }
 
@@ -54,8 +54,9 @@ impl PodSubscriber {
 }
 
 impl PodInformer {
-    pub(crate) fn new(api: PodsApi, names: StringInterner) -> Self {
-        Self(WatchCache::new(pod_watch::watch(api, String::new(), names, LabelledPod::of, None)))
+    pub(crate) fn new(api: PodsApi, interner: StringInterner) -> Self {
+        let (selector, initial_list) = (String::new(), None);
+        Self(WatchCache::new(pod_watch::watch(api, selector, interner, LabelledPod::of, initial_list)))
     }
 
     /// The cached pods that match a selector. `None` if the selector is unsupported or the watch is disconnected.
@@ -78,6 +79,7 @@ impl PodInformer {
             let (sender, mut events) = mpsc::unbounded_channel();
             let _ = sender.send(WatchEvent::Connected);
             let _ = sender.send(WatchEvent::Listed(index.matching(selector)));
+            // Replay the caller's pods. The subscriber keeps the newer version of each.
             for pod in listed {
                 let _ = sender.send(WatchEvent::Applied(pod.clone()));
             }
@@ -105,7 +107,8 @@ impl PodIndex {
 
     fn remove(&mut self, uid: &PodUid) -> Option<LabelledPod> {
         let labelled = self.pods.remove(uid)?;
-        if self.by_labels.get_mut(&labelled.labels).is_some_and(|uids| uids.remove(uid) && uids.is_empty()) {
+        let was_last = self.by_labels.get_mut(&labelled.labels).is_some_and(|uids| uids.remove(uid) && uids.is_empty());
+        if was_last {
             self.by_labels.remove(&labelled.labels);
         }
         Some(labelled)
@@ -131,14 +134,14 @@ impl Store for PodIndex {
                 self.broadcast(|subscriber| Some(WatchEvent::Listed(self.matching(&subscriber.selector))));
             }
             WatchEvent::Applied(labelled) => {
-                let before = self.remove(&labelled.pod.uid);
+                let previous = self.remove(&labelled.pod.uid);
                 let (uid, labelled) = self.index_labels(labelled);
                 self.pods.insert(uid, labelled.clone());
                 self.broadcast(|subscriber| {
                     if subscriber.selects(&labelled) {
                         return Some(WatchEvent::Applied(labelled.pod.clone()));
                     }
-                    let was_selected = before.as_ref().is_some_and(|before| subscriber.selects(before));
+                    let was_selected = previous.as_ref().is_some_and(|previous| subscriber.selects(previous));
                     was_selected.then(|| WatchEvent::Deleted(Arc::clone(&labelled.pod.uid.0)))
                 });
             }
@@ -177,7 +180,7 @@ mod tests {
 
     type Events = mpsc::UnboundedSender<WatchEvent<LabelledPod>>;
 
-    async fn informer(initial: impl IntoIterator<Item = WatchEvent<LabelledPod>>) -> (PodInformer, Events) {
+    async fn start_informer(initial: impl IntoIterator<Item = WatchEvent<LabelledPod>>) -> (PodInformer, Events) {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let informer =
             PodInformer(WatchCache::new(stream::poll_fn(move |context| receiver.poll_recv(context)).boxed()));
@@ -192,8 +195,8 @@ mod tests {
     }
 
     /// Drains and abbreviates a subscriber's pending events.
-    fn drain(changes: &mut BoxStream<'static, WatchEvent>) -> Vec<String> {
-        std::iter::from_fn(|| changes.next().now_or_never().flatten()).map(abbreviate).collect()
+    fn drain(subscription: &mut BoxStream<'static, WatchEvent>) -> Vec<String> {
+        std::iter::from_fn(|| subscription.next().now_or_never().flatten()).map(abbreviate).collect()
     }
 
     fn abbreviate(event: WatchEvent) -> String {
@@ -209,19 +212,19 @@ mod tests {
 
     #[tokio::test]
     async fn subscribers_get_only_matching_pods() {
-        let (web, db) = (pod("a", "app=web,hash=1"), pod("b", "app=db"));
-        let (shared, events) = informer([WatchEvent::Connected, WatchEvent::Listed(vec![web, db])]).await;
-        assert_eq!(shared.pods("app=web").await.map(|pods| pods.len()), Some(1));
-        let mut web = shared.watch("app=web", &[]).unwrap();
-        let mut narrow = shared.watch("app=web,hash=1", &[]).unwrap();
+        let pods = vec![pod("a", "app=web,hash=1"), pod("b", "app=db")];
+        let (informer, events) = start_informer([WatchEvent::Connected, WatchEvent::Listed(pods)]).await;
+        assert_eq!(informer.pods("app=web").await.map(|pods| pods.len()), Some(1));
+        let mut web = informer.watch("app=web", &[]).unwrap();
+        let mut narrow = informer.watch("app=web,hash=1", &[]).unwrap();
         assert_eq!(
             (drain(&mut web), drain(&mut narrow)),
             (vec!["connected".into(), "a".into()], vec!["connected".into(), "a".into()])
         );
         // A run's own list may be newer than the cache.
-        let mut later = shared.watch("app=web", &[pod("a", "").pod]).unwrap();
+        let mut later = informer.watch("app=web", &[pod("a", "").pod]).unwrap();
         assert_eq!(drain(&mut later), ["connected", "a", "+a"]);
-        assert!(shared.watch("app=web", &[pod("deleted", "").pod]).is_none());
+        assert!(informer.watch("app=web", &[pod("deleted", "").pod]).is_none());
         // A relabeled pod is reported as deleted to selectors that no longer match.
         send(&events, [WatchEvent::Applied(pod("a", "app=web,hash=2")), WatchEvent::Applied(pod("b", "app=db,x=y"))])
             .await;
@@ -233,7 +236,7 @@ mod tests {
     #[test]
     fn the_index_follows_label_changes() {
         let mut index = PodIndex::default();
-        for (event, web, label_set_count) in [
+        for (event, web_uids, label_set_count) in [
             (
                 WatchEvent::Listed(vec![pod("a", "app=web,hash=2"), pod("b", "app=web"), pod("c", "app=web")]),
                 "a b c",
@@ -245,33 +248,33 @@ mod tests {
             (WatchEvent::Listed(vec![pod("d", "app=web")]), "d", 1),
         ] {
             index.apply(event);
-            assert_eq!(abbreviate(WatchEvent::Listed(index.matching("app=web"))), web);
+            assert_eq!(abbreviate(WatchEvent::Listed(index.matching("app=web"))), web_uids);
             assert_eq!(index.by_labels.len(), label_set_count);
         }
     }
 
     #[tokio::test]
     async fn lookups_miss_until_the_cache_is_synced() {
-        let (shared, events) = informer([WatchEvent::Disconnected("silent".to_owned())]).await;
-        assert!(shared.pods("app=web").await.is_none() && shared.watch("app=web", &[]).is_none());
+        let (informer, events) = start_informer([WatchEvent::Disconnected("silent".to_owned())]).await;
+        assert!(informer.pods("app=web").await.is_none() && informer.watch("app=web", &[]).is_none());
         send(&events, [WatchEvent::Connected]).await;
-        assert!(shared.watch("app=web", &[]).is_none(), "there is no list yet");
+        assert!(informer.watch("app=web", &[]).is_none(), "there is no list yet");
         send(&events, [WatchEvent::Listed(vec![pod("a", "app=web")])]).await;
-        let mut web = shared.watch("app=web", &[]).unwrap();
+        let mut web = informer.watch("app=web", &[]).unwrap();
         send(
             &events,
             [WatchEvent::Disconnected("silent".to_owned()), WatchEvent::Connected, WatchEvent::Listed(Vec::new())],
         )
         .await;
         assert_eq!(drain(&mut web), ["connected", "a", "disconnected", "connected", ""]);
-        assert_eq!(shared.pods("app=web").await.map(|pods| pods.len()), Some(0));
+        assert_eq!(informer.pods("app=web").await.map(|pods| pods.len()), Some(0));
     }
 
     #[tokio::test]
-    async fn other_selectors_are_left_to_the_api_server() {
-        let (shared, _events) = informer([WatchEvent::Listed(vec![pod("a", "app=web")])]).await;
+    async fn non_equality_selectors_are_left_to_the_api_server() {
+        let (informer, _events) = start_informer([WatchEvent::Listed(vec![pod("a", "app=web")])]).await;
         for selector in ["", "app in (web,db)", "app=web,!canary", "app=web,tier"] {
-            assert!(shared.pods(selector).await.is_none() && shared.watch(selector, &[]).is_none(), "{selector:?}");
+            assert!(informer.pods(selector).await.is_none() && informer.watch(selector, &[]).is_none(), "{selector:?}");
         }
     }
 }

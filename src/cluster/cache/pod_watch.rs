@@ -24,15 +24,24 @@ const WATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), ma
 /// Delay before reopening a watch, to avoid a hot loop if an intermediary closes every watch immediately.
 const REOPEN_DELAY: Duration = Duration::from_millis(100);
 
-/// The watch's `timeoutSeconds`. A connection that stays silent for longer is considered dead and is closed.
+/// The watch's `timeoutSeconds`.
 const WATCH_SECONDS: u32 = 280;
+
+/// A connection that stays silent for this long has outlasted `WATCH_SECONDS`, so it is considered dead and is closed.
+const IDLE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Timeout for the response headers, which the server sends before any event.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// After this many consecutive empty watches, fall back to polling: an intermediary is closing watches before events
-/// arrive.
-const MAX_EMPTY_WATCHES: u32 = 3;
+/// A watch that closes sooner than this counts as short.
+const MIN_WATCH_DURATION: Duration = Duration::from_secs(5);
+
+/// After this many short watches without a pod event in between, fall back to polling: an intermediary is closing
+/// watches before events arrive.
+const MAX_SHORT_WATCHES: u32 = 3;
+
+/// The delay between lists while polling.
+const POLL_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(2) };
 
 enum State {
     /// List all pods.
@@ -44,7 +53,7 @@ enum State {
     Watching {
         version: String,
         events: Events,
-        opened: Instant,
+        opened_at: Instant,
     },
     Done,
 }
@@ -52,30 +61,32 @@ enum State {
 struct Watch<P> {
     api: PodsApi,
     selector: String,
-    names: StringInterner,
-    view: PodProjection<P>,
+    interner: StringInterner,
+    project: PodProjection<P>,
     state: State,
+    /// Consecutive disconnections, for the backoff.
     failures: u32,
-    /// Consecutive watches that ended early without events.
-    empty_watches: u32,
+    /// Consecutive watches that closed early or expired (410). A pod event resets the count.
+    short_watches: u32,
     forbidden_since: Option<Instant>,
     /// Delay before the next step.
     pause: Option<Duration>,
     queue: VecDeque<WatchEvent<P>>,
 }
 
-/// Watches the pods that match `selector`. Starts with a complete list: `from` if given, else a new list.
+/// Watches the pods that match `selector`. Starts with a complete list: `initial_list` if given, else a new list.
 pub(crate) fn watch<P: Send + 'static>(
     api: PodsApi,
     selector: String,
-    names: StringInterner,
-    view: PodProjection<P>,
-    from: Option<PodListing<P>>,
+    interner: StringInterner,
+    project: PodProjection<P>,
+    initial_list: Option<PodListing<P>>,
 ) -> BoxStream<'static, WatchEvent<P>> {
-    let (failures, empty_watches, forbidden_since, pause) = (0, 0, None, None);
+    let (failures, short_watches, forbidden_since, pause) = (0, 0, None, None);
     let (state, queue) = (State::List, VecDeque::new());
-    let mut watch = Watch { api, selector, names, view, state, failures, empty_watches, forbidden_since, pause, queue };
-    if let Some(listing) = from {
+    let mut watch =
+        Watch { api, selector, interner, project, state, failures, short_watches, forbidden_since, pause, queue };
+    if let Some(listing) = initial_list {
         watch.state = watch.emit_list(listing);
     }
     stream::unfold(watch, |mut watch| async move {
@@ -89,7 +100,7 @@ pub(crate) fn watch<P: Send + 'static>(
             watch = watch.step().await?;
         }
     })
-    // Consumers poll again after the stream has ended.
+    // Consumers poll again after the stream has ended, which would make `unfold` panic.
     .fuse()
     .boxed()
 }
@@ -100,14 +111,14 @@ impl<P: Send + 'static> Watch<P> {
         self.state = match std::mem::replace(&mut self.state, State::Done) {
             State::List => self.list().await,
             State::Open { version } => self.open(version).await,
-            State::Watching { version, events, opened } => self.read_event(version, events, opened).await,
+            State::Watching { version, events, opened_at } => self.read_event(version, events, opened_at).await,
             State::Done => return None,
         };
         Some(self)
     }
 
     async fn list(&mut self) -> State {
-        match list_pods(&self.api, &self.selector, &self.names, self.view).await {
+        match list_pods(&self.api, &self.selector, &self.interner, self.project).await {
             Ok(listing) => self.emit_list(listing),
             Err(error @ ClusterError::Forbidden { .. }) => self.on_forbidden(error.to_string(), State::List),
             Err(error @ ClusterError::Unknown { .. }) => self.on_disconnected(error.to_string(), State::List),
@@ -134,7 +145,7 @@ impl<P: Send + 'static> Watch<P> {
                     self.queue.push_back(WatchEvent::Connected);
                 }
                 (self.failures, self.forbidden_since) = (0, None);
-                State::Watching { version, events, opened: Instant::now() }
+                State::Watching { version, events, opened_at: Instant::now() }
             }
             Err(kube::Error::Api(status)) if status.code == 410 => self.on_expired(),
             Err(error) if is_auth_error(&error) => self.on_forbidden(explain(&error), State::Open { version }),
@@ -142,19 +153,18 @@ impl<P: Send + 'static> Watch<P> {
         }
     }
 
-    async fn read_event(&mut self, mut version: String, mut events: Events, opened: Instant) -> State {
-        let idle_timeout = Duration::from_secs(u64::from(WATCH_SECONDS) + 20);
-        let Ok(Some(Ok(event))) = tokio::time::timeout(idle_timeout, events.next()).await else {
-            return self.on_closed(version, opened);
+    async fn read_event(&mut self, mut version: String, mut events: Events, opened_at: Instant) -> State {
+        let Ok(Some(Ok(event))) = tokio::time::timeout(IDLE_TIMEOUT, events.next()).await else {
+            return self.on_closed(version, opened_at);
         };
         let pod = match event {
             Event::Applied(pod) => {
-                self.empty_watches = 0;
-                self.queue.extend((self.view)(&pod, &self.names).map(WatchEvent::Applied));
+                self.short_watches = 0;
+                self.queue.extend((self.project)(&pod, &self.interner).map(WatchEvent::Applied));
                 pod
             }
             Event::Deleted(pod) => {
-                self.empty_watches = 0;
+                self.short_watches = 0;
                 self.queue.extend(pod.metadata.uid.as_deref().map(|uid| WatchEvent::Deleted(uid.into())));
                 pod
             }
@@ -166,29 +176,29 @@ impl<P: Send + 'static> Watch<P> {
         if let Some(latest) = pod.metadata.resource_version.as_deref() {
             latest.clone_into(&mut version);
         }
-        State::Watching { version, events, opened }
+        State::Watching { version, events, opened_at }
     }
 
     /// Resumes from the last seen version after a server timeout or a broken connection.
-    fn on_closed(&mut self, version: String, opened: Instant) -> State {
-        let ended_early = opened.elapsed() < WATCH_BACKOFF.max;
-        self.empty_watches = if ended_early { self.empty_watches + 1 } else { 0 };
+    fn on_closed(&mut self, version: String, opened_at: Instant) -> State {
+        let is_short = opened_at.elapsed() < MIN_WATCH_DURATION;
+        self.short_watches = if is_short { self.short_watches + 1 } else { 0 };
         self.reopen_or_poll(State::Open { version })
     }
 
     /// Relists after a 410.
     fn on_expired(&mut self) -> State {
-        self.empty_watches += 1;
+        self.short_watches += 1;
         self.reopen_or_poll(State::List)
     }
 
     /// Continues with `next`, or falls back to polling when watches keep failing.
     fn reopen_or_poll(&mut self, next: State) -> State {
-        if self.empty_watches < MAX_EMPTY_WATCHES {
+        if self.short_watches < MAX_SHORT_WATCHES {
             self.pause = Some(REOPEN_DELAY);
             return next;
         }
-        self.pause = Some(WATCH_BACKOFF.delay(self.empty_watches.saturating_sub(MAX_EMPTY_WATCHES).min(2)));
+        self.pause = Some(POLL_BACKOFF.delay(self.short_watches.saturating_sub(MAX_SHORT_WATCHES)));
         State::List
     }
 
@@ -222,26 +232,26 @@ pub(crate) type PodProjection<P> = fn(&PartialPod, &StringInterner) -> Option<P>
 pub(crate) async fn list_pods<P: Send + 'static>(
     api: &PodsApi,
     selector: &str,
-    names: &StringInterner,
-    view: PodProjection<P>,
+    interner: &StringInterner,
+    project: PodProjection<P>,
 ) -> Result<PodListing<P>, ClusterError> {
     let first_params = ListParams::default().labels(selector).limit(FIRST_PAGE_SIZE);
-    let failed = |error: kube::Error| ClusterError::of("cannot list pods", &error);
+    let list_error = |error: kube::Error| ClusterError::of("cannot list pods", &error);
     let mut pods = Vec::new();
-    let mut page = api.page(&first_params).await.map_err(failed)?;
+    let mut page = api.page(&first_params).await.map_err(list_error)?;
     let shrink_factor = u32::try_from(page.bytes().div_ceil(MAX_PAGE_BYTES)).unwrap_or(FIRST_PAGE_SIZE).max(1);
     let later_params = first_params.limit(FIRST_PAGE_SIZE.div_ceil(shrink_factor));
     loop {
-        let metadata = page.metadata().map_err(failed)?;
-        let names = names.clone();
-        let decode = move || Ok(page.pods()?.iter().filter_map(|pod| view(pod, &names)).collect::<Vec<_>>());
+        let metadata = page.metadata().map_err(list_error)?;
+        let interner = interner.clone();
+        let decode = move || Ok(page.pods()?.iter().filter_map(|pod| project(pod, &interner)).collect::<Vec<_>>());
         let Some(token) = metadata.next.filter(|token| !token.is_empty()) else {
-            pods.extend(decode().map_err(failed)?);
+            pods.extend(decode().map_err(list_error)?);
             return Ok(PodListing { pods, version: metadata.resource_version.unwrap_or_default() });
         };
         let next_params = later_params.clone().continue_token(&token);
         let (next_page, decoded) = tokio::join!(api.page(&next_params), tokio::task::spawn_blocking(decode));
-        pods.extend(decoded.expect("decoding a page does not panic").map_err(failed)?);
-        page = next_page.map_err(failed)?;
+        pods.extend(decoded.expect("decoding a page does not panic").map_err(list_error)?);
+        page = next_page.map_err(list_error)?;
     }
 }

@@ -1,5 +1,5 @@
-//! A reflector: a cache of objects kept current by one watch, holding only the fields that kapr uses. While the watch
-//! is disconnected or forbidden, lookups miss and callers read from the server.
+//! Caches that one watch keeps current: `WatchCache` with any store, and `Reflector` with objects by UID. While the
+//! watch is disconnected or forbidden, lookups miss and callers read from the server.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -80,7 +80,7 @@ impl<S: Store> WatchCache<S> {
     }
 }
 
-/// A cache of objects by UID.
+/// A cache of objects by UID. `V` holds only the fields that kapr uses.
 pub(crate) type Reflector<V> = WatchCache<BTreeMap<Arc<str>, V>>;
 
 impl<V: Clone + Send + Sync + 'static> Reflector<V> {

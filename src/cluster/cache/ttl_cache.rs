@@ -12,7 +12,7 @@ pub(crate) const DEFAULT_TTL: Duration = Duration::from_secs(10);
 /// Maximum wait for another caller's load of the same key.
 const COALESCE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A value and its expiry time. Locked while the value is loading.
+/// An expiry time and a value. Locked while the value is loading.
 type CacheSlot<V> = Arc<tokio::sync::Mutex<Option<(Instant, V)>>>;
 
 pub(crate) struct TtlCache<K, V>(Mutex<BTreeMap<K, CacheSlot<V>>>);
@@ -24,22 +24,23 @@ impl<K, V> Default for TtlCache<K, V> {
 }
 
 impl<K: Ord, V> TtlCache<K, V> {
-    /// Returns the cached value, or loads it. `copy` returns `None` for a value that must not be cached.
+    /// Returns the cached value, or loads it. `clone_cacheable` returns `None` for a value that must not be cached.
     pub(crate) async fn get_or_load<E>(
         &self,
         key: K,
         ttl: Duration,
-        copy: impl Fn(&V) -> Option<V>,
+        clone_cacheable: impl Fn(&V) -> Option<V>,
         load: impl Future<Output = Result<V, E>>,
     ) -> Result<V, E> {
         let slot = self.slot(key);
-        // If the server hangs, callers must not time out one after another.
+        // If another load hangs, bypass the cache. Otherwise the waiting callers would time out one after another.
         let Ok(mut cached) = timeout(COALESCE_TIMEOUT, slot.lock()).await else { return load.await };
-        if let Some(value) = cached.as_ref().filter(|cached| is_fresh(cached)).and_then(|(_, value)| copy(value)) {
+        let fresh = cached.as_ref().filter(|cached| is_fresh(cached));
+        if let Some(value) = fresh.and_then(|(_, value)| clone_cacheable(value)) {
             return Ok(value);
         }
         let value = load.await?;
-        *cached = copy(&value).map(|value| (Instant::now() + ttl, value));
+        *cached = clone_cacheable(&value).map(|value| (Instant::now() + ttl, value));
         Ok(value)
     }
 
@@ -61,8 +62,8 @@ mod tests {
 
     use super::*;
 
-    async fn lookup(cache: &TtlCache<&'static str, u32>, value: Result<u32, ()>) -> Result<u32, ()> {
-        cache.get_or_load("key", DEFAULT_TTL, |value| Some(*value), ready(value)).await
+    async fn lookup(cache: &TtlCache<&'static str, u32>, on_miss: Result<u32, ()>) -> Result<u32, ()> {
+        cache.get_or_load("key", DEFAULT_TTL, |value| Some(*value), ready(on_miss)).await
     }
 
     #[tokio::test(start_paused = true)]

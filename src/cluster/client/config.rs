@@ -25,9 +25,9 @@ pub(crate) struct ResolvedConfig {
     pub server_url: String,
     /// The proxy URL, without credentials.
     pub proxy: Option<String>,
-    /// The credential owner as named in errors: `user "ann"`.
-    pub login: String,
-    /// The user for headers and records: `ann`, `ann as bob`.
+    /// Whose credentials are used, for errors: `user "ann"`.
+    pub credential_owner: String,
+    /// The user for output and records: `ann`, `ann as bob`.
     pub user: String,
 }
 
@@ -69,13 +69,13 @@ pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Re
         proxy: config.proxy_url.as_ref().map(redacted_url),
         user: user_label(&config.auth_info, options, selected.user_name.as_deref()),
         config,
-        login: credential_owner(options, selected.user_name.as_deref()),
+        credential_owner: describe_credential_owner(options, selected.user_name.as_deref()),
         context: selected.context,
         server_url: redacted_url(&uri),
     })
 }
 
-/// Configures server certificate verification.
+/// Configures server certificate verification. `owner` names the source of the settings in errors: `cluster "one"`.
 fn configure_tls(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> Result<(), ConnectError> {
     let insecure = cluster.insecure_skip_tls_verify.unwrap_or(false);
     let conflict = |first, other| ConnectError::ConflictingFields { owner: owner.to_owned(), first, other };
@@ -116,7 +116,7 @@ fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Res
         config,
         context: None,
         server_url,
-        login: service_account.to_owned(),
+        credential_owner: service_account.to_owned(),
         user,
     })
 }
@@ -207,7 +207,7 @@ fn redacted_url(uri: &Uri) -> String {
     url::without_credentials(&address).trim_end_matches('/').to_owned()
 }
 
-fn credential_owner(options: &ConnectOptions, user_name: Option<&str>) -> String {
+fn describe_credential_owner(options: &ConnectOptions, user_name: Option<&str>) -> String {
     if options.client_certificate.is_some() {
         "--client-certificate".to_owned()
     } else {
@@ -215,7 +215,7 @@ fn credential_owner(options: &ConnectOptions, user_name: Option<&str>) -> String
     }
 }
 
-/// The user for display. The server prefers a client certificate to a token.
+/// The user for display. `--token` is named only without a client certificate, because the server prefers that.
 fn user_label(auth_info: &AuthInfo, options: &ConnectOptions, user_name: Option<&str>) -> String {
     let has_certificate = credentials::has_certificate(auth_info);
     let identity = if has_certificate && options.client_certificate.is_some() {
@@ -233,7 +233,7 @@ fn user_label(auth_info: &AuthInfo, options: &ConnectOptions, user_name: Option<
 
 /// Converts an error from building the client.
 pub(crate) fn connect_error(error: &kube::Error, resolved: &ResolvedConfig) -> ConnectError {
-    let user = resolved.login.clone();
+    let user = resolved.credential_owner.clone();
     match error {
         kube::Error::InferKubeconfig(error) => kubeconfig_error(error, &user),
         kube::Error::Auth(error) => ConnectError::Credentials { user, reason: errors::explain_auth(error) },
@@ -242,13 +242,13 @@ pub(crate) fn connect_error(error: &kube::Error, resolved: &ResolvedConfig) -> C
 }
 
 fn kubeconfig_error(error: &KubeconfigError, owner: &str) -> ConnectError {
-    let (field, data) = match error {
-        KubeconfigError::LoadClientCertificate(data) => ("client certificate", data),
-        KubeconfigError::LoadClientKey(data) => ("client key", data),
-        KubeconfigError::LoadCertificateAuthority(data) => ("certificate authority", data),
+    let (field, load_error) = match error {
+        KubeconfigError::LoadClientCertificate(load_error) => ("client certificate", load_error),
+        KubeconfigError::LoadClientKey(load_error) => ("client key", load_error),
+        KubeconfigError::LoadCertificateAuthority(load_error) => ("certificate authority", load_error),
         other => return bad_data("configuration", owner, &format!("is not valid: {}", errors::chain(other))),
     };
-    match data {
+    match load_error {
         LoadDataError::ReadFile(source, path) => ConnectError::File {
             field,
             path: path.clone(),
@@ -285,7 +285,7 @@ users:
         std::fs::write(&path, CONFIG).unwrap();
         let mut options = ConnectOptions { kubeconfig: Some(path), ..ConnectOptions::default() };
         change(&mut options);
-        // kube itself rejects this NO_PROXY.
+        // kube itself rejects the trailing comma.
         let no_proxy = Some("localhost,127.0.0.1,".to_owned());
         resolve(&options, &Environment { no_proxy, ..Environment::default() })
     }

@@ -19,6 +19,8 @@ pub use super::options::{ConnectOptions, Impersonation};
 use super::transport;
 use crate::core::model::recommendation::is_valid_name;
 
+const MAX_NAMESPACE_LEN: usize = 63;
+
 /// The clients for one cluster, user and namespace.
 #[derive(Clone)]
 pub struct Connection {
@@ -26,7 +28,7 @@ pub struct Connection {
     pub read: kube::Client,
     /// For writes: has a deadline and does not retry, so the caller sees every rejection.
     pub write: kube::Client,
-    /// For watches and other streams: no deadline, no retry.
+    /// For watches and their lists: does not retry, and a stream has no deadline.
     pub watch: kube::Client,
     /// The kubeconfig context, if one was used.
     pub context: Option<String>,
@@ -61,7 +63,7 @@ impl Connection {
         let initial = config::resolve(&options, &environment)?;
         // The namespace becomes part of every request path.
         let namespace = initial.config.default_namespace.clone();
-        if !is_valid_name(&namespace, 63) {
+        if !is_valid_name(&namespace, MAX_NAMESPACE_LEN) {
             return Err(ConnectError::BadNamespace { name: namespace });
         }
         let client = make_client(&initial, &environment, &invocation.hooks).await?;
@@ -76,7 +78,8 @@ impl Connection {
     pub fn from_client(client: kube::Client, namespace: impl Into<String>) -> Self {
         let server = "the embedded cluster".to_owned();
         let timeout = Some(ConnectOptions::DEFAULT_REQUEST_TIMEOUT);
-        let middleware = Middleware::new(server.clone(), None, client, timeout, Invocation::default(), None);
+        let (proxy, rebuild) = (None, None);
+        let middleware = Middleware::new(server.clone(), proxy, client, timeout, Invocation::default(), rebuild);
         Self::with_middleware(middleware, server, namespace.into())
     }
 
@@ -123,9 +126,10 @@ async fn make_client(
 ) -> Result<kube::Client, ConnectError> {
     let mut config = resolved.config.clone();
     let expires_at = exec_plugin::run_exec_plugin(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
-    let expires_at = expires_at.map_err(|reason| ConnectError::Credentials { user: resolved.login.clone(), reason })?;
-    // kube blocks on file reads and on the command of a legacy auth provider.
+    let expires_at =
+        expires_at.map_err(|reason| ConnectError::Credentials { user: resolved.credential_owner.clone(), reason })?;
     let http2 = !environment.disable_http2;
+    // kube blocks on file reads and on the command of a legacy auth provider.
     let built = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
     let built = built
         .map_err(|error| ConnectError::Client { server: resolved.server_url.clone(), reason: error.to_string() })?;

@@ -12,16 +12,16 @@ use super::options::{ConnectOptions, Impersonation};
 /// Applies flag overrides. Each flag replaces only its own field: with `--token`, the kubeconfig's client certificate
 /// is still sent, and the server authenticates by the certificate.
 pub(crate) fn override_user(user: &mut AuthInfo, options: &ConnectOptions) {
-    let text = |path: &PathBuf| path.display().to_string();
+    let path_string = |path: &PathBuf| path.display().to_string();
     if let Some(token) = &options.token {
         user.token = Some(token.clone().into());
     }
     if let Some(certificate) = &options.client_certificate {
-        user.client_certificate = Some(text(certificate));
+        user.client_certificate = Some(path_string(certificate));
         user.client_certificate_data = None;
     }
     if let Some(key) = &options.client_key {
-        user.client_key = Some(text(key));
+        user.client_key = Some(path_string(key));
         user.client_key_data = None;
     }
     impersonate(user, &options.impersonate);
@@ -95,6 +95,7 @@ pub(crate) fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError
     if let Some(path) = user.token_file.take().map(PathBuf::from) {
         match std::fs::read_to_string(&path) {
             Ok(token) if !token.trim().is_empty() => user.token = Some(token.trim().into()),
+            // The file is empty or unreadable, so the inline token is used.
             _ if user.token.is_some() => {}
             Ok(_) => {
                 return Err(ConnectError::File { field: "token file", path, source: ErrorKind::UnexpectedEof.into() });
@@ -102,6 +103,7 @@ pub(crate) fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError
             Err(source) => return Err(ConnectError::File { field: "token file", path, source }),
         }
     }
+    // kube uses basic authentication only if there is also a password.
     if user.username.is_some() {
         user.password.get_or_insert_default();
     }
@@ -130,7 +132,7 @@ mod tests {
     #[case::two_certificates(json!({"client-certificate": "a", "client-certificate-data": "b"}),
         "ann has both client-certificate and client-certificate-data; only one of them can be used")]
     #[case::groups_without_a_user(json!({"token": "t", "as-groups": ["g"]}), "the impersonation of ann names no user (--as)")]
-    fn ambiguous_credentials_are_rejected(#[case] user: serde_json::Value, #[case] expected: &str) {
+    fn conflicting_or_incomplete_credentials_are_rejected(#[case] user: serde_json::Value, #[case] expected: &str) {
         let user: AuthInfo = serde_json::from_value(user).unwrap();
         assert_eq!(validate_user(&user, "ann").unwrap_err().to_string(), expected);
     }

@@ -25,6 +25,7 @@ pub struct Environment {
 pub enum PluginTerminal {
     /// No access, during shell completion.
     Silent,
+    /// The plugin may write to stderr, but cannot prompt.
     #[default]
     OutputOnly,
     /// Stdin is a terminal, so the plugin may prompt.

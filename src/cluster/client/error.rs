@@ -4,6 +4,9 @@ use std::io;
 use std::path::PathBuf;
 
 /// A failure to set up a connection. Each message names the object at fault and what was expected.
+///
+/// `entry_kind` is `context`, `cluster` or `user`. `owner` is the source of a setting, such as `user "ann"` or
+/// `the flags`.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error("kubeconfig {} does not exist", path.display())]
@@ -19,7 +22,7 @@ pub enum ConnectError {
     #[error("no current context is set in {files}; pass --context (known contexts: {known})")]
     NoCurrentContext { files: String, known: String },
     #[error("{entry_kind} \"{name}\" does not exist; known {entry_kind}s: {known}")]
-    Unknown { entry_kind: &'static str, name: String, known: String },
+    UnknownEntry { entry_kind: &'static str, name: String, known: String },
     #[error("{entry_kind} \"{name}\" in kubeconfig {} is not valid: {reason}", path.display())]
     BadEntry { entry_kind: &'static str, name: String, path: PathBuf, reason: String },
     #[error("{owner} has both {first} and {other}; only one of them can be used")]

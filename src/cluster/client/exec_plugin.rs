@@ -1,5 +1,6 @@
-//! Exec credential plugins. kube runs a plugin three times per client, blocks a thread on it, and does not rerun it
-//! after a 401. This module runs a plugin once, and its output becomes a static token or certificate.
+//! Exec credential plugins. kube's support is not used: it runs a plugin three times per client, blocks a thread on it,
+//! and does not rerun it after a 401. Here it runs once per client, and its output becomes a static token or
+//! certificate.
 //!
 //! A plugin may prompt or print a login URL, so it inherits stderr, has no timeout, and suspends the live view.
 
@@ -25,19 +26,19 @@ pub(crate) async fn run_exec_plugin(
     on_run: Option<&Hook<bool>>,
 ) -> Result<Option<Timestamp>, String> {
     let Some(exec) = user.exec.take() else { return Ok(None) };
-    let status = run(&exec, environment, on_run).await?;
+    let credential = run(&exec, environment, on_run).await?;
     let encode = |text: String| base64::engine::general_purpose::STANDARD.encode(text);
-    match (status.client_certificate_data, status.client_key_data) {
+    match (credential.client_certificate_data, credential.client_key_data) {
         (Some(certificate), Some(key)) => {
             user.client_certificate_data = Some(encode(certificate));
             user.client_key_data = Some(encode(key).into());
         }
-        (None, None) if status.token.is_some() => {}
-        _ => return Err(failure(&exec, "returned neither a token nor a certificate")),
+        (None, None) if credential.token.is_some() => {}
+        _ => return Err(error_message(&exec, "returned neither a token nor a certificate")),
     }
-    user.token = status.token.map(Into::into);
-    let expires_at = status.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
-    expires_at.map_err(|_| failure(&exec, "returned an invalid expirationTimestamp"))
+    user.token = credential.token.map(Into::into);
+    let expires_at = credential.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
+    expires_at.map_err(|_| error_message(&exec, "returned an invalid expirationTimestamp"))
 }
 
 /// A guard that reserves the terminal for the plugin, and releases it even if the caller is cancelled.
@@ -75,8 +76,7 @@ struct CredentialStatus {
     expiration_timestamp: Option<String>,
 }
 
-/// An error message that names the plugin.
-fn failure(exec: &ExecConfig, problem: &str) -> String {
+fn error_message(exec: &ExecConfig, problem: &str) -> String {
     format!("credential plugin \"{}\" {problem}", exec.command.as_deref().unwrap_or_default())
 }
 
@@ -89,7 +89,7 @@ async fn run(
     let interactive = match exec.interactive_mode {
         Some(ExecInteractiveMode::Never) => false,
         Some(ExecInteractiveMode::Always) if !has_terminal => {
-            return Err(failure(exec, "is interactive, but stdin is not a terminal"));
+            return Err(error_message(exec, "is interactive, but stdin is not a terminal"));
         }
         _ => has_terminal,
     };
@@ -100,14 +100,14 @@ async fn run(
     let child = command.spawn().map_err(|error| spawn_error(exec, &error))?;
     let output = child.wait_with_output().await;
     drop(guard);
-    let output = output.map_err(|error| failure(exec, &format!("cannot be read: {error}")))?;
+    let output = output.map_err(|error| error_message(exec, &format!("cannot be read: {error}")))?;
     if !output.status.success() {
-        return Err(failure(exec, &format!("failed ({})", output.status)));
+        return Err(error_message(exec, &format!("failed ({})", output.status)));
     }
     // client-go also accepts YAML, and some plugins rely on that. The output is secret and never appears in errors.
     let status =
         serde_saphyr::from_slice::<ExecCredential>(&output.stdout).ok().and_then(|credential| credential.status);
-    status.ok_or_else(|| failure(exec, "did not print an ExecCredential with a status"))
+    status.ok_or_else(|| error_message(exec, "did not print an ExecCredential with a status"))
 }
 
 fn build_command(exec: &ExecConfig, interactive: bool) -> Result<Command, String> {
@@ -134,8 +134,8 @@ fn spawn_error(exec: &ExecConfig, error: &std::io::Error) -> String {
     let hint = exec.install_hint.as_deref().map(errors::one_line).filter(|hint| !hint.is_empty());
     let hint = hint.map_or_else(String::new, |hint| format!(" ({hint})"));
     match error.kind() {
-        ErrorKind::NotFound => failure(exec, &format!("is not installed{hint}")),
-        _ => failure(exec, &format!("cannot be started: {error}{hint}")),
+        ErrorKind::NotFound => error_message(exec, &format!("is not installed{hint}")),
+        _ => error_message(exec, &format!("cannot be started: {error}{hint}")),
     }
 }
 
@@ -145,7 +145,7 @@ mod tests {
 
     use super::*;
 
-    fn user(script: &str) -> AuthInfo {
+    fn user_with_plugin(script: &str) -> AuthInfo {
         let exec = json!({
             "apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script],
             "env": [{"name": "WHO", "value": "ann"}], "installHint": "install\nsh",
@@ -160,16 +160,16 @@ mod tests {
     #[tokio::test]
     async fn a_token_replaces_the_plugin() {
         let status = json!({"token": "t", "expirationTimestamp": "2030-01-02T03:04:05Z"});
-        let mut user = user(&script_that_prints(&status));
+        let mut user = user_with_plugin(&script_that_prints(&status));
         let expires_at = run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
         assert_eq!(expires_at, Some("2030-01-02T03:04:05Z".parse().unwrap()));
         assert!(user.token.is_some() && user.exec.is_none());
     }
 
     #[tokio::test]
-    async fn a_certificate_is_passed_on_as_data() {
+    async fn a_certificate_is_stored_as_base64_data() {
         let status = json!({"clientCertificateData": "PEM", "clientKeyData": "KEY"});
-        let mut user = user(&script_that_prints(&status));
+        let mut user = user_with_plugin(&script_that_prints(&status));
         assert_eq!(run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap(), None);
         assert_eq!(user.client_certificate_data.as_deref(), Some("UEVN"));
         assert!(user.client_key_data.is_some() && user.token.is_none());
@@ -183,31 +183,31 @@ mod tests {
                 *) echo "got $KUBERNETES_EXEC_INFO" >&2; exit 1 ;;
             esac
             echo "{status: {token: $WHO}}""#;
-        let mut user = user(script);
+        let mut user = user_with_plugin(script);
         run_exec_plugin(&mut user, &Environment::default(), None).await.unwrap();
         assert!(user.token.is_some());
     }
 
     #[tokio::test]
     async fn failures_name_the_plugin_and_the_cause() {
-        let mut failing = user("exit 3");
+        let mut failing = user_with_plugin("exit 3");
         let reason = run_exec_plugin(&mut failing, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" failed (exit status: 3)");
 
-        let mut silent = user("echo s3cret-but-no-credential");
-        let reason = run_exec_plugin(&mut silent, &Environment::default(), None).await.unwrap_err();
+        let mut no_credential = user_with_plugin("echo s3cret-but-no-credential");
+        let reason = run_exec_plugin(&mut no_credential, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" did not print an ExecCredential with a status");
 
-        let mut empty = user("echo '{status: {}}'");
+        let mut empty = user_with_plugin("echo '{status: {}}'");
         let reason = run_exec_plugin(&mut empty, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" returned neither a token nor a certificate");
 
-        let mut absent = user("");
+        let mut absent = user_with_plugin("");
         absent.exec.as_mut().unwrap().command = Some("no-such-plugin".to_owned());
         let reason = run_exec_plugin(&mut absent, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"no-such-plugin\" is not installed (install sh)");
 
-        let mut interactive_user = user("");
+        let mut interactive_user = user_with_plugin("");
         interactive_user.exec.as_mut().unwrap().interactive_mode = Some(ExecInteractiveMode::Always);
         let reason = run_exec_plugin(&mut interactive_user, &Environment::default(), None).await.unwrap_err();
         assert_eq!(reason, "credential plugin \"sh\" is interactive, but stdin is not a terminal");
@@ -218,10 +218,10 @@ mod tests {
         let calls = Arc::new(Mutex::new(Vec::new()));
         let recorder = Arc::clone(&calls);
         let hook: Hook<bool> = Arc::new(move |is_running: &bool| recorder.lock().unwrap().push(*is_running));
-        run_exec_plugin(&mut user("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
+        run_exec_plugin(&mut user_with_plugin("exit 1"), &Environment::default(), Some(&hook)).await.unwrap_err();
         assert_eq!(*calls.lock().unwrap(), [true, false]);
 
-        let mut waiting = user("exec sleep 1000");
+        let mut waiting = user_with_plugin("exec sleep 1000");
         let non_interactive = Environment::default();
         let logging_in = run_exec_plugin(&mut waiting, &non_interactive, Some(&hook));
         let timed_out = tokio::time::timeout(std::time::Duration::from_millis(1), logging_in);

@@ -66,7 +66,8 @@ struct Document {
 }
 
 impl MergedKubeconfig {
-    /// The first file to set a value or define a name wins. Entries are not merged, and empty values are ignored.
+    /// Merges a file. The first file to set `current-context` or define an entry wins, and the fields of entries with
+    /// the same name are not combined. An empty `current-context` counts as unset.
     fn add(&mut self, path: &Path) -> Result<(), ConnectError> {
         for document in read(path)? {
             let current_context = document.current_context.filter(|name| !name.is_empty());
@@ -92,8 +93,9 @@ struct Context {
 /// optional, and a plain HTTP server makes its user optional.
 pub(crate) fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
     let context_name = options.context.clone().or_else(|| loaded.current_context.clone());
+    let is_context_required = true;
     let context: Context = match &context_name {
-        Some(name) => loaded.contexts.find("context", name, true)?,
+        Some(name) => loaded.contexts.find("context", name, is_context_required)?,
         None => Context::default(),
     };
     let cluster_name = options.cluster.clone().or(context.cluster);
@@ -127,7 +129,7 @@ fn no_cluster(loaded: &MergedKubeconfig, context: Option<String>) -> ConnectErro
         return ConnectError::NoKubeconfig;
     }
     let files = loaded.files.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
-    ConnectError::NoCurrentContext { files, known: loaded.contexts.known_names("") }
+    ConnectError::NoCurrentContext { files, known: loaded.contexts.known_names(None) }
 }
 
 /// Reads the YAML documents of a file, usually one.
@@ -147,7 +149,7 @@ fn read(path: &Path) -> Result<Vec<Document>, ConnectError> {
         });
     }
     serde_saphyr::read(&mut bytes.as_slice()).collect::<Result<_, _>>().map_err(|error| {
-        // Later lines quote the source, which may contain a token.
+        // Keep only the first line: the others quote the file, which may contain a token.
         let text = error.to_string();
         let reason = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
         ConnectError::KubeconfigInvalid { path: path.to_owned(), reason }
@@ -156,12 +158,11 @@ fn read(path: &Path) -> Result<Vec<Document>, ConnectError> {
 
 #[cfg(test)]
 mod tests {
-
     use rstest::rstest;
 
     use super::*;
 
-    const ONE: &str = "
+    const FIRST_FILE: &str = "
 apiVersion: v1
 kind: Config
 current-context: dev
@@ -173,7 +174,7 @@ clusters:
 users:
 - {name: ann, user: {token: one-token}}
 ";
-    const TWO: &str = "
+    const SECOND_FILE: &str = "
 apiVersion: v1
 kind: Config
 current-context: prod
@@ -187,9 +188,9 @@ users:
 - {name: bob, user: {token: two-token}}
 ";
 
-    fn files(dir: &Path) -> Environment {
-        std::fs::write(dir.join("one"), ONE).unwrap();
-        std::fs::write(dir.join("two"), TWO).unwrap();
+    fn write_kubeconfigs(dir: &Path) -> Environment {
+        std::fs::write(dir.join("one"), FIRST_FILE).unwrap();
+        std::fs::write(dir.join("two"), SECOND_FILE).unwrap();
         let paths = ["missing", "one", "two", "also-missing"].map(|name| dir.join(name));
         Environment { kubeconfig: Some(paths.to_vec()), ..Environment::default() }
     }
@@ -203,7 +204,7 @@ users:
     #[test]
     fn missing_files_are_skipped_and_the_first_value_wins() {
         let dir = tempfile::tempdir().unwrap();
-        let loaded = load(&ConnectOptions::default(), &files(dir.path())).unwrap();
+        let loaded = load(&ConnectOptions::default(), &write_kubeconfigs(dir.path())).unwrap();
         assert_eq!(loaded.files, ["one", "two"].map(|name| dir.path().join(name)));
         let selected = choose(&loaded, &ConnectOptions::default()).unwrap();
         assert_eq!(selected.context.as_deref(), Some("dev"));
@@ -225,7 +226,7 @@ users:
         "cluster \"gone\" does not exist; known clusters: one, two")]
     fn unknown_names_are_refused_with_the_known_ones(#[case] options: ConnectOptions, #[case] expected: &str) {
         let dir = tempfile::tempdir().unwrap();
-        let loaded = load(&options, &files(dir.path())).unwrap();
+        let loaded = load(&options, &write_kubeconfigs(dir.path())).unwrap();
         assert_eq!(choose(&loaded, &options).unwrap_err().to_string(), expected);
     }
 
@@ -236,7 +237,7 @@ users:
             o.cluster = Some("two".into());
             o.user = Some("bob".into());
         });
-        let selected = choose(&load(&options, &files(dir.path())).unwrap(), &options).unwrap();
+        let selected = choose(&load(&options, &write_kubeconfigs(dir.path())).unwrap(), &options).unwrap();
         assert_eq!(selected.context.as_deref(), Some("dev"));
         assert_eq!(selected.cluster_name.as_deref(), Some("two"));
         assert_eq!(selected.user_name.as_deref(), Some("bob"));
@@ -255,22 +256,24 @@ users:
 
     #[test]
     fn empty_values_are_ignored() {
-        let first = "{current-context: '', clusters: null, contexts: [{name: prod, context: {user: ''}}]}";
-        assert_eq!(select_from(&[first, ONE], &ConnectOptions::default()).unwrap().context.as_deref(), Some("dev"));
-        let empty = ONE.replace("user: ann", "user: ''").replace("certificate-authority: ca.crt", "proxy-url: ''");
+        let no_current = "{current-context: '', clusters: null, contexts: [{name: prod, context: {user: ''}}]}";
+        let selected = select_from(&[no_current, FIRST_FILE], &ConnectOptions::default()).unwrap();
+        assert_eq!(selected.context.as_deref(), Some("dev"));
+        let empty =
+            FIRST_FILE.replace("user: ann", "user: ''").replace("certificate-authority: ca.crt", "proxy-url: ''");
         let selected = select_from(&[&empty.replace("https:", "http:")], &ConnectOptions::default()).unwrap();
         assert_eq!((selected.user_name, selected.cluster.proxy_url), (None, None));
     }
 
     #[test]
     fn invalid_entries_fail_only_when_used() {
-        let broken = "
+        let extra_users = "
 - {name: eve, user: {token: [s3cret], exec: {interactiveMode: Sometimes}}}
 - {name: bob, user: s3cret}
 - {name: joe, user: {exec: {args: null, env: null, command: ./login, provideClusterInfo: null}}}
 - {name: nobody}
 ";
-        let text = format!("{}{broken}", ONE.trim_end())
+        let text = format!("{}{extra_users}", FIRST_FILE.trim_end())
             .replace("clusters:", "- {name: empty}\nclusters:\n- {name: bad, cluster: {server: 5}}");
         assert_eq!(select_from(&[&text], &ConnectOptions::default()).unwrap().user_name.as_deref(), Some("ann"));
         let joe = select_from(&[&text], &options_with(|o| o.user = Some("joe".into()))).unwrap();
@@ -288,22 +291,22 @@ users:
 
     #[test]
     fn unneeded_entries_may_be_missing() {
-        let dangling = ONE.replace("user: ann", "user: gone");
+        let dangling = FIRST_FILE.replace("user: ann", "user: gone");
         assert!(matches!(
             select_from(&[&dangling], &ConnectOptions::default()),
-            Err(ConnectError::Unknown { entry_kind: "user", .. })
+            Err(ConnectError::UnknownEntry { entry_kind: "user", .. })
         ));
-        let plain = options_with(|o| o.server = Some("http://127.0.0.1:1".into()));
-        assert!(select_from(&[&dangling], &plain).unwrap().user.token.is_none());
+        let plain_http = options_with(|o| o.server = Some("http://127.0.0.1:1".into()));
+        assert!(select_from(&[&dangling], &plain_http).unwrap().user.token.is_none());
         assert!(
-            select_from(&[&dangling.replace("cluster: one", "cluster: gone")], &plain)
+            select_from(&[&dangling.replace("cluster: one", "cluster: gone")], &plain_http)
                 .unwrap()
                 .cluster
                 .server
                 .is_none()
         );
-        let explicit = options_with(|o| (o.server, o.user) = (Some("http://127.0.0.1:1".into()), Some("gone".into())));
-        assert!(select_from(&[ONE], &explicit).is_err());
+        let explicit_user = ConnectOptions { user: Some("gone".into()), ..plain_http };
+        assert!(select_from(&[FIRST_FILE], &explicit_user).is_err());
     }
 
     fn error_message(content: Option<&str>) -> String {
@@ -323,7 +326,7 @@ users:
         assert_eq!(error_message(Some("")), "no current context is set in FILE; pass --context (known contexts: none)");
         let invalid = error_message(Some("clusters: [oops"));
         assert!(invalid.starts_with("kubeconfig FILE is not valid: ") && !invalid.contains('\n'), "{invalid}");
-        let no_current = ONE.replace("current-context: dev", "");
+        let no_current = FIRST_FILE.replace("current-context: dev", "");
         assert_eq!(
             error_message(Some(&no_current)),
             "no current context is set in FILE; pass --context (known contexts: broken, dev)"
@@ -345,7 +348,7 @@ users:
     }
 
     #[test]
-    fn a_server_alone_needs_no_kubeconfig() {
+    fn the_server_flag_needs_no_kubeconfig() {
         let options = options_with(|o| o.server = Some("http://127.0.0.1:1".into()));
         let loaded = load(&options, &Environment::default()).unwrap();
         assert!(choose(&loaded, &options).unwrap().context.is_none());

@@ -10,6 +10,7 @@ use serde_json::Value;
 use super::error::ConnectError;
 use crate::core::did_you_mean::nearest;
 
+/// An item of a kubeconfig's `contexts`, `clusters` or `users`.
 #[derive(Deserialize)]
 pub(crate) struct NamedEntry {
     pub name: String,
@@ -31,6 +32,7 @@ struct Entry {
 const MAX_LISTED_NAMES: usize = 12;
 
 impl KubeconfigEntries {
+    /// Adds the entries of `file`, except those whose name is already defined.
     pub(crate) fn add(&mut self, entries: Option<Vec<NamedEntry>>, file: &Path) {
         for NamedEntry { name, entry } in entries.into_iter().flatten() {
             self.0.entry(name).or_insert(Entry { content: entry.unwrap_or_default(), file: file.to_owned() });
@@ -50,12 +52,15 @@ impl KubeconfigEntries {
         required: bool,
     ) -> Result<T, ConnectError> {
         let Some(entry) = self.0.get(name) else {
-            let unknown = || ConnectError::Unknown { entry_kind, name: name.to_owned(), known: self.known_names(name) };
-            return if required { Err(unknown()) } else { Ok(T::default()) };
+            if !required {
+                return Ok(T::default());
+            }
+            let known = self.known_names(Some(name));
+            return Err(ConnectError::UnknownEntry { entry_kind, name: name.to_owned(), known });
         };
         let content = normalize(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
         serde_json::from_value(content).map_err(|error| {
-            // The text before "expected" may quote a secret.
+            // Drop the text before "expected": it quotes the value, which may be a secret.
             let reason = error.to_string();
             let reason = reason.rfind("expected ").map_or("it cannot be read", |at| &reason[at..]).to_owned();
             ConnectError::BadEntry { entry_kind, name: name.to_owned(), path: entry.file.clone(), reason }
@@ -63,14 +68,14 @@ impl KubeconfigEntries {
     }
 
     /// The names for an error message. A long list is truncated and starts with the closest match to `requested`.
-    pub(crate) fn known_names(&self, requested: &str) -> String {
+    pub(crate) fn known_names(&self, requested: Option<&str>) -> String {
         let mut names: Vec<&str> = self.names().collect();
         let omitted = names.len().saturating_sub(MAX_LISTED_NAMES);
         match omitted {
             0 if names.is_empty() => "none".to_owned(),
             0 => names.join(", "),
             _ => {
-                let closest = nearest(requested, names.iter().copied());
+                let closest = nearest(requested.unwrap_or_default(), names.iter().copied());
                 names.sort_by_key(|name| Some(*name) != closest);
                 format!("{} and {omitted} more", names[..MAX_LISTED_NAMES].join(", "))
             }
@@ -90,8 +95,8 @@ fn normalize(content: Value, directory: &Path) -> Value {
         }
     }
     for name in ["exec", "auth-provider"] {
-        if let Some(Value::Object(fields)) = fields.get_mut(name) {
-            fields.retain(|_, value| !value.is_null());
+        if let Some(Value::Object(nested)) = fields.get_mut(name) {
+            nested.retain(|_, value| !value.is_null());
         }
     }
     // A command without a path separator is resolved through $PATH.
@@ -112,7 +117,7 @@ mod tests {
         let mut entries = KubeconfigEntries::default();
         let names = (0..40).map(|i| format!("team-{i:02}")).chain(["prod-eu".to_owned(), "prod-us".to_owned()]);
         entries.add(Some(names.map(|name| NamedEntry { name, entry: None }).collect()), Path::new("config"));
-        let known = entries.known_names("prd-eu");
+        let known = entries.known_names(Some("prd-eu"));
         assert!(known.starts_with("prod-eu, ") && known.ends_with(" and 30 more"), "{known}");
     }
 }

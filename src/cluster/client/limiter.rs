@@ -14,12 +14,14 @@ use crate::core::backoff::Backoff;
 
 /// Maximum number of in-flight requests per process, excluding watches.
 const MAX_IN_FLIGHT: usize = 100;
-/// Cap on `Retry-After`, which may be as long as a day. API Priority and Fairness never sends more than this.
+/// Maximum number of in-flight reads during [`THROTTLE_PERIOD`].
+const MAX_THROTTLED_READS: usize = 2;
+/// Cap on `Retry-After`, because a response may ask for as long as a day. API Priority and Fairness stays within it.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(32);
 /// Backoff between the attempts of a read, which share one deadline (30 s by default).
 const READ_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(5) };
-/// How long reads are limited to two at a time after a 429. If all reads were retried at once, API Priority and
-/// Fairness would keep rejecting them and increase its delay.
+/// How long reads are throttled after a 429. If all reads were retried at once, API Priority and Fairness would keep
+/// rejecting them and increase its delay.
 const THROTTLE_PERIOD: Duration = Duration::from_mins(1);
 
 pub(crate) struct ConcurrencyLimiter {
@@ -33,7 +35,7 @@ impl ConcurrencyLimiter {
     pub(crate) const fn new() -> Self {
         Self {
             permits: Semaphore::const_new(MAX_IN_FLIGHT),
-            throttled_permits: Semaphore::const_new(2),
+            throttled_permits: Semaphore::const_new(MAX_THROTTLED_READS),
             throttled_at: Mutex::new(None),
         }
     }
@@ -114,7 +116,8 @@ mod tests {
                 seconds_for_ten_reads(&limiter, 429).await,
                 seconds_for_ten_reads(&limiter, 200).await
             ],
-            [1, 1, 5]
+            [1, 1, 5],
+            "only the reads after the 429 run two at a time"
         );
         tokio::time::advance(THROTTLE_PERIOD).await;
         assert_eq!(seconds_for_ten_reads(&limiter, 200).await, 1);

@@ -50,8 +50,8 @@ fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
     if is_known_scheme && uri.host().is_some_and(|host| !host.is_empty()) { Ok(uri) } else { Err(invalid_proxy()) }
 }
 
-/// `user:password` of a proxy address, decoded.
-pub(crate) fn credentials(proxy: &Uri) -> Option<Vec<u8>> {
+/// The decoded `user:password` of a proxy address, for basic authentication.
+pub(crate) fn basic_credentials(proxy: &Uri) -> Option<Vec<u8>> {
     let (user_info, _) = proxy.authority()?.as_str().rsplit_once('@')?;
     Some(percent_decode_str(user_info).collect())
 }
@@ -78,7 +78,7 @@ fn is_local(host: &str) -> bool {
 /// with its subdomains, each with an optional port). Invalid entries are ignored.
 fn matches_no_proxy(list: &str, host: &str, port: u16) -> bool {
     let host = bare_host(host).to_ascii_lowercase();
-    let address = host.parse::<IpAddr>().ok();
+    let host_ip = host.parse::<IpAddr>().ok();
     list.split([',', ' ', '\t', '\n', ';']).map(str::trim).filter(|entry| !entry.is_empty()).any(|entry| {
         let entry = entry.to_ascii_lowercase();
         if entry == "*" {
@@ -86,16 +86,16 @@ fn matches_no_proxy(list: &str, host: &str, port: u16) -> bool {
         }
         if let Some((network, bits)) = entry.split_once('/') {
             let network = format!("{}/{bits}", bare_host(network)).parse::<IpNet>().ok();
-            return network.zip(address).is_some_and(|(network, address)| network.contains(&address));
+            return network.zip(host_ip).is_some_and(|(network, host_ip)| network.contains(&host_ip));
         }
-        let (name, entry_port) = split_port(&entry);
+        let (entry_host, entry_port) = split_port(&entry);
         if entry_port.is_some_and(|expected| expected != port) {
             return false;
         }
-        match (bare_host(name).parse::<IpAddr>(), address) {
-            (Ok(entry), Some(address)) => entry == address,
+        match (bare_host(entry_host).parse::<IpAddr>(), host_ip) {
+            (Ok(entry_ip), Some(host_ip)) => entry_ip == host_ip,
             (Ok(_), None) | (Err(_), Some(_)) => false,
-            (Err(_), None) => matches_name(name, &host),
+            (Err(_), None) => matches_name(entry_host, &host),
         }
     })
 }
@@ -133,7 +133,7 @@ mod tests {
     #[case("http://ann:100%25%zz%@proxy:1", Some("ann:100%%zz%"))]
     #[case("http://proxy:1", None)]
     fn credentials_are_decoded(#[case] proxy: &'static str, #[case] expected: Option<&str>) {
-        let got = credentials(&Uri::from_static(proxy)).map(|pair| String::from_utf8(pair).unwrap());
+        let got = basic_credentials(&Uri::from_static(proxy)).map(|pair| String::from_utf8(pair).unwrap());
         assert_eq!(got.as_deref(), expected);
     }
 

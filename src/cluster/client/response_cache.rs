@@ -65,7 +65,7 @@ mod tests {
     #[case("/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies/kapr-web", false)]
     #[case("/api/v1/namespaces/limitranges/pods/web-0", false)]
     #[case("/apis/apps/v1/namespaces/shop/deployments/resourcequotas-exporter", false)]
-    fn the_resource_decides_what_is_cached_and_not_a_name(#[case] path: &str, #[case] want: bool) {
+    fn only_shared_resources_are_cached(#[case] path: &str, #[case] want: bool) {
         assert_eq!(is_shared(path), want);
     }
 }

@@ -44,12 +44,14 @@ impl ServerCertVerifier for TrustVerifier {
             self.ca_verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
         };
         let result = verify(intermediates);
-        if result.is_ok() || !self.trusted.iter().any(|trusted| trusted == end_entity) {
+        let is_trusted_directly = || self.trusted.iter().any(|trusted| trusted == end_entity);
+        if result.is_ok() || !is_trusted_directly() {
             return result;
         }
+        // Verify again without the intermediates, which are irrelevant to a directly trusted certificate.
         match verify(&[]) {
-            // The certificate is trusted directly, so an unknown issuer or a CA flag (`Other`) is acceptable. The
-            // validity period is checked before either.
+            // Accept an unknown issuer or a CA flag (`Other`). The verifier checks the validity period before either,
+            // so only the server name remains to be checked.
             Err(Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::Other(_))) => {
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
                 Ok(ServerCertVerified::assertion())

@@ -1,5 +1,5 @@
-//! The HTTP transport. It uses HTTP/2 where available, so that all patches share one connection and watches share
-//! another. kube's own client supports only HTTP/1.1, but still supplies the credentials and headers.
+//! The HTTP transport. It replaces kube's, which supports only HTTP/1.1: with HTTP/2, all patches share one connection
+//! and watches share another. kube's layers still add the credentials and headers.
 
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ fn socks<C>(proxy: &Uri, connector: C) -> SocksV5<C> {
 
 fn tunnel<C>(proxy: &Uri, connector: C) -> Tunnel<C> {
     let tunnel = Tunnel::new(proxy.clone(), connector);
-    match proxy::credentials(proxy)
+    match proxy::basic_credentials(proxy)
         .and_then(|pair| HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(pair))).ok())
     {
         Some(header) => tunnel.with_auth(header),
@@ -82,15 +82,15 @@ where
     } else {
         tls_config_for(config)?
     };
-    // WebSocket upgrades require HTTP/1.1.
-    let upgrade_client = pooled_client(connector.clone(), &tls, config, false)?;
+    let http1_client = pooled_client(connector.clone(), &tls, config, /* http2 */ false)?;
     let default_client =
-        if http2 { pooled_client(connector.clone(), &tls, config, true)? } else { upgrade_client.clone() };
+        if http2 { pooled_client(connector.clone(), &tls, config, http2)? } else { http1_client.clone() };
     // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
-    let stream_client = if http2 { pooled_client(connector, &tls, config, true)? } else { upgrade_client.clone() };
+    let stream_client = if http2 { pooled_client(connector, &tls, config, http2)? } else { http1_client.clone() };
     let send = tower::service_fn(move |request: Request<Body>| {
         let client = if request.headers().contains_key(http::header::UPGRADE) {
-            &upgrade_client
+            // WebSocket upgrades require HTTP/1.1.
+            &http1_client
         } else if is_stream(&request) {
             &stream_client
         } else {

@@ -27,6 +27,8 @@ use crate::core::eviction::requester::{CONTROLLER_MANAGER, EVICTOR_MANAGER};
 use crate::core::eviction::write::{EvictionObjectRef, ResponderReport, Write};
 use crate::core::model::workload::WorkloadRef;
 
+const PAGE_SIZE: u32 = 500;
+
 /// The kube-backed [`Lifecycle`] client.
 #[derive(Clone)]
 pub struct KubeLifecycle {
@@ -102,7 +104,7 @@ impl Lifecycle for KubeLifecycle {
                 let params = PostParams { field_manager: Some(self.field_manager.clone()), ..PostParams::default() };
                 let request = serde_json::from_value(convert::request_json(name, target))
                     .expect("the JSON is a valid EvictionRequest");
-                create_result(request_result(&requests.create(&params, &request).await))
+                gone_as_unknown(request_result(&requests.create(&params, &request).await))
             }
             Write::SetIntent { request, intent } => {
                 let params = PatchParams { field_manager: Some(self.field_manager.clone()), ..PatchParams::default() };
@@ -115,7 +117,7 @@ impl Lifecycle for KubeLifecycle {
                 match requests.delete(&request.name, &params).await {
                     // A finalizer may delay the deletion, but the request already counts as withdrawn.
                     Ok(_) => LifecycleWriteResult::Gone,
-                    // A conflict means that another request has the name now.
+                    // The UID precondition failed: the request was replaced by one with the same name.
                     Err(error) => match error_result(&error) {
                         LifecycleWriteResult::Stale { .. } => LifecycleWriteResult::Gone,
                         other => other,
@@ -124,15 +126,15 @@ impl Lifecycle for KubeLifecycle {
             }
             Write::CreateEviction(metadata) => {
                 let params = PatchParams::apply(CONTROLLER_MANAGER).force();
-                let patch = Patch::Apply(convert::metadata_json(metadata, None));
-                create_result(eviction_result(&evictions.patch(&metadata.name, &params, &patch).await))
+                let patch = Patch::Apply(convert::eviction_json(metadata, None));
+                gone_as_unknown(eviction_result(&evictions.patch(&metadata.name, &params, &patch).await))
             }
             Write::UpdateMetadata { eviction, metadata } => {
-                let patch = Patch::Apply(convert::metadata_json(metadata, Some(eviction)));
+                let patch = Patch::Apply(convert::eviction_json(metadata, Some(eviction)));
                 eviction_result(&evictions.patch(&metadata.name, &as_controller(eviction), &patch).await)
             }
             Write::UpdateStatus { eviction, status } => {
-                let patch = Patch::Apply(convert::status_json(eviction, status));
+                let patch = Patch::Apply(convert::eviction_status_json(eviction, status));
                 eviction_result(&evictions.patch_status(&eviction.name, &as_controller(eviction), &patch).await)
             }
             Write::UpdateRequestStatus { request, observed_generation, conditions } => {
@@ -145,7 +147,7 @@ impl Lifecycle for KubeLifecycle {
     }
 
     async fn targets(&self, namespace: &str, filter: &TargetPodFilter) -> Result<Vec<TargetPod>, ClusterError> {
-        let mut params = ListParams::default().limit(500).labels(&filter.labels);
+        let mut params = ListParams::default().limit(PAGE_SIZE).labels(&filter.labels);
         if let Some(name) = &filter.name {
             params = params.fields(&format!("metadata.name={name}"));
         }
@@ -172,7 +174,7 @@ impl Lifecycle for KubeLifecycle {
 
     async fn requests(&self, namespace: &str) -> Result<Vec<RequestView>, ClusterError> {
         let api = Api::<EvictionRequest>::namespaced(self.read.clone(), namespace);
-        list(&api, ListParams::default().limit(500), "evictionrequests", convert::request_view).await
+        list(&api, ListParams::default().limit(PAGE_SIZE), "evictionrequests", convert::request_view).await
     }
 
     async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
@@ -189,7 +191,7 @@ impl Lifecycle for KubeLifecycle {
     }
 }
 
-/// Forces field ownership conflicts only if the write has a resourceVersion precondition.
+/// Server-side apply parameters. Takes fields from other managers only if the write has a resourceVersion precondition.
 fn apply_params(manager: &str, object: &EvictionObjectRef) -> PatchParams {
     PatchParams { force: object.version.is_some(), ..PatchParams::apply(manager) }
 }
@@ -229,8 +231,8 @@ fn error_result(error: &kube::Error) -> LifecycleWriteResult {
     }
 }
 
-/// Adjusts the result of a create request, for which a 404 means that the API or the namespace is missing.
-fn create_result(result: LifecycleWriteResult) -> LifecycleWriteResult {
+/// For the result of a create, where a 404 means that the API or the namespace is missing, not the object.
+fn gone_as_unknown(result: LifecycleWriteResult) -> LifecycleWriteResult {
     match result {
         LifecycleWriteResult::Gone => {
             LifecycleWriteResult::Unknown { message: "the namespace or lifecycle.k8s.io no longer exists".to_owned() }
@@ -245,9 +247,9 @@ fn classify_eviction_error(status: &Status) -> EvictResponse {
     let retry_after = retry_after.map(|seconds| std::time::Duration::from_secs(seconds.into()));
     let message = errors::one_line(&status.message);
     match ApiErrorClass::of(status) {
-        // A conflict means that another pod has the name now. A terminating namespace deletes its pods.
+        // On a conflict, the pod was replaced by one with the same name. A terminating namespace deletes its pods.
         ApiErrorClass::NotFound | ApiErrorClass::Conflict | ApiErrorClass::NamespaceTerminating => EvictResponse::Gone,
-        // A webhook that first migrates the workload returns 429 to request a retry.
+        // A denial with 429 is retryable: a webhook returns it while it migrates the workload.
         ApiErrorClass::Denied if status.code != 429 => EvictResponse::Denied { message },
         _ => EvictResponse::Refused { message, retry_after },
     }

@@ -1,4 +1,4 @@
-//! Conversion of lifecycle API objects to core views, and of core writes to JSON patches.
+//! Conversion of pods and lifecycle API objects to core views, and of core writes to JSON patches.
 
 use std::collections::BTreeSet;
 
@@ -69,12 +69,13 @@ fn runs_to_completion(owner: &OwnerReference) -> bool {
     WorkloadKind::from_kind(&owner.kind).is_some_and(WorkloadKind::runs_to_completion)
 }
 
-fn controller_ref(pod: &ObjectMeta, owner: &OwnerReference) -> Option<ControllerRef> {
-    let namespace = pod.namespace.as_deref().unwrap_or_default().into();
-    // Other API groups use the same kind names.
+/// The controller that replaces the pod. `None` for a Job, whose pods run to completion.
+fn controller_ref(meta: &ObjectMeta, owner: &OwnerReference) -> Option<ControllerRef> {
+    let namespace = meta.namespace.as_deref().unwrap_or_default().into();
+    // Check the API version too, because other API groups use the same kind names.
     let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::API_VERSION);
     // A Deployment's ReplicaSet is named `DEPLOYMENT-HASH`.
-    let hash = pod.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
+    let hash = meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
     let (kind, name) = match (kind, deployment) {
         _ if runs_to_completion(owner) => return None,
@@ -162,16 +163,17 @@ pub(crate) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
     })
 }
 
+/// Joins `status.targetResponders`, which has the priorities and states, with the reports in `status.responders`.
 fn responders(eviction: &Eviction) -> Vec<ResponderView> {
     let Some(status) = &eviction.status else { return Vec::new() };
     let reports = status.responders.as_deref().unwrap_or_default();
-    let convert = |target: &TargetResponder| {
-        let report = reports.iter().find(|report| report.name == target.name);
+    let convert = |responder: &TargetResponder| {
+        let report = reports.iter().find(|report| report.name == responder.name);
         let time = |pick: fn(&ResponderStatus) -> Option<&Time>| report.and_then(pick).map(|time| time.0);
         ResponderView {
-            name: target.name.as_str().into(),
-            priority: target.priority,
-            state: match target.state.as_str() {
+            name: responder.name.as_str().into(),
+            priority: responder.priority,
+            state: match responder.state.as_str() {
                 "Active" => ResponderState::Active,
                 "Interrupted" => ResponderState::Interrupted,
                 "Canceled" => ResponderState::Canceled,
@@ -235,7 +237,7 @@ pub(crate) fn intent_json(request: &EvictionObjectRef, intent: Intent) -> Value 
 }
 
 /// An apply patch with an Eviction's labels, owners and target. `existing` adds preconditions.
-pub(crate) fn metadata_json(desired: &EvictionMetadata, existing: Option<&EvictionObjectRef>) -> Value {
+pub(crate) fn eviction_json(desired: &EvictionMetadata, existing: Option<&EvictionObjectRef>) -> Value {
     let mut metadata = existing.map_or_else(|| json!({"name": &*desired.name}), preconditions);
     let owner = |Owner { name, uid }: &Owner| json!({"apiVersion": API_VERSION, "kind": "EvictionRequest", "name": name, "uid": uid});
     metadata["labels"] = json!(desired.labels);
@@ -259,7 +261,7 @@ fn conditions_json(conditions: &Conditions) -> Value {
 }
 
 /// The controller's part of an Eviction's status.
-pub(crate) fn status_json(eviction: &EvictionObjectRef, desired: &EvictionStatusPatch) -> Value {
+pub(crate) fn eviction_status_json(eviction: &EvictionObjectRef, desired: &EvictionStatusPatch) -> Value {
     let mut status = json!({
         "observedGeneration": desired.observed_generation,
         "conditions": conditions_json(&desired.conditions),
@@ -268,13 +270,13 @@ pub(crate) fn status_json(eviction: &EvictionObjectRef, desired: &EvictionStatus
         status["requesters"] = json!(desired.requesters);
     }
     if !desired.responders.is_empty() {
-        let target = |view: &ResponderView| json!({"name": view.name, "priority": view.priority, "state": view.state});
-        let entry = |view: &ResponderView| match view.started_at {
+        let state = |view: &ResponderView| json!({"name": view.name, "priority": view.priority, "state": view.state});
+        let report = |view: &ResponderView| match view.started_at {
             Some(at) => json!({"name": view.name, "startTime": time_json(at)}),
             None => json!({"name": view.name}),
         };
-        status["targetResponders"] = desired.responders.iter().map(target).collect();
-        status["responders"] = desired.responders.iter().map(entry).collect();
+        status["targetResponders"] = desired.responders.iter().map(state).collect();
+        status["responders"] = desired.responders.iter().map(report).collect();
     }
     json!({"apiVersion": API_VERSION, "kind": "Eviction", "metadata": preconditions(eviction), "status": status})
 }

@@ -69,7 +69,9 @@ pub struct TargetPodFilter {
 /// The response to a write.
 #[derive(Debug)]
 pub enum LifecycleWriteResult {
+    /// The `EvictionRequest` after a successful write.
     Request(RequestView),
+    /// The `Eviction` after a successful write.
     Eviction(EvictionView),
     /// The object was deleted or not found.
     Gone,
@@ -90,6 +92,6 @@ pub enum LifecycleWriteResult {
     Unknown {
         message: String,
     },
-    /// The response to `Write::Evict`.
+    /// The response to `Write::Evict`, which may be a rejection.
     Evicted(EvictResponse),
 }

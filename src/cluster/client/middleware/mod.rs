@@ -1,4 +1,6 @@
-//! Request middleware: headers, deadlines, read retries, credential refresh on 401, warnings, tracing and clock skew.
+//! Request middleware: headers, response caching, deadlines, concurrency limits, read retries, credential refresh,
+//! error classification, warnings, tracing and clock skew.
+//!
 //! All clients of a connection share one [`Middleware`], which must not read a kubeconfig or print.
 
 mod messages;
@@ -81,7 +83,7 @@ pub enum ClientMode {
     Watch,
 }
 
-/// The current client. `generation` increases with each credential refresh.
+/// The client that holds the current credentials. `generation` increases with each credential refresh.
 #[derive(Clone)]
 struct CurrentClient {
     client: kube::Client,
@@ -94,6 +96,7 @@ pub struct Middleware {
     /// The proxy, if any, for connection errors.
     proxy: Option<String>,
     current_client: RwLock<CurrentClient>,
+    /// `None` if the credentials cannot be refreshed.
     rebuild: Option<Rebuild>,
     /// Locked during a credential refresh. Holds the time of the last unsuccessful one.
     refresh_lock: tokio::sync::Mutex<Option<Instant>>,
@@ -231,8 +234,8 @@ impl Middleware {
         self.rebuild.is_some() && self.valid_until().is_some_and(|expires_at| Timestamp::now() >= expires_at)
     }
 
-    /// Refreshes only after expiry, because each refresh may prompt the user. A request that races the expiry gets a
-    /// 401 and is resent.
+    /// Does not refresh ahead of the expiry, because each refresh may prompt the user. A request that races the expiry
+    /// gets a 401 and is resent.
     async fn refresh_if_expired(self: Arc<Self>) {
         let mut failed_at = self.refresh_lock.lock().await;
         if !self.is_expired() || failed_at.is_some_and(|at| at.elapsed() < REFRESH_COOLDOWN) {
@@ -362,7 +365,7 @@ impl Middleware {
         Ok(response)
     }
 
-    fn classify_error(&self, error: kube::Error, request: &str) -> BoxError {
+    fn classify_error(&self, error: kube::Error, summary: &str) -> BoxError {
         let kube::Error::Service(inner) = error else { return error.into() };
         if let Some(auth) = inner.downcast_ref::<kube::client::AuthError>() {
             return RequestError::Credentials { reason: errors::explain_auth(auth) }.into();
@@ -372,34 +375,34 @@ impl Middleware {
         }
         let reason = errors::root_cause(inner.as_ref());
         if !inner.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect) {
-            return self.connection_lost(request, reason);
+            return self.connection_lost(summary, reason);
         }
         self.auth_grace.mark_unreachable();
         let through = self.proxy.as_ref().map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
         RequestError::Unreachable { server: format!("{}{through}", self.server), reason }.into()
     }
 
-    fn connection_lost(&self, request: &str, reason: String) -> BoxError {
-        RequestError::ConnectionLost { server: self.server.clone(), request: request.to_owned(), reason }.into()
+    fn connection_lost(&self, summary: &str, reason: String) -> BoxError {
+        RequestError::ConnectionLost { server: self.server.clone(), request: summary.to_owned(), reason }.into()
     }
 
-    fn reject_web_page(&self, response: &Response<Body>, request: &str) -> Result<(), BoxError> {
+    fn reject_web_page(&self, response: &Response<Body>, summary: &str) -> Result<(), BoxError> {
         let status = response.status();
         if status.is_redirection() {
             // The location is not shown, because it may contain a session token.
-            let (server, request) = (self.server.clone(), request.to_owned());
+            let (server, request) = (self.server.clone(), summary.to_owned());
             return Err(RequestError::Redirect { server, request, status: status.as_u16() }.into());
         }
         if content_type(response.headers()).to_ascii_lowercase().starts_with("text/html") {
-            return Err(self.web_page_error(status, request));
+            return Err(self.web_page_error(status, summary));
         }
         Ok(())
     }
 
-    fn web_page_error(&self, status: StatusCode, request: &str) -> BoxError {
-        let title = status.canonical_reason().map_or_else(String::new, |reason| format!(" {reason}"));
-        let (server, request) = (self.server.clone(), request.to_owned());
-        RequestError::WebPage { server, request, status: status.as_u16(), title }.into()
+    fn web_page_error(&self, status: StatusCode, summary: &str) -> BoxError {
+        let status_text = status.canonical_reason().map_or_else(String::new, |reason| format!(" {reason}"));
+        let (server, request) = (self.server.clone(), summary.to_owned());
+        RequestError::WebPage { server, request, status: status.as_u16(), status_text }.into()
     }
 
     fn report_warnings(&self, headers: &HeaderMap) {
