@@ -64,6 +64,7 @@ pub struct AbortArgs {
     pub common: ControlArgs,
 }
 
+// The arguments that `resume`, `rollback` and `abort` share.
 #[derive(Args, Clone, Debug, Default)]
 pub struct ControlArgs {
     /// One or more workloads, as TYPE/NAME or TYPE NAME; types are deployment, statefulset, daemonset, replicaset, job and rollout
@@ -91,7 +92,7 @@ pub struct ControlArgs {
 impl ControlArgs {
     /// Whether the arguments can select more than one workload.
     fn is_fleet(&self) -> bool {
-        // `TYPE NAME` is two words, but one workload.
+        // `TYPE NAME` is two words, but one workload. Only the syntax matters here, so any namespace will do.
         let names_several = self.workload.len() > 1 && parse(&self.workload, "default").is_err();
         self.fleet.is_set() || !self.filename.is_empty() || names_several
     }
@@ -177,8 +178,9 @@ impl<'a> ControlRequest<'a> {
         ConsentFlags { yes: self.args.yes, supersede: self.args.supersede }
     }
 
-    /// Finds the run and checks it. The inner error says why there is nothing to do.
-    pub async fn select(
+    /// Finds the run that the action applies to, and checks that the action is allowed. The outer error is a refusal or
+    /// a failure; the inner one says why there is nothing to do.
+    pub async fn select_run(
         self,
         session: &Session,
         workload: &WorkloadView,
@@ -193,11 +195,11 @@ impl<'a> ControlRequest<'a> {
         let mut metrics = None;
         if self.action.needs_metrics(run) {
             let mut analysis = run.started.policy.analysis.clone();
-            let named = self.prometheus.and_then(PrometheusFlags::source);
-            if let Some(named) = &named {
-                analysis.prometheus = analysis.prometheus.merged_for_resume(named);
+            let from_flags = self.prometheus.and_then(PrometheusFlags::source);
+            if let Some(from_flags) = &from_flags {
+                analysis.prometheus = analysis.prometheus.merged_for_resume(from_flags);
             }
-            let guard = CredentialGuard { session, named: named.as_ref(), yes: self.args.yes, warn };
+            let guard = CredentialGuard { session, named: from_flags.as_ref(), yes: self.args.yes, warn };
             metrics = guard.metrics(&analysis, &workload.reference)?;
         }
         let mut warnings = Vec::new();
@@ -218,7 +220,7 @@ impl<'a> ControlRequest<'a> {
     ) -> CommandResult<Preflight> {
         require_permissions(session, reference).await?;
         let workload = session.workload(reference).await?;
-        let selected = self.select(session, &workload, &session.record(&workload).await?, warn).await?;
+        let selected = self.select_run(session, &workload, &session.record(&workload).await?, warn).await?;
         let SelectedRun { run, intent, metrics, warnings } = match selected {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),
@@ -229,6 +231,7 @@ impl<'a> ControlRequest<'a> {
             workload,
             read_at: None,
             record: None,
+            // The caller sets this after the prompt.
             confirmation: ConsentDecision::No,
             revision: run.started.revision,
             command: action.command(&operator),

@@ -61,19 +61,22 @@ pub enum Format {
     Recommendation,
 }
 
-/// A recommendation with its header lines and template layout.
+/// A recommendation to print.
 struct ExportItem {
     recommendation: Recommendation,
+    /// Set for a recommender's output, which must be fitted to the manifest.
     recommender_options: Option<RecommenderOptions>,
+    /// The comment above the output, which says where the values come from.
     header_lines: Vec<String>,
+    /// The containers of the pod template, if the format needs them and a manifest or a cluster is available.
     template: Option<TemplateLayout>,
 }
 
 pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let paths = parse_values_paths(&args.values_path)?;
-    let needs_cluster = args.source.is_empty()
-        || args.source.from.is_some()
-        || (args.format == Format::Json6902 && args.manifest.is_none());
+    let values_paths = parse_values_paths(&args.values_path)?;
+    let values_are_in_cluster = args.source.is_empty() || args.source.from.is_some();
+    let needs_live_container_order = args.format == Format::Json6902 && args.manifest.is_none();
+    let needs_cluster = values_are_in_cluster || needs_live_container_order;
     let session = if needs_cluster { Some(Session::open(kube, output, "export").await?) } else { None };
     let mode = Session::mode_of(output);
     let mut items = match &session {
@@ -106,7 +109,7 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
     if args.format == Format::Kustomize && items.iter().any(|item| item.template.is_none()) {
         write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
-    print(&render(args.format, &items, &paths))?;
+    print(&render(args.format, &items, &values_paths))?;
     Ok(Exit::Done)
 }
 
@@ -148,7 +151,8 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
     Ok(ExportItem { recommendation, recommender_options: None, header_lines, template: None })
 }
 
-/// Also fits the recommendation of `item` to the manifest.
+/// Reads the template layout from `--manifest`. Also reduces a recommender's output in `item` to the values that apply
+/// to that manifest.
 fn layout_from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
     let text = read_input(file)?;
     let injection = Injection {
@@ -172,14 +176,16 @@ async fn layout_from_cluster(session: &Session, recommendation: &Recommendation)
         CommandError::refused(format!("{workload} not found in namespace {:?}", workload.namespace))
             .hint("pass --manifest FILE to read a file instead")
     })?;
+    let any_namespace = false;
     // Errors omit the line and column, which are meaningless in a single line of JSON.
     let layout =
-        TemplateLayout::find(&text, recommendation, false).map_err(|error| CommandError::refused(error.text))?;
+        TemplateLayout::find(&text, recommendation, any_namespace).map_err(|error| CommandError::refused(error.text))?;
     layout.ok_or_else(|| {
         CommandError::from_message(Exit::Unexpected, format!("the API server did not return {workload}"))
     })
 }
 
+/// Parses `--values-path` into a map from container name to the path of its resources in the Helm values.
 pub(crate) fn parse_values_paths(args: &[String]) -> CommandResult<BTreeMap<String, String>> {
     let parse_one = |text: &String| match text.split_once('=') {
         Some((name, path)) if !name.is_empty() && path.split('.').all(|key| !key.is_empty()) => {
@@ -192,7 +198,7 @@ pub(crate) fn parse_values_paths(args: &[String]) -> CommandResult<BTreeMap<Stri
     args.iter().map(parse_one).collect()
 }
 
-fn render(format: Format, items: &[ExportItem], paths: &BTreeMap<String, String>) -> String {
+fn render(format: Format, items: &[ExportItem], values_paths: &BTreeMap<String, String>) -> String {
     let exports = items.iter().map(|item| Export {
         recommendation: &item.recommendation,
         template: item.template.as_ref(),
@@ -212,7 +218,7 @@ fn render(format: Format, items: &[ExportItem], paths: &BTreeMap<String, String>
             (Format::Json6902, Some(template)) => {
                 (format!("{patch_command} --type json --patch-file FILE"), export.operations(template))
             }
-            (Format::HelmValues, _) => ("helm upgrade … --values FILE".to_owned(), export.values(paths)),
+            (Format::HelmValues, _) => ("helm upgrade … --values FILE".to_owned(), export.values(values_paths)),
             (Format::Ssa, _) => (
                 "kubectl apply --server-side --force-conflicts -f FILE".to_owned(),
                 export.object(UnchangedContainers::Omitted),

@@ -28,14 +28,14 @@ impl ResourceFlags {
         !self.requests.is_empty() || !self.limits.is_empty() || !self.containers.is_empty()
     }
 
-    /// The equivalent values of `--set`. Wildcards are matched against the containers of the pod template.
+    /// Converts the flags to `--set` values, one per container. Wildcards are matched against the pod template.
     pub(crate) async fn to_set(&self, workload: &WorkloadRef, session: Option<&Session>) -> CommandResult<Vec<String>> {
         let resources = self.resources().map_err(CommandError::usage)?;
         let has_wildcard = self.containers.is_empty() || self.containers.iter().any(|name| name.contains('*'));
         let containers = match session {
             _ if !has_wildcard => self.containers.clone(),
             Some(session) => {
-                // Fails with a helpful error if the workload does not exist.
+                // Called only for its error, which reports a missing workload.
                 session.workload(workload).await?;
                 self.select(&names::containers(&session.connection, workload).await?).map_err(CommandError::usage)?
             }
@@ -114,7 +114,7 @@ mod tests {
     #[case("-c=app*", "app app-proxy")]
     #[case("-c *proxy,log", "app-proxy log")]
     #[case("-c db*", r#"--containers "db*" matches no container; the workload has app, app-proxy, log"#)]
-    fn containers_default_to_all(#[case] line: &str, #[case] expected: &str) {
+    fn containers_are_selected_by_pattern_and_default_to_all(#[case] line: &str, #[case] expected: &str) {
         let selected = flags(line).select(&["app", "app-proxy", "log"].map(str::to_owned));
         assert_eq!(selected.map_or_else(|error| error, |names| names.join(" ")), expected);
     }

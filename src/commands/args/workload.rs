@@ -59,6 +59,7 @@ pub(crate) fn parse_all(words: &[String], namespace: &str) -> Result<Vec<Workloa
 
 /// Parses one workload.
 pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, CommandError> {
+    // For users who type `rollout undo`, as in kubectl.
     if words.first().is_some_and(|word| word == "undo") {
         return Err(CommandError::usage(UNDO));
     }
@@ -97,7 +98,7 @@ mod tests {
 
     use super::*;
 
-    fn read(text: &str) -> Result<String, String> {
+    fn parse_line(text: &str) -> Result<String, String> {
         let words = text.split(' ').map(str::to_owned).collect::<Vec<_>>();
         parse(&words, "shop").map(|w| format!("{} {}", w.namespace, w)).map_err(|e| e.error.to_string())
     }
@@ -109,7 +110,7 @@ mod tests {
     #[case("DaemonSet/agent", "shop daemonset/agent")]
     #[case("jobs.batch/import", "shop job/import")]
     fn accepts_kubectl_forms(#[case] text: &str, #[case] want: &str) {
-        assert_eq!(read(text).unwrap(), want);
+        assert_eq!(parse_line(text).unwrap(), want);
     }
 
     #[rstest]
@@ -124,6 +125,6 @@ mod tests {
     #[case("deploy/a%2fb")]
     #[case("deploy/a?dryRun=All")]
     fn rejects_invalid_forms(#[case] text: &str) {
-        assert!(read(text).is_err(), "{text:?} was accepted");
+        assert!(parse_line(text).is_err(), "{text:?} was accepted");
     }
 }

@@ -1,4 +1,4 @@
-//! The Prometheus checks of `check`: reachability, clock skew and available metrics.
+//! The Prometheus checks of `check`: discovery, reachability, clock skew and available metrics.
 
 use std::time::Duration;
 
@@ -20,12 +20,14 @@ use crate::render::term::text::sanitize;
 
 /// With a larger skew, samples would be attributed to the wrong phase of a resize.
 const TOLERATED_SKEW: Duration = Duration::from_secs(5);
+/// The number of Services that the warning names if discovery fails.
+const MAX_LISTED_CANDIDATES: usize = 3;
 
 /// Checks the configured Prometheus, or tries to discover one.
 pub(crate) async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> Group {
     let source = flags.source().unwrap_or_default();
     let checks = if source.is_configured() {
-        server_checks(connection, &source).await
+        prometheus_checks(connection, &source).await
     } else {
         discovery_checks(connection, &source).await
     };
@@ -33,7 +35,7 @@ pub(crate) async fn metrics_group(connection: &Connection, flags: &PrometheusFla
 }
 
 /// Checks a Prometheus with the same queries as a rollout.
-async fn server_checks(connection: &Connection, source: &PrometheusSource) -> Vec<Check> {
+async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -> Vec<Check> {
     const ID: &str = "prometheus-answers";
     let hint = "Prometheus is required only for analysis, usage history and recommend";
     let server = match connect(source, connection, &connection.namespace) {
@@ -55,11 +57,11 @@ async fn server_checks(connection: &Connection, source: &PrometheusSource) -> Ve
     } else {
         Check::pass(ID, sanitize(&format!("{source} is reachable")).into_owned())
     };
-    vec![reachability, metrics_check(connection, &server, source, now).await]
+    vec![reachability, available_metrics_check(connection, &server, source, now).await]
 }
 
 /// Checks which evaluators have the metrics they need for the namespace's pods.
-async fn metrics_check(
+async fn available_metrics_check(
     connection: &Connection,
     server: &Prometheus,
     source: &PrometheusSource,
@@ -81,15 +83,17 @@ async fn metrics_check(
             Ok(response) => response,
             Err(error) => return query_failed(&error),
         };
-        let has_series = |metric: &&str| {
-            let mut series = response.series.iter().map(|series| &series.labels);
-            series.any(|labels| *labels.metric == **metric && !labels.pod.is_empty() && !labels.container.is_empty())
+        let has_container_series = |metric: &&str| {
+            let mut label_sets = response.series.iter().map(|series| &series.labels);
+            label_sets.any(|set| *set.metric == **metric && !set.pod.is_empty() && !set.container.is_empty())
         };
-        let names = if evaluator.metrics().iter().all(has_series) { &mut available } else { &mut unavailable };
+        let is_available = evaluator.metrics().iter().all(has_container_series);
+        let names = if is_available { &mut available } else { &mut unavailable };
         names.push(evaluator.name());
     }
-    match find_http_source(server, &selector, now, |pod| !pod.is_empty()).await {
-        Ok(Some(source)) => available.push(format!("latency and errors ({})", source.preset.name)),
+    let is_any_pod = |pod_name: &str| !pod_name.is_empty();
+    match find_http_source(server, &selector, now, is_any_pod).await {
+        Ok(Some(http_source)) => available.push(format!("latency and errors ({})", http_source.preset.name)),
         Ok(None) => unavailable.push("latency and errors".to_owned()),
         Err(error) => return query_failed(&error),
     }
@@ -105,23 +109,24 @@ async fn metrics_check(
 }
 
 /// Discovers Prometheus as a rollout would, for all pods of the namespace.
-async fn discovery_checks(connection: &Connection, given: &PrometheusSource) -> Vec<Check> {
+async fn discovery_checks(connection: &Connection, settings: &PrometheusSource) -> Vec<Check> {
     const ID: &str = "prometheus-named";
     let hint = "for rollout --analyze, pass --prometheus-url or --prometheus-service";
     let Ok(services) = ServiceClient::new(connection).services().await else {
         return vec![Check::warn(ID, "cannot list Services in all namespaces to find Prometheus", hint)];
     };
     let scope = SelectorScope::Namespace(&connection.namespace);
-    let selector = SeriesSelector { scope, source: given, lookback: Duration::ZERO };
+    // Discovery sends only instant selectors, so the lookback is unused.
+    let selector = SeriesSelector { scope, source: settings, lookback: Duration::ZERO };
     let now = SystemClock { correction: jiff::SignedDuration::ZERO }.now();
     match discover(connection, &services, &selector, now).await {
         Ok(source) => {
             let mut checks = vec![Check::pass(ID, format!("discovered {}", sanitize(&source.to_string())))];
-            checks.extend(server_checks(connection, &source).await);
+            checks.extend(prometheus_checks(connection, &source).await);
             checks
         }
         Err(failure) => {
-            let details = std::iter::once(&failure.reason).chain(failure.candidates.iter().take(3));
+            let details = std::iter::once(&failure.reason).chain(failure.candidates.iter().take(MAX_LISTED_CANDIDATES));
             let text = details.map(String::as_str).collect::<Vec<_>>().join("; ");
             vec![Check::warn(ID, sanitize(&text).into_owned(), hint)]
         }

@@ -126,11 +126,11 @@ pub(crate) struct Report {
 impl Report {
     fn new(groups: Vec<Group>, grant: Option<String>) -> Self {
         let success = !groups.iter().flat_map(|group| &group.checks).any(|check| check.status == Status::Fail);
-        Self { kind: "Check", success, exit_code: exit(success).code(), groups, grant }
+        Self { kind: "Check", success, exit_code: exit_for(success).code(), groups, grant }
     }
 }
 
-fn exit(success: bool) -> Exit {
+fn exit_for(success: bool) -> Exit {
     if success { Exit::Done } else { Exit::Refused }
 }
 
@@ -142,9 +142,9 @@ pub(crate) async fn run(
     out: &mut dyn Write,
 ) -> CommandResult {
     let mode = Session::mode_of(output);
-    // A credential plugin may prompt on the terminal.
-    let plugin: Hook<bool> = Arc::new(|_| progress::clear());
-    let hooks = Hooks { plugin: Some(plugin), ..Hooks::default() };
+    // Clear the progress line, because a credential plugin may prompt on the terminal.
+    let on_credential_plugin: Hook<bool> = Arc::new(|_| progress::clear());
+    let hooks = Hooks { plugin: Some(on_credential_plugin), ..Hooks::default() };
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), hooks, ..Invocation::default() };
     let open = Connection::open(kube.connect_options(), Environment::from_process(), invocation);
     let connection = progress::during(mode, "connecting", None, open).await?;
@@ -153,7 +153,7 @@ pub(crate) async fn run(
     }
     let metrics =
         progress::during(mode, "checking Prometheus", None, metrics_group(&connection, &args.prometheus)).await;
-    let report = progress::during(mode, "checking the cluster", None, report(&connection, metrics)).await;
+    let report = progress::during(mode, "checking the cluster", None, build_report(&connection, metrics)).await;
     if output.output == OutputFormat::Json {
         let text = serde_json::to_string_pretty(&report).map_err(io::Error::from)?;
         writeln!(out, "{}", sanitize_json(&text))?;
@@ -162,7 +162,7 @@ pub(crate) async fn run(
     } else {
         write_table(&report, out)?;
     }
-    Ok(exit(report.success))
+    Ok(exit_for(report.success))
 }
 
 async fn print_grant(connection: &Connection, feature: RbacFeature, mode: Mode, out: &mut dyn Write) -> CommandResult {
@@ -177,8 +177,8 @@ async fn print_grant(connection: &Connection, feature: RbacFeature, mode: Mode, 
     Ok(exit)
 }
 
-/// The RBAC manifests for the permissions that `feature` is missing, and the exit code of the full report, in which
-/// only the server and permission checks can fail.
+/// The RBAC manifests for the permissions that `feature` is missing, and the exit code of a full `check`. The metrics
+/// and machine checks are skipped: they only warn, so they cannot change the exit code.
 async fn review_feature(connection: &Connection, feature: RbacFeature) -> CommandResult<(Option<String>, Exit)> {
     let unknown = |reason: &str| {
         CommandError::refused(format!("cannot determine the missing permissions: {reason}"))
@@ -189,11 +189,11 @@ async fn review_feature(connection: &Connection, feature: RbacFeature) -> Comman
     let reviews = AccessReviews::run(connection, supports_policies(version.minor)).await;
     let missing = reviews.missing(feature).map_err(|reason| unknown(&reason))?;
     let manifests = grant_manifests(connection, missing).await;
-    Ok((manifests, exit(Report::new(vec![server, reviews.group(&connection.namespace)], None).success)))
+    Ok((manifests, exit_for(Report::new(vec![server, reviews.group(&connection.namespace)], None).success)))
 }
 
-/// Checks the cluster and this machine.
-async fn report(connection: &Connection, metrics: Group) -> Report {
+/// Checks the cluster, the permissions and this machine. Includes `metrics` only if the API server is reachable.
+async fn build_report(connection: &Connection, metrics: Group) -> Report {
     let (server, version) = server_group(connection).await;
     let Some(version) = version else { return Report::new(vec![server, machine_group(connection)], None) };
     let reviews = AccessReviews::run(connection, supports_policies(version.minor)).await;
@@ -208,6 +208,7 @@ async fn grant_manifests(connection: &Connection, missing: &[Permission]) -> Opt
     if missing.is_empty() {
         return None;
     }
+    // If the user name is unknown, the manifests get a placeholder.
     let user = user_name(&connection.read).await.unwrap_or_else(|_| "NAME".to_owned());
     Some(grant_yaml(missing, &connection.namespace, &user))
 }
@@ -260,7 +261,8 @@ fn resize_check(served: Result<bool, OperationError>) -> Check {
     }
 }
 
-/// Lookback windows and settle times are tens of seconds, so a larger skew shifts them noticeably.
+/// The largest clock skew that passes. A larger one noticeably shifts lookback windows and settle times, which are
+/// tens of seconds.
 const TOLERATED_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 fn machine_group(connection: &Connection) -> Group {
@@ -270,6 +272,7 @@ fn machine_group(connection: &Connection) -> Group {
     Group { name: "this machine", checks }
 }
 
+/// `skew` is positive if the server's clock is ahead of this machine's.
 fn skew_check(skew: SignedDuration) -> Check {
     const ID: &str = "clock-skew";
     let seconds = skew.abs().as_secs();

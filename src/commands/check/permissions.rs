@@ -8,9 +8,10 @@ use crate::cluster::rbac::{Permission, RbacFeature, missing_permissions, permiss
 use crate::core::preflight::error::PreflightError;
 use crate::render::preflight;
 
-/// Checks that the namespace exists, because cluster-wide permissions also pass for one that does not.
+/// Checks that the namespace exists. With cluster-wide permissions, the permission checks pass even if it does not.
 ///
-/// Skipped if the user cannot read namespaces: such a user's permissions come from a Role in the namespace.
+/// Skipped if the user cannot read namespaces: such a user's permissions come from a Role in the namespace, which then
+/// exists.
 pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
     const ID: &str = "namespace-exists";
     let namespace = &connection.namespace;
@@ -35,7 +36,7 @@ impl AccessReviews {
         if supports_persistence {
             features.push(RbacFeature::Persist);
         }
-        let absent = absent_groups(connection).await;
+        let absent = absent_api_groups(connection).await;
         let mut reviews = Vec::new();
         for feature in features {
             let mut permissions = permissions_for(feature);
@@ -71,7 +72,7 @@ impl AccessReviews {
 }
 
 /// The optional API groups that this server is known not to serve.
-async fn absent_groups(connection: &Connection) -> Vec<&'static str> {
+async fn absent_api_groups(connection: &Connection) -> Vec<&'static str> {
     let mut absent = Vec::new();
     for group in ["lifecycle.k8s.io", "autoscaling.k8s.io", "argoproj.io"] {
         if served_versions(&connection.read, group).await.is_ok_and(|versions| versions.is_empty()) {
@@ -93,14 +94,14 @@ pub(super) fn feature_name(feature: RbacFeature) -> &'static str {
 }
 
 /// For rollout, one check per resource with missing permissions. For an optional feature, a single check.
-fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) -> Vec<Check> {
+fn feature_checks(feature: RbacFeature, missing: &[Permission], namespace: &str) -> Vec<Check> {
     let name = feature_name(feature);
     let id = format!("rights-{name}");
-    let required: Vec<Permission> = denied.iter().copied().filter(|permission| permission.required).collect();
+    let missing_required: Vec<Permission> = missing.iter().copied().filter(|permission| permission.required).collect();
     if feature == RbacFeature::Rollout {
         let text = format!("you have every permission that a rollout in namespace {namespace} needs");
-        let mut checks: Vec<Check> = required.is_empty().then(|| Check::pass(id, text)).into_iter().collect();
-        checks.extend(by_resource(denied).into_iter().map(|(text, first)| missing_permission_check(&text, first)));
+        let mut checks: Vec<Check> = missing_required.is_empty().then(|| Check::pass(id, text)).into_iter().collect();
+        checks.extend(by_resource(missing).into_iter().map(|(text, first)| missing_permission_check(&text, first)));
         return checks;
     }
     let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
@@ -108,19 +109,19 @@ fn feature_checks(feature: RbacFeature, denied: &[Permission], namespace: &str) 
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
     };
     let action = format!("{name} in namespace {namespace}");
-    let check = if !required.is_empty() {
-        Check::warn(id, format!("you may not {action}: no permission to {}", describe(&required)), hint)
-    } else if !denied.is_empty() {
-        Check::warn(id, format!("you may {action}, but with limitations: no permission to {}", describe(denied)), hint)
+    let check = if !missing_required.is_empty() {
+        Check::warn(id, format!("you may not {action}: no permission to {}", describe(&missing_required)), hint)
+    } else if !missing.is_empty() {
+        Check::warn(id, format!("you may {action}, but with limitations: no permission to {}", describe(missing)), hint)
     } else {
         Check::pass(id, format!("you may {action}"))
     };
     vec![check]
 }
 
-fn missing_permission_check(text: &str, permission: Permission) -> Check {
+fn missing_permission_check(verbs_and_resource: &str, permission: Permission) -> Check {
     let resource = permission.resource_path().replace('/', "-");
-    let text = format!("no permission to {text}");
+    let text = format!("no permission to {verbs_and_resource}");
     let hint = format!("needed to {}", permission.why);
     if permission.required {
         Check::fail(format!("right-{resource}"), text, hint)
@@ -129,15 +130,16 @@ fn missing_permission_check(text: &str, permission: Permission) -> Check {
     }
 }
 
-/// Groups permissions by resource, as in `get, watch pods`. Also returns the first permission of each group.
+/// One line per resource, as in `get, watch pods`, each with its first permission. Required and optional permissions
+/// get separate lines.
 fn by_resource(permissions: &[Permission]) -> Vec<(String, Permission)> {
     let mut lines: Vec<(Vec<&str>, Permission)> = Vec::new();
     for permission in permissions {
-        let is_same_resource = |other: &Permission| {
+        let shares_line = |other: &Permission| {
             (other.group, other.resource_path(), other.required)
                 == (permission.group, permission.resource_path(), permission.required)
         };
-        match lines.iter_mut().find(|(_, first)| is_same_resource(first)) {
+        match lines.iter_mut().find(|(_, first)| shares_line(first)) {
             Some((verbs, _)) => verbs.push(permission.verb),
             None => lines.push((vec![permission.verb], *permission)),
         }
@@ -159,9 +161,9 @@ mod tests {
 
     #[test]
     fn a_missing_required_permission_fails_and_an_optional_one_warns() {
-        let denied =
+        let missing =
             permissions_named(RbacFeature::Rollout, &["get pods", "watch pods", "patch pods/resize", "get nodes"]);
-        let checks = feature_checks(RbacFeature::Rollout, &denied, "shop");
+        let checks = feature_checks(RbacFeature::Rollout, &missing, "shop");
         let statuses: Vec<(&str, Status)> = checks.iter().map(|check| (check.id.as_str(), check.status)).collect();
         assert_eq!(
             statuses,
@@ -190,11 +192,11 @@ mod tests {
 
     #[test]
     fn missing_graceful_eviction_permissions_suggest_a_grant() {
-        let denied = permissions_named(
+        let missing = permissions_named(
             RbacFeature::Evict,
             &["patch evictions.lifecycle.k8s.io/status", "get evictions.lifecycle.k8s.io"],
         );
-        let checks = feature_checks(RbacFeature::Evict, &denied, "shop");
+        let checks = feature_checks(RbacFeature::Evict, &missing, "shop");
         assert_eq!(
             checks[0].text,
             "you may evict in namespace shop, but with limitations: \

@@ -85,16 +85,16 @@ pub struct CommitArgs {
 
 pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     formats::expect(&session.output.output, "commit")?;
-    if args.values_file.is_some() && parse_all(&args.workloads, "")?.len() != 1 {
+    if args.values_file.is_some() && parse_all(&args.workloads, &session.connection.namespace)?.len() != 1 {
         return Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME"));
     }
     let git = Git::open(&args.repo).await.map_err(|error| {
         CommandError::from(error).hint("set --repo to a directory in the git work tree with the manifests")
     })?;
     let options = placement_options(args, &git)?;
-    let (mut items, some_refused) =
+    let (mut items, some_not_loaded) =
         progress::during(session.mode(), "reading records", None, selected_items(args, session)).await?;
-    if items.is_empty() && some_refused {
+    if items.is_empty() && some_not_loaded {
         return Err(CommandError::refused("nothing was committed: every workload was skipped"));
     }
     if items.is_empty() {
@@ -108,14 +108,14 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
     let total = Some(items.len());
     let planning = plan_edits(args, session, &git, &planner, &mut items, &mut signals);
-    let some_skipped = progress::during(session.mode(), "rendering", total, planning).await?;
-    let exit = if some_skipped || some_refused { Exit::PartiallyDone } else { Exit::Done };
+    let some_not_planned = progress::during(session.mode(), "rendering", total, planning).await?;
+    let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
         output::print(session, &git, &items, || output::diff(&git, &items))?;
         return Ok(exit);
     }
-    let count = items.iter().filter(|item| !item.placement.changes.is_empty()).count();
-    if count == 0 {
+    let commit_count = items.iter().filter(|item| !item.placement.changes.is_empty()).count();
+    if commit_count == 0 {
         output::print(session, &git, &items, String::new)?;
         return Ok(exit);
     }
@@ -123,14 +123,16 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let destination = branch.as_ref().map_or_else(|| "a detached HEAD".to_owned(), |branch| format!("branch {branch}"));
     if !args.yes {
         super::session::write_stderr_verbatim(&items.iter().map(CommitItem::preview).collect::<String>());
-        let question = format!("This makes {} on {destination} of {}.", plural(count, "commit"), git.root.display());
+        let commits = plural(commit_count, "commit");
+        let question = format!("This makes {commits} on {destination} of {}.", git.root.display());
         if !prompt(question, &mut signals).await? {
             return Ok(Exit::Done);
         }
     }
-    let committed = commit_all(session, &git, &planner, &mut items, &mut signals).await;
+    let commit_result = commit_all(session, &git, &planner, &mut items, &mut signals).await;
+    // The commits that were made are listed even if a later one failed.
     output::print(session, &git, &items, || output::oneline_log(&items))?;
-    committed?;
+    commit_result?;
     let (default_branch, current_dir) = (git.default_branch().await, std::env::current_dir().unwrap_or_default());
     let (branches, flags) = (git.branches().await, session.connection_flags.clone());
     let has_remote = !git.remotes().await.is_empty();
@@ -139,7 +141,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     Ok(exit)
 }
 
-/// Prompts on another thread, because reading stdin would not return on a handled signal.
+/// Prompts on another thread, so that a signal can end the wait: it does not interrupt a read from stdin.
 async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> {
     let (sender, answer) = tokio::sync::oneshot::channel();
     std::thread::spawn(move || sender.send(confirm(&question, false)).is_ok());
@@ -149,9 +151,9 @@ async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> 
     }
 }
 
-/// Resolves the path flags, which are relative to `--repo`, against the root of the work tree.
+/// The path flags are relative to `--repo`; the returned paths are relative to the root of the work tree.
 fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOptions> {
-    let path = |given: &PathBuf| {
+    let resolve = |given: &PathBuf| {
         let failed = |error: std::io::Error| {
             let error = anyhow::Error::new(error).context(format!("cannot find {}", given.display()));
             CommandError::new(Exit::Usage, error).hint("paths are relative to --repo, or to the current directory")
@@ -163,8 +165,8 @@ fn placement_options(args: &CommitArgs, git: &Git) -> CommandResult<PlacementOpt
         Ok::<_, CommandError>(to_slash_path(inside))
     };
     Ok(PlacementOptions {
-        file: args.file.as_ref().map(path).transpose()?,
-        values_file: args.values_file.as_ref().map(path).transpose()?,
+        file: args.file.as_ref().map(resolve).transpose()?,
+        values_file: args.values_file.as_ref().map(resolve).transpose()?,
         values_paths: parse_values_paths(&args.values_path)?,
         allow_shared: args.allow_shared,
         strict: args.strict,
@@ -175,16 +177,16 @@ fn to_slash_path(path: &Path) -> String {
     path.iter().map(|component| component.to_string_lossy()).collect::<Vec<_>>().join("/")
 }
 
-/// The selected workloads with their validated values, and whether any was refused. A refusal is an error for a
-/// workload that was named.
+/// The selected workloads with their validated values, and whether any failed to load and was skipped. If workloads
+/// were named on the command line, a failure ends the command.
 async fn selected_items(args: &CommitArgs, session: &Session) -> CommandResult<(Vec<CommitItem>, bool)> {
-    let (mut items, mut some_refused) = (Vec::new(), false);
+    let (mut items, mut some_not_loaded) = (Vec::new(), false);
     for workload in parse_all(&args.workloads, &session.connection.namespace)? {
         let record = read_workload_record(session, &workload).await?.record;
         items.push(load_item(args, session, &workload, &record).await?);
     }
     if !args.workloads.is_empty() {
-        return Ok((items, some_refused));
+        return Ok((items, some_not_loaded));
     }
     for stored in list_records(session, args.all_namespaces).await? {
         let result = match &stored.record {
@@ -192,13 +194,13 @@ async fn selected_items(args: &CommitArgs, session: &Session) -> CommandResult<(
             Ok(_) => continue,
             Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
         };
-        some_refused |= result.is_err();
+        some_not_loaded |= result.is_err();
         match result {
             Ok(item) => items.push(item),
             Err(error) => warn(&[format!("{} is skipped: {:#}", workload_label(&stored.workload), error.error)]),
         }
     }
-    Ok((items, some_refused))
+    Ok((items, some_not_loaded))
 }
 
 async fn load_item(
@@ -233,8 +235,8 @@ fn workload_label(workload: &WorkloadRef) -> String {
     format!("{workload} in {}", workload.namespace)
 }
 
-/// Plans the edit for each workload and keeps those that have one. A refusal is an error for a workload that was named;
-/// otherwise the workload is skipped. Returns whether any was skipped.
+/// Plans each item's edit, and removes the items for which that fails. Returns whether any was skipped, not counting
+/// those that are not in the repository. If workloads were named on the command line, a failure ends the command.
 async fn plan_edits(
     args: &CommitArgs,
     session: &Session,
@@ -243,7 +245,7 @@ async fn plan_edits(
     items: &mut Vec<CommitItem>,
     signals: &mut Signals,
 ) -> CommandResult<bool> {
-    let (mut some_skipped, mut not_in_repository) = (false, Vec::new());
+    let (mut some_not_planned, mut not_in_repository) = (false, Vec::new());
     let dirty = interruptible(signals, git.dirty()).await??;
     for item in std::mem::take(items) {
         let name = workload_label(&item.recommendation.workload);
@@ -270,7 +272,7 @@ async fn plan_edits(
                 items.push(CommitItem { placement, ..item });
             }
             Err(error) if args.workloads.is_empty() => {
-                some_skipped = true;
+                some_not_planned = true;
                 let hint = error.hints.first().map_or_else(String::new, |hint| format!("; {hint}"));
                 warn(&[format!("{name} is skipped: {:#}{hint}", error.error)]);
             }
@@ -280,7 +282,7 @@ async fn plan_edits(
     if !not_in_repository.is_empty() {
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
-    Ok(some_skipped)
+    Ok(some_not_planned)
 }
 
 /// Adds the values to a refusal, so that the user can enter them by hand.
@@ -321,7 +323,8 @@ async fn commit_all(
             let exit = if commits == 0 { error.exit } else { Exit::PartiallyDone };
             CommandError { exit, ..error }.hint(format!("the files of {name} are unchanged"))
         };
-        // A hook may have reformatted a file in an earlier commit.
+        // Plan again if a file differs from what the edit expects: a git hook may have reformatted it in an earlier
+        // commit.
         if commits > 0 && item.placement.before.iter().any(|(file, text)| git.read(file).as_ref() != Some(text)) {
             let placement = planner.place(session, &item.recommendation, signals).await?;
             item.placement = placement.map_err(|error| failed(error.into()))?;

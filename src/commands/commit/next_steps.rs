@@ -1,5 +1,5 @@
-//! The commands that deploy the commits without replacing pods. The push, merge or apply that changes a pod template
-//! must run while `adopt` holds the workload.
+//! The next steps that `commit` prints: commands that deploy the commits without replacing pods. The push, merge or
+//! apply that changes a pod template must run while `adopt` holds the workload.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -17,10 +17,12 @@ pub(super) struct Checkout {
     /// `None` for a detached HEAD.
     pub branch: Option<String>,
     pub default_branch: Option<String>,
-    /// All known branches. Any other synced revision may be a tag or a commit, which no push or merge changes.
+    /// All known branches. If Argo CD or Flux syncs any other git revision, it may be a tag or a commit, which no push
+    /// or merge changes.
     pub branches: Vec<String>,
     pub has_remote: bool,
-    /// The flags that the deploy commands repeat. `adopt` gets them on output, like any suggested command.
+    /// The connection flags for the kubectl and helm commands. They are added to the `adopt` commands later, when the
+    /// text is printed.
     pub flags: ConnectionFlags,
 }
 
@@ -43,7 +45,7 @@ impl<'a> Committed<'a> {
 
 /// What the user must do to deploy a commit.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Deploy {
+enum DeployStep {
     Command(String),
     /// A description, if the command is not known.
     Instruction(String),
@@ -56,8 +58,9 @@ impl Checkout {
             steps.extend(self.direct_steps(items.iter().filter(|item| item.needs_adopt)));
             return format_steps(&steps);
         }
-        let other_dir = (self.current_dir != self.root).then(|| self.path(""));
-        let push = other_dir.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
+        let root_if_elsewhere = (self.current_dir != self.root).then(|| self.shell_path(""));
+        let push =
+            root_if_elsewhere.as_ref().map_or_else(|| "git push".to_owned(), |root| format!("git -C {root} push"));
         let mut synced = BTreeSet::new();
         for item in items {
             if let DeployMethod::Sync(revisions) = item.deploy {
@@ -66,22 +69,24 @@ impl Checkout {
         }
         synced.retain(|revision| *revision == HEAD || self.branches.iter().any(|branch| branch == revision));
         if let Some(branch) = self.branch.as_deref().filter(|branch| self.is_deployed(branch, &synced)) {
-            return format_steps(&self.deploy_steps(items, &push, branch));
+            return format_steps(&self.publish_then_direct_steps(items, &push, branch));
         }
 
+        // A push alone deploys nothing, so the commits go through a pull request.
         let new_branch = || format!("kapr-{}", items.last().map(|item| item.commit).unwrap_or_default());
         let branch = shell_quote(&self.branch.clone().unwrap_or_else(new_branch));
         let push_args = if self.branch.is_some() { "-u origin " } else { "origin HEAD:refs/heads/" };
         let base = synced.iter().copied().find(|revision| *revision != HEAD);
         let against = base.map_or_else(String::new, |base| format!(" against {base}, which the cluster syncs"));
         let mut merge = format!("gh pr merge {branch} --merge");
-        if let Some(root) = other_dir {
+        if let Some(root) = root_if_elsewhere {
             // gh has no flag for the directory.
             merge = format!("sh -c {}", shell_quote(&format!("cd {root} && {merge}")));
         }
         let mut steps =
             vec![format!("{push} {push_args}{branch}"), format!("open a pull request{against}; once it is approved:")];
-        steps.extend(self.deploy_steps(items, &merge, base.or(self.default_branch.as_deref()).unwrap_or(HEAD)));
+        let merged_into = base.or(self.default_branch.as_deref()).unwrap_or(HEAD);
+        steps.extend(self.publish_then_direct_steps(items, &merge, merged_into));
         steps.push("Outside GitHub, replace `gh pr merge` with your own merge command.".to_owned());
         if items.iter().any(|item| item.needs_adopt) {
             steps.push("Without adopt, the merge is deployed as an ordinary rolling update.".to_owned());
@@ -104,7 +109,7 @@ impl Checkout {
 
     /// First `publish`, the push or merge that updates `branch`, then the commands for the workloads that do not sync
     /// that branch.
-    fn deploy_steps(&self, items: &[Committed<'_>], publish: &str, branch: &str) -> Vec<String> {
+    fn publish_then_direct_steps(&self, items: &[Committed<'_>], publish: &str, branch: &str) -> Vec<String> {
         let is_published = |revision: &String| revision == branch || (revision == HEAD && self.is_default(branch));
         let (mut published, mut others) = (Vec::new(), Vec::new());
         for item in items.iter().filter(|item| item.needs_adopt) {
@@ -113,50 +118,53 @@ impl Checkout {
                 _ => others.push(item),
             }
         }
-        [adopt_steps(&published, &Deploy::Command(publish.to_owned())), self.direct_steps(others.into_iter())].concat()
+        let publish_steps = adopt_steps(&published, &DeployStep::Command(publish.to_owned()));
+        [publish_steps, self.direct_steps(others.into_iter())].concat()
     }
 
     /// The steps for workloads that no push or merge deploys.
     fn direct_steps<'a>(&self, items: impl Iterator<Item = &'a Committed<'a>>) -> Vec<String> {
         let mut by_deploy = BTreeMap::<_, Vec<_>>::new();
         for item in items {
-            by_deploy.entry(self.deploy(item)).or_default().push(item.workload);
+            by_deploy.entry(self.deploy_step(item)).or_default().push(item.workload);
         }
         by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy)).collect()
     }
 
-    fn deploy(&self, item: &Committed<'_>) -> Deploy {
+    fn deploy_step(&self, item: &Committed<'_>) -> DeployStep {
         match item.deploy {
             DeployMethod::KubectlApply { path, is_kustomization, needs_namespace } => {
                 let flag = if *is_kustomization { "-k" } else { "-f" };
                 let namespace = needs_namespace.then(|| format!(" -n {}", item.workload.namespace));
                 let connection = self.flags.arguments(FlagSyntax::Kubectl);
-                Deploy::Command(format!(
+                DeployStep::Command(format!(
                     "kubectl apply{connection} {flag} {}{}",
-                    self.path(path),
+                    self.shell_path(path),
                     namespace.unwrap_or_default()
                 ))
             }
             DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
-                let (release, namespace, chart) = (shell_quote(release), shell_quote(namespace), self.path(chart));
-                let files = values_files.iter().map(|file| format!(" -f {}", self.path(file))).collect::<Vec<_>>();
+                let (release, namespace) = (shell_quote(release), shell_quote(namespace));
+                let chart = self.shell_path(chart);
+                let files: Vec<_> = values_files.iter().map(|file| format!(" -f {}", self.shell_path(file))).collect();
                 let connection = self.flags.arguments(FlagSyntax::Helm);
-                // The edit was verified with these layers: the chart's defaults, the installed values, then the files.
-                Deploy::Command(format!(
+                // `--reset-then-reuse-values` merges values in the order that the edit was verified with: the chart's
+                // defaults, the installed values, then the files.
+                DeployStep::Command(format!(
                     "helm upgrade{connection} {release} {chart} -n {namespace} --reset-then-reuse-values{}",
                     files.concat()
                 ))
             }
             DeployMethod::Sync(revisions) => {
                 let revisions = revisions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-                Deploy::Instruction(format!("make the cluster sync the commit; it syncs {revisions}"))
+                DeployStep::Instruction(format!("make the cluster sync the commit; it syncs {revisions}"))
             }
-            DeployMethod::Unknown => Deploy::Instruction("deploy the commit with your usual command".to_owned()),
+            DeployMethod::Unknown => DeployStep::Instruction("deploy the commit with your usual command".to_owned()),
         }
     }
 
     /// A path in the work tree as a shell word: relative if it is below the current directory.
-    fn path(&self, path: &str) -> String {
+    fn shell_path(&self, path: &str) -> String {
         let absolute = self.root.join(path);
         let path = match absolute.strip_prefix(&self.current_dir) {
             Ok(relative) => Path::new(".").join(relative),
@@ -167,18 +175,18 @@ impl Checkout {
 }
 
 /// The steps that deploy while the workloads are held. One `adopt` command covers only one namespace.
-fn adopt_steps(workloads: &[&WorkloadRef], deploy: &Deploy) -> Vec<String> {
+fn adopt_steps(workloads: &[&WorkloadRef], deploy: &DeployStep) -> Vec<String> {
     let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
     for workload in workloads {
         by_namespace.entry(&workload.namespace).or_default().push(workload.to_string());
     }
     let adopts =
         by_namespace.iter().map(|(namespace, names)| format!("kubectl kapr adopt {} -n {namespace}", names.join(" ")));
-    let (Deploy::Command(text) | Deploy::Instruction(text)) = deploy;
+    let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
     match (deploy, by_namespace.len()) {
         (_, 0) => vec![text.clone()],
-        (Deploy::Command(_), 1) => adopts.map(|adopt| format!("{adopt} -- {text}")).collect(),
-        // `--hold` blocks, so a deploy that is pasted after it would run when nothing is held anymore.
+        (DeployStep::Command(_), 1) => adopts.map(|adopt| format!("{adopt} -- {text}")).collect(),
+        // `adopt --hold` blocks until the hold ends, so the deploy command must run in another terminal.
         _ => {
             let holds = adopts.map(|adopt| format!("  {adopt} --hold"));
             let first = "in a separate terminal for each line:".to_owned();
@@ -279,7 +287,7 @@ mod tests {
         DeployMethod::HelmUpgrade { release: "web".into(), namespace: "ops".into(), chart: "chart".into(), values_files: vec!["prod.yaml".into()] },
         "-- helm upgrade web ./chart -n ops --reset-then-reuse-values -f ./prod.yaml"
     )]
-    fn a_deploy_command_has_no_placeholder(#[case] deploy: DeployMethod, #[case] want: &str) {
+    fn a_deploy_command_is_complete_and_follows_the_push(#[case] deploy: DeployMethod, #[case] want: &str) {
         let want = ["git push".to_owned(), format!("kubectl kapr adopt deployment/web -n shop {want}")];
         assert_eq!(steps("/src/shop", Some("main"), &deploy, &["shop"])[..2], want);
     }

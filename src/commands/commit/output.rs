@@ -22,6 +22,7 @@ pub(crate) struct CommitItem {
     pub evidence: CommitEvidence,
     /// The live template already has the values, so deploying them replaces no pod.
     pub is_adopted: bool,
+    /// The edit that writes the values to the repository. Empty until it is planned.
     pub placement: Placement,
     /// The commit ID, once committed.
     pub commit: Option<String>,
@@ -66,7 +67,7 @@ impl CommitItem {
     }
 }
 
-/// Prints the result in the requested format; `text` is the default format.
+/// Prints the items as a `CommitList` if `-o` asks for a structured format, and otherwise prints `text`.
 pub(crate) fn print(
     session: &Session,
     git: &Git,
@@ -94,11 +95,12 @@ pub(crate) fn diff(git: &Git, items: &[CommitItem]) -> String {
     let mut out = String::new();
     for (file, after) in files {
         let before = git.read(file);
-        let old = before.as_ref().map_or_else(|| "/dev/null".to_owned(), |_| format!("a/{file}"));
+        let old_path = before.as_ref().map_or_else(|| "/dev/null".to_owned(), |_| format!("a/{file}"));
         let before = before.unwrap_or_default();
         let diff = TextDiff::from_lines(&before, after);
-        let _ = write!(out, "{}", diff.unified_diff().header(&old, &format!("b/{file}")));
+        let _ = write!(out, "{}", diff.unified_diff().header(&old_path, &format!("b/{file}")));
     }
+    // A piped diff must stay exact, or it would not apply.
     if std::io::stdout().is_terminal() {
         return out.split('\n').map(sanitize).collect::<Vec<_>>().join("\n");
     }

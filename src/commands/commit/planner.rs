@@ -1,5 +1,5 @@
 //! The planning phase of `commit`: reads each workload's owner from the cluster, then searches for the edit on a
-//! blocking thread.
+//! blocking thread. Also the helpers that let a signal interrupt `commit`.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -66,16 +66,17 @@ impl Planner {
         tools: Tools,
         signals: &mut Signals,
     ) -> CommandResult<Self> {
-        let names = interruptible(signals, git.files()).await??;
+        let paths = interruptible(signals, git.files()).await??;
         let (root, remotes) = (git.root.clone(), git.remotes().await);
         let renderer = Renderer::new(tools.clone())?;
         let deleted = git.deleted().await;
-        let build_index = move || Repository::new(Files::read(&root, names).with_deleted(deleted), renderer, &remotes);
+        let build_index = move || Repository::new(Files::read(&root, paths).with_deleted(deleted), renderer, &remotes);
         let repository = blocking(&tools, signals, build_index).await?;
         let cluster_id = gitops::cluster_id(&session.connection).await;
         Ok(Self { repository: Arc::new(Mutex::new(repository)), options, tools, cluster_id })
     }
 
+    /// Changes the in-memory copy of the repository that later edits are planned against.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Repository)) {
         change(&mut self.repository.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -96,12 +97,14 @@ impl Planner {
         blocking(&self.tools, signals, work).await
     }
 
-    /// Reads the workload, its owner, the owner of that if it is a `HelmRelease`, and the installed Helm release.
+    /// Reads the workload, its GitOps owner, and the installed Helm release. For a Flux `HelmRelease`, also reads the
+    /// owner that deploys it.
     async fn live_source(&self, session: &Session, workload: &WorkloadRef) -> CommandResult<LiveSource> {
         let text = session.cluster.manifest(workload).await?.unwrap_or_default();
         let object = serde_json::from_str::<Value>(&text).unwrap_or_default();
-        let uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-        let cluster = self.cluster_id.clone().unwrap_or(uid);
+        let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
+        // If the cluster ID is not readable, the workload's UID also tells clusters apart.
+        let cluster = self.cluster_id.clone().unwrap_or(workload_uid);
         let mut live = LiveSource { workload: object, cluster, ..LiveSource::default() };
         let owner = live.owner();
         if let Some(owner) = &owner {
@@ -113,12 +116,12 @@ impl Planner {
         }
         // By default, Flux stores a release in the HelmRelease's namespace, and Helm in the release's namespace.
         let storage_namespace = live.owners.first().and_then(|owner| owner["spec"]["storageNamespace"].as_str());
-        let helm_release = owner.as_ref().filter(|owner| owner.kind == OwnerKind::HelmRelease);
-        let owner_namespace = helm_release.and_then(|owner| owner.namespace.as_deref());
+        let flux_helm_release = owner.as_ref().filter(|owner| owner.kind == OwnerKind::HelmRelease);
+        let owner_namespace = flux_helm_release.and_then(|owner| owner.namespace.as_deref());
         let namespace = storage_namespace.or(owner_namespace).or(live.release_namespace());
         // A workload that moved to Argo CD or a Flux Kustomization may keep the annotations of a stale release.
-        let is_helm = owner.is_none() || helm_release.is_some();
-        if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| is_helm) {
+        let may_be_helm = owner.is_none() || flux_helm_release.is_some();
+        if let Some((name, namespace)) = live.release_name().zip(namespace).filter(|_| may_be_helm) {
             live.release = gitops::helm_release(&session.connection, namespace, name).await;
         }
         Ok(live)
@@ -127,8 +130,8 @@ impl Planner {
 
 async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {
     for version in owner.kind.versions() {
-        let kind = [owner.kind.group(), version, owner.kind.kind()];
-        if let Some(object) = gitops::object(&session.connection, kind, owner.namespace.as_deref(), &owner.name).await {
+        let gvk = [owner.kind.group(), version, owner.kind.kind()];
+        if let Some(object) = gitops::object(&session.connection, gvk, owner.namespace.as_deref(), &owner.name).await {
             return Some(object);
         }
     }

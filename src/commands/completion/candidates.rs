@@ -55,13 +55,13 @@ pub(crate) fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
 /// `app=`, then `app=requests.cpu=`, for `--set`.
 pub(crate) fn values(prefix: &OsStr) -> Vec<CompletionCandidate> {
     let prefix = prefix.to_string_lossy();
-    let containers = async |connection: Connection| {
+    let list_containers = async |connection: Connection| {
         let args = typed_args(std::env::args()).collect::<Vec<_>>();
         let Some(workload) = find_workload(&args, &connection.namespace) else { return Vec::new() };
         names::containers(&connection, &workload).await.unwrap_or_default()
     };
-    let containers = if prefix.contains('=') { Vec::new() } else { from_cluster(containers) };
-    candidates(set_completions(&prefix, &containers))
+    let containers = if prefix.contains('=') { Vec::new() } else { from_cluster(list_containers) };
+    candidates(complete_set_value(&prefix, &containers))
 }
 
 /// The arguments that the user has typed. A completion request is `kubectl-kapr -- kubectl-kapr ARGS`.
@@ -76,31 +76,31 @@ fn find_workload(args: &[String], namespace: &str) -> Option<WorkloadRef> {
 }
 
 /// Completes a `--set` value: first a container, then each unused key.
-fn set_completions(input: &str, containers: &[String]) -> Vec<String> {
+fn complete_set_value(input: &str, containers: &[String]) -> Vec<String> {
     let keys = ResourceKey::ALL.map(ResourceKey::path);
     let begins_with_key = input.split('=').next().is_some_and(|key| keys.contains(&key));
     let container_end = if begins_with_key { None } else { input.find('=') };
     let start = input.rfind(',').or(container_end).map_or(0, |at| at + 1);
-    let (before, partial) = input.split_at(start);
-    let unused_keys = keys.into_iter().filter(|key| !before.contains(&format!("{key}=")) && key.starts_with(partial));
+    let (finished, partial) = input.split_at(start);
+    let unused_keys = keys.into_iter().filter(|key| !finished.contains(&format!("{key}=")) && key.starts_with(partial));
     let container_names =
         containers.iter().map(String::as_str).filter(|name| name.starts_with(partial)).collect::<Vec<_>>();
     let next = if container_names.is_empty() { unused_keys.collect() } else { container_names };
-    next.into_iter().map(|next| format!("{before}{next}=")).collect()
+    next.into_iter().map(|next| format!("{finished}{next}=")).collect()
 }
 
 /// Filters names by the typed prefix. A typed alias is kept (`deploy/` completes to `deploy/web`), because shells
 /// discard candidates with a different prefix.
 fn matching_prefix(names: Vec<String>, prefix: &str) -> Vec<CompletionCandidate> {
-    let typed = prefix.split('/').next().unwrap_or_default();
-    let is_alias_of = |full: &str| match WorkloadKind::parse(typed) {
-        Some(kind) => kind.singular() == full,
-        None => full == "pod" && ["po", "pods"].contains(&typed),
+    let typed_kind = prefix.split('/').next().unwrap_or_default();
+    let is_alias_of = |full_kind: &str| match WorkloadKind::parse(typed_kind) {
+        Some(kind) => kind.singular() == full_kind,
+        None => full_kind == "pod" && ["po", "pods"].contains(&typed_kind),
     };
+    // `deploy` without a slash may be the start of `deployment`.
+    let is_still_typing = |full_kind: &str| full_kind.starts_with(typed_kind) && !prefix.contains('/');
     let with_typed_kind = |name: String| match name.split_once('/') {
-        Some((full, rest)) if is_alias_of(full) && (!full.starts_with(typed) || prefix.contains('/')) => {
-            format!("{typed}/{rest}")
-        }
+        Some((kind, rest)) if is_alias_of(kind) && !is_still_typing(kind) => format!("{typed_kind}/{rest}"),
         _ => name,
     };
     candidates(names.into_iter().map(with_typed_kind).filter(|name| name.starts_with(prefix)).collect())
@@ -148,15 +148,16 @@ fn connect_options_from(line: impl Iterator<Item = String>) -> ConnectOptions {
 fn only_flags_of(command: &Command, mut args: impl Iterator<Item = String>) -> Vec<String> {
     let mut flags = Vec::new();
     while let Some(argument) = args.next() {
-        let (name, has_value) = argument.split_once('=').map_or((argument.as_str(), false), |(name, _)| (name, true));
+        let (name, has_equals) = argument.split_once('=').map_or((argument.as_str(), false), |(name, _)| (name, true));
         let long = name.strip_prefix("--");
         let short = name.strip_prefix('-').filter(|_| long.is_none()).and_then(|rest| rest.chars().next());
         let known = command
             .get_arguments()
             .find(|arg| (long.is_some() && arg.get_long() == long) || (short.is_some() && arg.get_short() == short));
         let Some(arg) = known else { continue };
-        let needs_no_value = has_value || arg.is_require_equals_set() || (short.is_some() && name.len() > 2);
-        let value = if needs_no_value { None } else { args.next() };
+        // As in `--namespace=shop` or `-nshop`.
+        let has_attached_value = has_equals || (short.is_some() && name.len() > "-n".len());
+        let value = if has_attached_value || arg.is_require_equals_set() { None } else { args.next() };
         flags.push(argument);
         flags.extend(value);
     }
@@ -210,7 +211,7 @@ mod tests {
         #[case] want: &[&str],
     ) {
         let containers = containers.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
-        assert_eq!(set_completions(input, &containers), want);
+        assert_eq!(complete_set_value(input, &containers), want);
     }
 
     #[rstest]

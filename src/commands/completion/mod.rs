@@ -20,7 +20,8 @@ pub(crate) const BINARY: &str = "kubectl-kapr";
 pub(crate) const SHIM: &str = "kubectl_complete-kapr";
 /// The environment variable that puts the binary in completion mode.
 const COMPLETE_VARIABLE: &str = "COMPLETE";
-/// The contents of the shim. It discards errors, which would garble the command line; `:4` disables file completion.
+/// The contents of the shim. It discards stderr, which would garble the command line. On failure it prints `:4`, the
+/// cobra directive that disables file completion.
 pub(crate) const SHIM_SCRIPT: &str = "#!/bin/sh\n\
     # Written by `kubectl kapr completion install`; `kubectl kapr completion install --uninstall` removes it.\n\
     COMPLETE=kubectl kubectl-kapr -- kubectl-kapr \"$@\" 2>/dev/null || echo :4\n";
@@ -99,6 +100,7 @@ fn print_script(shell: &str, out: &mut dyn Write) -> Result<(), CompletionError>
 pub(crate) fn registration(shell: &str) -> io::Result<String> {
     let mut text = Vec::new();
     let shell = SHELLS.completer(shell).expect("the shell is supported");
+    // The script's name, the command that it completes, and the program that it calls are all the binary.
     shell.write_registration(COMPLETE_VARIABLE, BINARY, BINARY, BINARY, &mut text)?;
     Ok(String::from_utf8_lossy(&text).into_owned())
 }

@@ -9,12 +9,12 @@ use clap_complete::env::{Bash, EnvCompleter, Fish, Powershell, Shells, Zsh};
 
 /// The supported completion clients.
 pub(crate) const SHELLS: Shells<'static> =
-    Shells(&[&NamesFirst(Bash), &NamesFirst(Zsh), &NamesFirst(Fish), &NamesFirst(Powershell), &Kubectl]);
+    Shells(&[&PreferNames(Bash), &PreferNames(Zsh), &PreferNames(Fish), &PreferNames(Powershell), &Kubectl]);
 
-/// Wraps a clap completer so that flags do not crowd out names.
-struct NamesFirst<S>(S);
+/// Wraps a clap completer so that it offers flags only if there are no other candidates.
+struct PreferNames<S>(S);
 
-impl<S: EnvCompleter> EnvCompleter for NamesFirst<S> {
+impl<S: EnvCompleter> EnvCompleter for PreferNames<S> {
     fn name(&self) -> &'static str {
         self.0.name()
     }
@@ -38,18 +38,18 @@ impl<S: EnvCompleter> EnvCompleter for NamesFirst<S> {
         &self,
         command: &mut Command,
         args: Vec<OsString>,
-        folder: Option<&Path>,
+        current_dir: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let mut output = Vec::new();
-        self.0.write_complete(command, args, folder, &mut output)?;
-        out.write_all(names_first(&String::from_utf8_lossy(&output)).as_bytes())
+        self.0.write_complete(command, args, current_dir, &mut output)?;
+        out.write_all(prefer_names(&String::from_utf8_lossy(&output)).as_bytes())
     }
 }
 
 /// Drops flags if there are other candidates. bash separates candidates with a vertical tab, other shells with
 /// newlines.
-fn names_first(output: &str) -> String {
+fn prefer_names(output: &str) -> String {
     let candidates = output.split_inclusive(['\n', '\u{b}']);
     let names = candidates.filter(|candidate| !candidate.starts_with('-')).collect::<String>();
     if names.trim().is_empty() { output.to_owned() } else { names }
@@ -80,12 +80,12 @@ impl EnvCompleter for Kubectl {
         &self,
         command: &mut Command,
         args: Vec<OsString>,
-        folder: Option<&Path>,
+        current_dir: Option<&Path>,
         out: &mut dyn Write,
     ) -> io::Result<()> {
         let mut output = Vec::new();
         // fish uses the same line format.
-        NamesFirst(Fish).write_complete(command, args, folder, &mut output)?;
+        PreferNames(Fish).write_complete(command, args, current_dir, &mut output)?;
         let output = String::from_utf8_lossy(&output);
         writeln!(out, "{output}:{}", directive(&output))
     }
@@ -110,12 +110,12 @@ mod tests {
     #[case::a_flag_is_typed("--set\n--steps\n", "--set\n--steps\n")]
     #[case::nothing("", "")]
     fn flags_are_offered_only_without_other_candidates(#[case] output: &str, #[case] want: &str) {
-        assert_eq!(names_first(output), want);
+        assert_eq!(prefer_names(output), want);
     }
 
     #[rstest]
-    #[case("deployment/web\tready\n", 36)]
-    #[case("app=\nlog=\n", 38)]
+    #[case("deployment/web\tready\n", NO_FILES | KEEP_ORDER)]
+    #[case("app=\nlog=\n", NO_FILES | KEEP_ORDER | NO_SPACE)]
     fn only_a_complete_candidate_is_followed_by_a_space(#[case] candidates: &str, #[case] want: u8) {
         assert_eq!(directive(candidates), want);
     }

@@ -44,6 +44,7 @@ spec:
         image: example.com/web:1
         resources: {requests: {cpu: 100m, memory: 128Mi}}
 ";
+const REPLICAS: usize = 3;
 
 /// Output of the two fake responders.
 const BACKUP_LINES: &[&str] = &["copying 0 of 2 shards", "copying 1 of 2 shards", "2 of 2 shards copied"];
@@ -73,7 +74,7 @@ impl Hook for ScriptedHook {
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let behavior = Behavior { stop_delay: Duration::from_secs(1), ..Behavior::default() };
     let config = SandboxConfig { lifecycle: Lifecycle::Controllers, behavior, ..SandboxConfig::default() };
-    let cluster = DemoCluster::open(config, WEB, 3, "deployment/web").await?;
+    let cluster = DemoCluster::open(config, WEB, REPLICAS, "deployment/web").await?;
     write_stderr(
         "\nThis demo evicts three pods. Their template lists two responders that run \
          first: a backup, then a traffic drain. A PodDisruptionBudget keeps two pods available.\n\n\
@@ -85,7 +86,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let eviction = async {
         let args = EvictArgs {
-            what: vec!["deployment/web".to_owned()],
+            pods_or_workload: vec!["deployment/web".to_owned()],
             // The embedded cluster runs the eviction controllers.
             mode: ModeFlag::Request,
             max_unavailable: 1,

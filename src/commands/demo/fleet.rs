@@ -18,9 +18,9 @@ const WORKLOADS: usize = 12;
 const CRASHING_INDEX: usize = 7;
 
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
-    let (manifest, report, pods) = manifests();
-    let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, pods, "12 deployments").await?;
-    let file = cluster.write_file("report.yaml", &report)?;
+    let (manifest, recommendations, pod_count) = generate_fleet();
+    let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, pod_count, "12 deployments").await?;
+    let file = cluster.write_file("report.yaml", &recommendations)?;
     write_stderr(
         "\nA recommender reports that twelve deployments request twice the CPU they need. One of them crashes with less.\n\n\
          On a real cluster you would run:\n\n    \
@@ -42,12 +42,12 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
 }
 
 /// The manifests, the recommendations and the total pod count.
-fn manifests() -> (String, String, usize) {
+fn generate_fleet() -> (String, String, usize) {
     let mut manifest = "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n".to_owned();
-    let (mut report, mut pods) = (String::new(), 0);
+    let (mut recommendations, mut pod_count) = (String::new(), 0);
     for number in 0..WORKLOADS {
         let replicas = 2 + number % 4;
-        pods += replicas;
+        pod_count += replicas;
         let annotations = if number == CRASHING_INDEX { "{sandbox.kapr.dev/crash-after-resize: 1s}" } else { "{}" };
         let _ = write!(
             manifest,
@@ -57,10 +57,10 @@ fn manifests() -> (String, String, usize) {
              200m}}}}}}]}}\n"
         );
         let _ = write!(
-            report,
+            recommendations,
             "---\napiVersion: kapr.dev/v1alpha1\nkind: Recommendation\nspec:\n  workload: {{kind: Deployment, name: web-{number}}}\n  \
              containers: [{{name: app, requests: {{cpu: 100m}}}}]\n"
         );
     }
-    (manifest, report, pods)
+    (manifest, recommendations, pod_count)
 }

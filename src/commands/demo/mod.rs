@@ -1,4 +1,4 @@
-//! `kubectl kapr demo`: a rollout on the embedded cluster, offline and in under a minute.
+//! `kubectl kapr demo`: rollout and eviction scenarios on an embedded cluster, offline and in under a minute.
 
 pub(crate) mod evict;
 pub(crate) mod fleet;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
-use self::scenarios::{BATCH, Scenario, Script, WEB};
+use self::scenarios::{BATCH, BATCH_REPLICAS, Scenario, Script, WEB, WEB_REPLICAS};
 use super::args::analysis::AnalysisFlags;
 use super::args::fleet::FleetArgs;
 use super::args::global::{KubeFlags, OutputFlags};
@@ -56,6 +56,7 @@ pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult 
         (scenario, Some(script)) => run_script(scenario, &script, output).await,
         (Scenario::Fleet, None) => fleet::run(output).await,
         (Scenario::Recommend, None) => recommend::run(output).await,
+        // `Evict` is the only other scenario without a script.
         (_, None) => evict::run(output).await,
     }
 }
@@ -65,7 +66,7 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
     let cluster = DemoCluster::for_script(script, scenario).await?;
     write_stderr(&format!(
         "\n{}\n\nOn a real cluster you would run:\n\n    kubectl kapr rollout deployment/web -n shop --set {} \\\n        --steps {STEPS} --pause 3s --min-ready 2s{}\n\n",
-        script.intro, script.values, script.extra_flags
+        script.intro, script.set_value, script.extra_flags
     ));
     if scenario.uses_analysis() {
         cluster.wait_for_baseline().await;
@@ -77,7 +78,7 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
     if scenario == Scenario::NoData {
         tokio::spawn(stop_scraping(cluster.sandbox.clone()));
     }
-    let pods_before = cluster.pod_uids();
+    let uids_before_rollout = cluster.pod_uids();
     let exit = rollout::run_in(&rollout_args(script, scenario), &clusters).await?;
     if scenario == Scenario::Persist && exit == Exit::Done {
         cluster.deploy_new_image().await?;
@@ -85,9 +86,9 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
         status::run(&StatusArgs { workload, ..StatusArgs::default() }, &clusters.sessions[0]).await?;
     }
     if scenario == Scenario::Adopt && exit == Exit::Done {
-        cluster.apply_adopted_manifest(&pods_before).await?;
+        cluster.apply_adopted_manifest(&uids_before_rollout).await?;
     }
-    finish_demo("rollout", script.epilogue, exit, script.expected)
+    finish_demo("rollout", script.epilogue, exit, script.expected_exit)
 }
 
 /// Prints the epilogue and checks the exit code against the expected one.
@@ -113,12 +114,12 @@ fn rollout_args(script: &Script, scenario: Scenario) -> RolloutArgs {
         min_ready: Some(MIN_READY),
         persist: scenario.persist(),
         verify_startup: (scenario == Scenario::Startup).then_some(StartupMode::Pod),
-        analysis: if scenario.uses_analysis() { analysis() } else { AnalysisFlags::default() },
+        analysis: if scenario.uses_analysis() { analysis_flags() } else { AnalysisFlags::default() },
         ..PolicyFlags::default()
     };
     let source = SourceArgs {
         workload: vec!["deployment/web".to_owned()],
-        set: vec![script.values.to_owned()],
+        set: vec![script.set_value.to_owned()],
         ..SourceArgs::default()
     };
     let recommendation = RecommendationArgs { source, policy };
@@ -134,7 +135,7 @@ async fn roll_out_file(session: Session, file: String, policy: PolicyFlags, flee
 }
 
 /// Short analysis windows. The embedded Prometheus scrapes every second, and its counters lag by one second.
-fn analysis() -> AnalysisFlags {
+fn analysis_flags() -> AnalysisFlags {
     AnalysisFlags {
         analyze: "auto".parse().ok().map(|evaluator| vec![evaluator]),
         lookback: Some(LOOKBACK),
@@ -149,6 +150,7 @@ struct DemoCluster {
     sandbox: Sandbox,
     /// The HTTP server, stopped on drop.
     _server: SandboxServer,
+    /// A temporary directory for the kubeconfig and other files, deleted on drop.
     folder: PathBuf,
 }
 
@@ -168,8 +170,11 @@ impl DemoCluster {
         if scenario.uses_analysis() {
             manifest.extend(["---", PROMETHEUS_SERVICE]);
         }
-        let (pods, workloads) =
-            if scenario == Scenario::Deferred { (16, "2 deployments") } else { (11, "deployment/web") };
+        let (pods, workloads) = if scenario == Scenario::Deferred {
+            (WEB_REPLICAS + BATCH_REPLICAS, "2 deployments")
+        } else {
+            (WEB_REPLICAS, "deployment/web")
+        };
         Self::open(config, &manifest, pods, workloads).await
     }
 
@@ -215,14 +220,14 @@ impl DemoCluster {
     }
 
     /// Applies a manifest with the adopted value, and checks that no pod is replaced.
-    async fn apply_adopted_manifest(&self, before: &BTreeSet<String>) -> CommandResult<()> {
+    async fn apply_adopted_manifest(&self, uids_before_rollout: &BTreeSet<String>) -> CommandResult<()> {
         write_stderr(
             "\nNow the manifest is updated with the new value and applied:\n\n    \
              kubectl apply -f web.yaml\n\n",
         );
         self.patch_container(r#"{"name":"app","resources":{"requests":{"cpu":"250m"}}}"#).await?;
         tokio::time::sleep(PAUSE).await;
-        if self.pod_uids() != *before {
+        if self.pod_uids() != *uids_before_rollout {
             let message = "applying the manifest unexpectedly replaced pods in the embedded cluster";
             return Err(CommandError::from_message(Exit::Unexpected, message));
         }
@@ -249,7 +254,7 @@ impl DemoCluster {
         let rolled = self.sandbox.wait_until(Duration::from_mins(1), |view| {
             let pods = view.list("pods", "shop");
             let new = pods.iter().filter(|pod| pod["spec"]["containers"][0]["image"] == "example.com/web:2").count();
-            new == 11 && pods.len() == 11 && view.ready_pods("shop", "web") == 11
+            new == WEB_REPLICAS && pods.len() == WEB_REPLICAS && view.ready_pods("shop", "web") == WEB_REPLICAS
         });
         rolled.await.map_err(|_| embedded_error("did not finish the deploy"))?;
         write_stderr("The deploy replaced all 11 pods. The new pods were created with these values:\n\n");
@@ -278,7 +283,7 @@ impl Drop for DemoCluster {
     }
 }
 
-/// Stops the scrapes once a pod has its new limit.
+/// Stops the Prometheus scrapes once a pod has the CPU limit that the `no-data` scenario rolls out.
 async fn stop_scraping(sandbox: Sandbox) {
     let resized = sandbox.wait_until(Duration::from_mins(2), |view| {
         view.list("pods", "shop").iter().any(|pod| pod["spec"]["containers"][0]["resources"]["limits"]["cpu"] == "500m")
@@ -288,7 +293,7 @@ async fn stop_scraping(sandbox: Sandbox) {
     }
 }
 
-/// Scales down the other workload after a resize has been deferred for a few seconds.
+/// Scales down `deployment/batch` after a resize has been deferred for a few seconds.
 async fn free_capacity(sandbox: Sandbox) {
     let deferred = sandbox.wait_until(Duration::from_mins(2), |view| {
         view.list("pods", "shop").iter().any(|pod| pod["status"]["conditions"].to_string().contains("Deferred"))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{DemoCluster, analysis, finish_demo, roll_out_file};
+use super::{DemoCluster, analysis_flags, finish_demo, roll_out_file};
 use crate::commands::args::fleet::FleetArgs;
 use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
@@ -46,7 +46,7 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
         pause: Some(Duration::from_secs(1).into()),
         min_ready: Some(Duration::from_secs(1)),
         verify_startup: Some(StartupMode::Pod),
-        analysis: analysis(),
+        analysis: analysis_flags(),
         ..PolicyFlags::default()
     };
     let fleet = FleetArgs { parallel: Some(Parallel::Count(3)), ..FleetArgs::default() };

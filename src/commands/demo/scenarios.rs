@@ -39,7 +39,7 @@ pub enum Scenario {
 pub(crate) struct Script {
     pub intro: &'static str,
     /// The value of `--set`.
-    pub values: &'static str,
+    pub set_value: &'static str,
     /// Appended to the command line that the demo shows.
     pub extra_flags: &'static str,
     pub nodes: Vec<NodeConfig>,
@@ -47,8 +47,7 @@ pub(crate) struct Script {
     pub cpu_limit: &'static str,
     /// Pod template annotations that control the embedded kubelet.
     pub annotations: &'static str,
-    /// The expected exit code of the rollout.
-    pub expected: Exit,
+    pub expected_exit: Exit,
     pub epilogue: &'static str,
 }
 
@@ -75,12 +74,12 @@ impl Scenario {
     pub(crate) fn script(self) -> Option<Script> {
         let defaults = Script {
             intro: "",
-            values: "app=requests.cpu=250m",
+            set_value: "app=requests.cpu=250m",
             extra_flags: "",
             nodes: vec![NodeConfig::new("node-a", "8", "32Gi"), NodeConfig::new("node-b", "8", "32Gi")],
             cpu_limit: "",
             annotations: "{}",
-            expected: Exit::Done,
+            expected_exit: Exit::Done,
             epilogue: "",
         };
         Some(match self {
@@ -88,15 +87,15 @@ impl Scenario {
             Self::Healthy => Script {
                 intro: "A recommender reports that the 11 pods request too little CPU: 100m should be 250m. \
                         Their memory limit is raised as well.",
-                values: "app=requests.cpu=250m,limits.memory=256Mi",
+                set_value: "app=requests.cpu=250m,limits.memory=256Mi",
                 epilogue: "Every pod's status shows the new values, no pod was restarted, and no \
                            template was touched.",
                 ..defaults
             },
             Self::Infeasible => Script {
                 intro: "A recommendation requests 64 CPUs, more than any node of this cluster has.",
-                values: "app=requests.cpu=64",
-                expected: Exit::RolledBack,
+                set_value: "app=requests.cpu=64",
+                expected_exit: Exit::RolledBack,
                 epilogue: "The revision is on the deny-list of this workload: the same rollout is refused with \
                            exit code 7 until `kubectl kapr allow` lifts it.",
                 ..defaults
@@ -104,7 +103,7 @@ impl Scenario {
             Self::Deferred => Script {
                 intro: "The only node is nearly full. Another workload will be scaled down while the \
                         rollout waits for capacity.",
-                values: "app=requests.cpu=350m",
+                set_value: "app=requests.cpu=350m",
                 nodes: vec![NodeConfig::new("node-a", "4", "32Gi")],
                 epilogue: "Deferred is not a failure: the kubelet retries the resize until it fits, and the \
                            run waits as long as --deferred-timeout allows.",
@@ -114,7 +113,7 @@ impl Scenario {
                 intro: "The application cannot tolerate the new values: it crashes two seconds after its \
                         resize.",
                 annotations: "{sandbox.kapr.dev/crash-after-resize: 2s}",
-                expected: Exit::RolledBack,
+                expected_exit: Exit::RolledBack,
                 epilogue: "Only the pods of the first step were touched, and each was verified to be back at its old \
                            values.",
                 ..defaults
@@ -122,10 +121,10 @@ impl Scenario {
             Self::Startup => Script {
                 intro: "The 11 pods use little memory, so a limit of 140Mi looks safe. But the application \
                         needs 160Mi while it starts, which an in-place resize never tests.",
-                values: "app=limits.memory=140Mi",
+                set_value: "app=limits.memory=140Mi",
                 extra_flags: " --verify-startup",
                 annotations: "{sandbox.kapr.dev/startup-memory: 160Mi}",
-                expected: Exit::RolledBack,
+                expected_exit: Exit::RolledBack,
                 epilogue: "The trial pod was OOM-killed with the new limit and started with the old one. No live \
                            pod was changed, and the revision is denied.",
                 ..defaults
@@ -167,8 +166,8 @@ impl Scenario {
             return Script {
                 intro: "Raising the limit is harmless, but Prometheus stops scraping the pods \
                         during the rollout.",
-                values: "app=limits.cpu=500m",
-                expected: Exit::Inconclusive,
+                set_value: "app=limits.cpu=500m",
+                expected_exit: Exit::Inconclusive,
                 epilogue: "Missing data is never a pass, but it does not deny the revision either. The run is held \
                            until you run `resume`, `resume --skip-analysis` or `rollback`.",
                 ..defaults
@@ -176,8 +175,8 @@ impl Scenario {
         }
         Script {
             intro: "The 11 pods use 200m of CPU each. A recommender suggests a limit of 120m, which is too low.",
-            values: "app=limits.cpu=120m",
-            expected: Exit::RolledBack,
+            set_value: "app=limits.cpu=120m",
+            expected_exit: Exit::RolledBack,
             epilogue: "The throttling was above the threshold, far above the pods that were not resized, \
                        and seen in two non-overlapping windows, so the analysis failed. The revision is denied.",
             ..defaults
@@ -205,6 +204,7 @@ spec:
         image: example.com/web:1
         resources: {requests: {cpu: 100m, memory: 128Mi}, limits: {<CPU_LIMIT>memory: 192Mi}}
 ";
+pub(crate) const WEB_REPLICAS: usize = 11;
 
 /// The workload that fills the node in the `deferred` scenario.
 pub(crate) const BATCH: &str = r"
@@ -223,3 +223,4 @@ spec:
         image: example.com/batch:1
         resources: {requests: {cpu: 500m, memory: 128Mi}}
 ";
+pub(crate) const BATCH_REPLICAS: usize = 5;

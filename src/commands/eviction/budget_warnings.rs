@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::loss_warnings::{MAX_NAMES, names};
+use super::loss_warnings::{MAX_NAMES, format_pod_names};
 use crate::cluster::resources::pdbs::PdbList;
 use crate::commands::session::Session;
 use crate::core::eviction::budget::{BudgetBlock, BudgetView, budget_block};
@@ -10,24 +10,26 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::render::term::text;
 
-/// Warnings for the pods that are blocked now. Empty if PDBs cannot be listed; the eviction itself then reports them.
+/// Warnings for the pods that are blocked now. Empty if PDBs cannot be listed; a blocked pod is then
+/// reported only during its eviction.
 pub(super) async fn warnings(session: &Session, pods: &[TargetPod], mode: Mode) -> Vec<String> {
-    let budgets = PdbList::list(&session.connection.read, &session.connection.namespace).await.ok();
-    let Some(budgets) = budgets.filter(PdbList::may_block) else { return Vec::new() };
+    let pdbs = PdbList::list(&session.connection.read, &session.connection.namespace).await.ok();
+    let Some(pdbs) = pdbs.filter(PdbList::may_block) else { return Vec::new() };
     let mut blocked = BTreeMap::<_, Vec<&TargetPod>>::new();
     for pod in pods {
-        if let Some(block) = budget_block(pod, &budgets.covering(&pod.labels)) {
+        if let Some(block) = budget_block(pod, &pdbs.covering(&pod.labels)) {
             blocked.entry(reason_and_remedy(block)).or_default().push(pod);
         }
     }
     let warnings = blocked.into_iter().map(|((reason, remedy), pods)| {
         let has_responders = mode != Mode::Api && pods.iter().any(|pod| !pod.responders.is_empty());
         let responder_note = if has_responders { " Their responders would still run first." } else { "" };
-        format!("{reason}: {}.{remedy}{responder_note}", names(&pods))
+        format!("{reason}: {}.{remedy}{responder_note}", format_pod_names(&pods))
     });
     warnings.collect()
 }
 
+/// The remedy is empty, or a sentence with a leading space.
 fn reason_and_remedy(block: BudgetBlock<'_>) -> (String, &'static str) {
     match block {
         BudgetBlock::MultipleBudgets(budgets) => {

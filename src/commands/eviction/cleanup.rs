@@ -12,15 +12,16 @@ use crate::core::eviction::write::Write;
 pub(super) async fn delete_orphaned_requests(session: &Session, lifecycle: &KubeLifecycle, targets: &[Target]) {
     let namespace = &session.connection.namespace;
     let Ok(requests) = lifecycle.requests(namespace).await else { return };
+    // With an empty pod list, this yields all of the user's requests. Each one's pod is then looked up.
     for request in orphaned_requests(&requests, &[], &session.holder.operator) {
-        if !targets.contains(&request.target) && is_gone(lifecycle, namespace, request).await {
+        if !targets.contains(&request.target) && is_pod_gone(lifecycle, namespace, request).await {
             let _ = lifecycle.write(namespace, &Write::delete_request(request)).await;
         }
     }
 }
 
 /// Whether no pod has the target's name and UID.
-async fn is_gone(lifecycle: &KubeLifecycle, namespace: &str, request: &RequestView) -> bool {
+async fn is_pod_gone(lifecycle: &KubeLifecycle, namespace: &str, request: &RequestView) -> bool {
     let filter = TargetPodFilter { labels: String::new(), name: Some(request.target.name.to_string()) };
     let pods = lifecycle.targets(namespace, &filter).await;
     pods.is_ok_and(|pods| pods.iter().all(|pod| pod.target.uid != request.target.uid))

@@ -17,7 +17,6 @@ use crate::core::eviction::order::{EVICTOR, Responder, in_order};
 use crate::error::CommandResult;
 use crate::render::term::table::{Column, Table, TruncateAt};
 
-/// The evictor is every pod's last responder, so only `-o wide` lists it.
 const COLUMNS: &[Column] = &[
     Column::new("POD"),
     Column::wide("NODE"),
@@ -26,7 +25,8 @@ const COLUMNS: &[Column] = &[
     Column::non_empty("ANSWER"),
 ];
 
-/// Truncation order for wide rows: the API server's message, responders, PDBs, then pod names.
+/// Indexes into `COLUMNS`, in the order in which they are truncated to fit the terminal: the API server's answer,
+/// responders, PDBs, then pod names.
 const TRUNCATION_ORDER: &[(usize, TruncateAt)] =
     &[(4, TruncateAt::End), (2, TruncateAt::End), (3, TruncateAt::End), (0, TruncateAt::Middle)];
 
@@ -104,6 +104,7 @@ impl Row {
     }
 
     fn cells(&self, wide: bool) -> [String; 5] {
+        // The evictor is every pod's last responder, so only `-o wide` lists it.
         let shown = self.responders.iter().map(|responder| &*responder.name).filter(|name| wide || *name != EVICTOR);
         let responders = or_dash(shown.collect::<Vec<_>>().join(", "));
         let node = self.pod.node.as_deref().unwrap_or_default().to_owned();
@@ -183,19 +184,21 @@ mod tests {
         Row { pod, responders: in_order(declared), budgets, response }
     }
 
-    fn web() -> BudgetView {
+    fn exhausted_budget() -> BudgetView {
         BudgetView { name: "web".to_owned(), healthy: 3, needed: 3, allowed: 0, expected: 3, ..BudgetView::default() }
     }
 
     #[test]
     fn a_plan_fits_the_terminal_and_leaves_out_what_says_nothing() {
         let names = ["web-7d4b9c6f5-abcde", "web-7d4b9c6f5-fghij"];
-        let plain = names.map(|name| row(name, &[], Ok(vec![web()]), None));
+        let plain = names.map(|name| row(name, &[], Ok(vec![exhausted_budget()]), None));
         let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
         let response = Some(EvictResponse::Refused { message, retry_after: None });
         let responder = Responder { name: "a.example.com/move".into(), priority: 1000 };
-        let with_response =
-            [row(names[0], &[responder], Ok(vec![web()]), response), row(names[1], &[], Ok(Vec::new()), None)];
+        let with_response = [
+            row(names[0], &[responder], Ok(vec![exhausted_budget()]), response),
+            row(names[1], &[], Ok(Vec::new()), None),
+        ];
         let unknown = [row(names[0], &[], Err("cannot list PodDisruptionBudgets: forbidden".to_owned()), None)];
         let shown = [
             table(&plain, false, 80),

@@ -14,7 +14,7 @@ pub(super) const MAX_NAMES: usize = 5;
 /// One warning per kind of loss.
 pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
     let running = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
-    let mut out = pod_warnings(&running);
+    let mut out = empty_dir_and_bare_pod_warnings(&running);
     let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
     for pod in running {
         if let Some(job) = &pod.job {
@@ -30,14 +30,14 @@ pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<Strin
     out
 }
 
-pub(super) fn names(pods: &[&TargetPod]) -> String {
+pub(super) fn format_pod_names(pods: &[&TargetPod]) -> String {
     text::list(pods.iter().map(|pod| &*pod.target.name), MAX_NAMES)
 }
 
-fn pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
+fn empty_dir_and_bare_pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
     let names_where = |predicate: fn(&TargetPod) -> bool| {
         let matching = pods.iter().copied().filter(|pod| predicate(pod)).collect::<Vec<_>>();
-        (!matching.is_empty()).then(|| names(&matching))
+        (!matching.is_empty()).then(|| format_pod_names(&matching))
     };
     let empty_dir_warning = names_where(|pod| !pod.empty_dirs.is_empty())
         .map(|names| format!("The data in emptyDir volumes is lost: {names}."));
@@ -52,11 +52,11 @@ fn job_failure_warning(name: &str, job: &JobView, pods: &[&TargetPod]) -> Option
         if job.fails_on_disruption {
             return format!(
                 "job/{name} will fail (its podFailurePolicy has a FailJob rule for disruptions): {}.",
-                names(pods)
+                format_pod_names(pods)
             );
         }
         let JobView { backoff_limit, failed, .. } = job;
         let so_far = if *failed > 0 { format!(", {failed} failed before") } else { String::new() };
-        format!("job/{name} will fail (backoffLimit {backoff_limit}{so_far}): {}.", names(pods))
+        format!("job/{name} will fail (backoffLimit {backoff_limit}{so_far}): {}.", format_pod_names(pods))
     })
 }

@@ -36,6 +36,9 @@ use crate::render::eviction::reporter;
 use crate::render::prompt::Prompt;
 use crate::render::term::text::{list, plural};
 
+/// The number of pods that the prompt names.
+const MAX_PROMPT_NAMES: usize = 10;
+
 /// Evict pods gracefully, respecting responders and disruption budgets
 ///
 /// Requests each pod's eviction through lifecycle.k8s.io, shows responder progress, and waits until the pod is gone. If
@@ -48,14 +51,14 @@ pub struct EvictArgs {
     ///
     /// Accepts pod/NAME…, pod NAME… or TYPE/NAME.
     #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::pods))]
-    pub what: Vec<String>,
+    pub pods_or_workload: Vec<String>,
     /// Label selector of the pods to evict
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "what", value_parser = selection::selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = selection::parse_selector)]
     pub selector: Option<String>,
     /// Only pods not at the last run's values
     ///
     /// Evicts the workload's pods that differ from the recommendation of the active run, or of the last successful one.
-    #[arg(long, requires = "what")]
+    #[arg(long, requires = "pods_or_workload")]
     pub off_target: bool,
     /// Eviction mode: request, drive or api
     ///
@@ -169,6 +172,7 @@ async fn resolve_mode(flag: ModeFlag, session: &Session, lifecycle: &KubeLifecyc
     if requested.is_some() || !is_served {
         return Ok(ResolvedMode::fixed(mode));
     }
+    // Automatic mode may choose or fall back to `drive`, which needs more permissions.
     let missing = missing_permissions(&session.connection.read, namespace, &permissions_to_evict(Mode::Drive)).await?;
     Ok(ResolvedMode::automatic(session.version.minor, &missing.iter().map(ToString::to_string).collect::<Vec<_>>()))
 }
@@ -184,7 +188,7 @@ fn confirmation_prompt(args: &EvictArgs, session: &Session, selected: &SelectedP
         session.connection.context.as_deref().unwrap_or("none"),
         args.max_unavailable,
     );
-    Prompt::new(title).field("pods", list(names, 10)).warnings(selected.warnings.clone())
+    Prompt::new(title).field("pods", list(names, MAX_PROMPT_NAMES)).warnings(selected.warnings.clone())
 }
 
 async fn execute(
@@ -195,20 +199,20 @@ async fn execute(
     selected: SelectedPods,
 ) -> CommandResult {
     let screen = session.screen(reporter);
-    let (send, stops) = mpsc::unbounded_channel();
+    let (stop_sender, stops) = mpsc::unbounded_channel();
     let operator = session.holder.operator.clone();
-    let requests = selected.targets.iter().map(|target| request_name(target, &operator));
-    let exit_message = match resolved.mode {
+    let request_names = selected.targets.iter().map(|target| request_name(target, &operator));
+    let second_signal_message = match resolved.mode {
         Mode::Api => "stopped at once".to_owned(),
         Mode::Request | Mode::Drive => {
-            let command = withdraw_command(session, &requests.collect::<Vec<_>>());
+            let command = withdraw_command(session, &request_names.collect::<Vec<_>>());
             format!("stopped at once; withdraw the remaining requests with: {command}")
         }
     };
     let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
-    let stop = move |signal| drop(send.send(EvictStopReason::Interrupted { signal }));
-    let signal_task = tokio::spawn(signals::forward(screen.clone(), notice, stop, exit_message));
+    let stop = move |signal| drop(stop_sender.send(EvictStopReason::Interrupted { signal }));
+    let signal_task = tokio::spawn(signals::forward(screen.clone(), notice, stop, second_signal_message));
     let clock = ServerClock(session.connection.clone());
     let runner = EvictionRunner {
         lifecycle,

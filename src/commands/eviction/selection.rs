@@ -19,8 +19,9 @@ use crate::store::{RecordOwner, Store as _};
 
 /// The selected pods.
 pub(super) struct SelectedPods {
+    /// The name and UID of each pod to evict.
     pub targets: Vec<Target>,
-    /// The targets that still exist.
+    /// The current state of the targets that still exist.
     pub pods: Vec<TargetPod>,
     /// Completes a phrase such as "the pods of …": `deployment/web`, `the selector app=web`, `the 3 specified`.
     pub description: String,
@@ -36,7 +37,7 @@ impl SelectedPods {
 }
 
 /// Rejects an empty selector, such as an unset shell variable, which would match every pod.
-pub(super) fn selector(text: &str) -> Result<String, &'static str> {
+pub(super) fn parse_selector(text: &str) -> Result<String, &'static str> {
     if text.trim().is_empty() {
         Err("an empty selector would match every pod in the namespace")
     } else {
@@ -55,30 +56,30 @@ pub(super) async fn select_pods(
         let pods = lifecycle.targets(&session.connection.namespace, &filter).await?;
         let description = format!("the selector {selector}");
         let targets = selection::all(&pods);
-        let warnings = owner_warnings(session, &pods, &targets).await;
+        let warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
         return Ok(SelectedPods::new(targets, pods, description, warnings));
     }
-    match pod_names(&args.what)? {
+    match parse_pod_names(&args.pods_or_workload)? {
         Some(names) if args.off_target => {
             let message = format!("--off-target requires a workload, not pod/{}", names.join(", pod/"));
             Err(CommandError::usage(message))
         }
         Some(names) => by_name(&names, session, lifecycle, mode).await,
         None => {
-            let kind = args.what[0].split('/').next().unwrap_or_default();
+            let kind = args.pods_or_workload[0].split('/').next().unwrap_or_default();
             if WorkloadKind::parse(kind).is_none() {
                 let known =
                     "use pod/NAME, or a deployment, statefulset, daemonset, replicaset, job or rollout as TYPE/NAME";
                 return Err(CommandError::usage(format!("{kind:?} is not a supported resource type: {known}")));
             }
-            let reference = workload::parse(&args.what, &session.connection.namespace)?;
+            let reference = workload::parse(&args.pods_or_workload, &session.connection.namespace)?;
             by_workload(args, &reference, session, lifecycle).await
         }
     }
 }
 
 /// Parses `pod/NAME…` and `pod NAME…`. Returns `None` if the arguments name a workload.
-fn pod_names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
+fn parse_pod_names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
     let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
     let Some(first) = words.first() else {
         return Err(CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME"));
@@ -119,7 +120,7 @@ async fn by_name(
         let message = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
         CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
     })?;
-    let mut warnings = owner_warnings(session, &pods, &targets).await;
+    let mut warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {
         let name = &pod.name;
         format!("pod {name} was replaced since the interrupted eviction, so the new pod is skipped: run the command again to evict it")
@@ -146,11 +147,13 @@ async fn by_workload(
     let record = session.journal(&workload).await?.record;
     let refused = |error| off_target_error(error, reference);
     let run = replacements::off_target_run(&record).map_err(refused)?;
-    let views = session.cluster.pods(&workload).await?.pods;
-    let off_target = views.iter().filter(|pod| selection::is_off_target(pod, &run.target));
-    let off_target = off_target.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
-    targets.retain(|target| off_target.contains(&target.uid));
+    // `run.target` is the run's resource values, whereas `targets` are the pods to evict.
+    let pod_views = session.cluster.pods(&workload).await?.pods;
+    let off_target_pods = pod_views.iter().filter(|pod| selection::is_off_target(pod, &run.target));
+    let off_target_uids = off_target_pods.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+    targets.retain(|target| off_target_uids.contains(&target.uid));
     if !targets.is_empty() {
+        // Evicting helps only if the replacement pods get the values.
         replacements::require_on_target(&workload, &record, &run.target).map_err(refused)?;
     }
     let description = format!("{reference} that are not at revision {}", run.revision);
@@ -175,7 +178,7 @@ fn off_target_error(error: OffTargetError, reference: &WorkloadRef) -> CommandEr
 }
 
 /// [`replacement_warnings`] for the workloads that own the selected pods.
-async fn owner_warnings(session: &Session, pods: &[TargetPod], selected: &[Target]) -> Vec<String> {
+async fn replacement_warnings_by_owner(session: &Session, pods: &[TargetPod], selected: &[Target]) -> Vec<String> {
     let uids = selected.iter().map(|target| &target.uid).collect::<BTreeSet<_>>();
     let workload = |pod: &'_ TargetPod| match &pod.controller {
         Some(ControllerRef::Workload(workload)) => Some(workload.clone()),
@@ -205,11 +208,11 @@ async fn replacement_warnings(session: &Session, workload: &WorkloadView, select
 
 #[cfg(test)]
 mod tests {
-    use super::selector;
+    use super::parse_selector;
 
     #[test]
     fn a_blank_selector_is_refused() {
-        assert_eq!(selector("app=web"), Ok("app=web".to_owned()));
-        assert!(selector("").is_err() && selector(" ").is_err());
+        assert_eq!(parse_selector("app=web"), Ok("app=web".to_owned()));
+        assert!(parse_selector("").is_err() && parse_selector(" ").is_err());
     }
 }

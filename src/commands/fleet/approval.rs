@@ -15,9 +15,9 @@ use crate::error::CommandResult;
 use crate::render::control;
 use crate::render::term::mode::Mode;
 
-/// If any workload uses manual approval, refuses those whose rollout is incomplete. Returns whether any run is rolling
-/// back. Such a run is resumed, but must not count as a success.
-pub(super) async fn check(workloads: &mut [Surveyed<'_>], mode: Mode) -> bool {
+/// If any workload uses manual approval, refuses every workload whose rollout `resume` cannot complete. Returns whether
+/// any run is rolling back. Such a run is resumed, but must not count as a success.
+pub(super) async fn refuse_incomplete(workloads: &mut [Surveyed<'_>], mode: Mode) -> bool {
     if !workloads.iter().any(|surveyed| surveyed.member.uses_approval) {
         return false;
     }
@@ -45,6 +45,7 @@ pub(super) async fn check(workloads: &mut [Surveyed<'_>], mode: Mode) -> bool {
     is_rolling_back
 }
 
+/// Why `resume` cannot complete the target's rollout. `None` if it can, or if the command is not `resume`.
 async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Option<Incomplete>> {
     let target = match operation {
         Operation::Control(request, target) if request.action == ControlAction::Resume => target,
@@ -54,7 +55,7 @@ async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Opt
     let mut loaded = target.recommendation.clone();
     if let Some(loaded) = &mut loaded {
         match fit(loaded, session, |_| {}).await {
-            // `rollout` skips such an entry of a recommender's report.
+            // `rollout` skips an entry of a recommender's report that cannot be fitted, so it has no run to complete.
             Err(error) if error.exit == Exit::Refused => return Ok(None),
             result => result?,
         }

@@ -33,6 +33,7 @@ type StopSignal = watch::Receiver<Option<i32>>;
 
 /// Forwards the events of one run to the fleet's view.
 struct MemberReporter {
+    /// The workload's index in the fleet.
     member: usize,
     screen: Screen<FleetEvent>,
 }
@@ -47,29 +48,32 @@ impl Reporter for MemberReporter {
     }
 }
 
-/// The output of the whole fleet, which must not take its context from the one cluster of `session`.
+/// The output of the whole fleet. Suggested commands repeat the flags of the command line, because those of `session`
+/// name only one of the clusters.
 fn fleet_screen(session: &Session) -> Screen<FleetEvent> {
     let streams = Streams { flags: command_line_flags().clone(), ..session.streams() };
     Screen::new(fleet::reporter(session.mode(), streams), session.clock).embedded(session.is_embedded)
 }
 
-pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
-    let (start_event, is_dry_run) = (options.start_event(&all), options.is_dry_run);
-    let Some(session) = all.first().map(|surveyed| surveyed.target.session) else {
+/// Runs the pending workloads, unless this is a dry run, and reports the outcome of every workload.
+pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
+    let (start_event, is_dry_run) = (options.start_event(&workloads), options.is_dry_run);
+    let Some(session) = workloads.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
     let (began, screen) = (session.clock.now(), fleet_screen(session));
-    let contexts = all.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
-    let waves = options.waves.map_or_else(|| vec![0; all.len()], |waves| waves.of(&contexts));
+    let contexts = workloads.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
+    let wave_by_member = options.waves.map_or_else(|| vec![0; workloads.len()], |waves| waves.of(&contexts));
     // A cluster is identified by the index of its first workload.
     let cluster = |context| contexts.iter().position(|other| other == context).unwrap_or_default();
-    let slots = waves.iter().zip(&contexts).map(|(&wave, context)| ScheduleSlot { wave, cluster: cluster(context) });
-    let mut scheduler = FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.of(all.len()));
+    let slots =
+        wave_by_member.iter().zip(&contexts).map(|(&wave, context)| ScheduleSlot { wave, cluster: cluster(context) });
+    let mut scheduler = FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.of(workloads.len()));
     screen.report_now(&FleetEvent::Started(start_event));
-    let mut outcomes = all.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
-    for member in 0..all.len() {
+    let mut outcomes = workloads.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
+    for member in 0..workloads.len() {
         if outcomes[member].is_none() {
-            outcomes[member] = promotion_blocker(member, &all, &waves, &outcomes);
+            outcomes[member] = promotion_blocker(member, &workloads, &wave_by_member, &outcomes);
         }
     }
     for (member, outcome) in outcomes.iter().enumerate() {
@@ -79,13 +83,13 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
         }
     }
     if !is_dry_run {
-        screen.during(schedule(&all, &waves, &mut scheduler, &screen, &mut outcomes)).await;
+        screen.during(schedule(&workloads, &wave_by_member, &mut scheduler, &screen, &mut outcomes)).await;
     }
     let not_run = |member: &FleetMember| {
         let (exit, label) = if is_dry_run { (Exit::ChangesPending, "planned") } else { (Exit::Refused, "not tried") };
         WorkloadOutcome::new(exit, label, member.main_warning().filter(|_| is_dry_run).unwrap_or_default())
     };
-    let items = all.into_iter().zip(outcomes);
+    let items = workloads.into_iter().zip(outcomes);
     let items = items.map(|(surveyed, outcome)| {
         let outcome = outcome.unwrap_or_else(|| not_run(&surveyed.member));
         let includes_delta = is_dry_run || outcome.exit_code == 0;
@@ -106,13 +110,13 @@ pub(super) async fn execute(all: Vec<Surveyed<'_>>, options: Options<'_>) -> Com
 
 /// Starts workloads as the scheduler allows, until none is running.
 async fn schedule(
-    all: &[Surveyed<'_>],
-    waves: &[usize],
+    workloads: &[Surveyed<'_>],
+    wave_by_member: &[usize],
     scheduler: &mut FleetScheduler,
     screen: &Screen<FleetEvent>,
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
-    let (stop_sender, stopped) = watch::channel(None);
+    let (stop_sender, stop_signal) = watch::channel(None);
     let notice = FleetEvent::Notice(signals::STOPPING_NOTICE.to_owned());
     let exit_message = "stopped at once; run the same command again to resume".to_owned();
     let send = move |signal| {
@@ -120,24 +124,25 @@ async fn schedule(
     };
     let signal_task = tokio::spawn(signals::forward(screen.clone(), notice, send, exit_message));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
-    let last_wave = waves.iter().max().copied().unwrap_or_default();
+    let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
     loop {
-        if let Some(signal) = *stopped.borrow() {
+        if let Some(signal) = *stop_signal.borrow() {
             scheduler.stop(Exit::from_signal(signal));
         }
         while let Some(member) = scheduler.start_next() {
-            let wave = waves[member];
-            if last_wave > 0 && current_wave.replace(wave) != Some(wave) {
-                let size = plural(waves.iter().filter(|other| **other == wave).count(), "workload");
+            let wave = wave_by_member[member];
+            let starts_wave = current_wave.replace(wave) != Some(wave);
+            if starts_wave && last_wave > 0 {
+                let size = plural(wave_by_member.iter().filter(|other| **other == wave).count(), "workload");
                 let notice = format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1);
                 screen.report_now(&FleetEvent::Notice(notice));
             }
-            let (reporter, stopped) = (MemberReporter { member, screen: screen.clone() }, stopped.clone());
-            let blocker = promotion_blocker(member, all, waves, outcomes);
+            let (reporter, stop_signal) = (MemberReporter { member, screen: screen.clone() }, stop_signal.clone());
+            let blocker = promotion_blocker(member, workloads, wave_by_member, outcomes);
             running.push(async move {
                 let outcome = match blocker {
                     Some(outcome) => Ok(outcome),
-                    None => run_member(&all[member].target, reporter, stopped).await,
+                    None => run_member(&workloads[member].target, reporter, stop_signal).await,
                 };
                 (member, outcome.unwrap_or_else(|error| failed(&error)))
             });
@@ -146,31 +151,34 @@ async fn schedule(
         scheduler.ended(member, Exit::from_code(outcome.exit_code));
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
-        if scheduler.is_budget_exceeded() && !std::mem::replace(&mut is_budget_reported, true) {
+        if scheduler.is_budget_exceeded() && !is_budget_reported {
+            is_budget_reported = true;
             screen.report_now(&FleetEvent::BudgetExceeded);
         }
     }
     signal_task.abort();
 }
 
-/// The workload's outcome if a result in an earlier wave blocks its promotion. Applies only to waves of contexts.
+/// The outcome of a workload that must not start because of a result in an earlier wave. Applies only if `--waves`
+/// lists contexts.
 fn promotion_blocker(
     member: usize,
-    all: &[Surveyed<'_>],
-    waves: &[usize],
+    workloads: &[Surveyed<'_>],
+    wave_by_member: &[usize],
     outcomes: &[Option<WorkloadOutcome>],
 ) -> Option<WorkloadOutcome> {
-    let Operation::Rollout(args, later) = &all[member].target.operation else { return None };
+    let Operation::Rollout(args, later) = &workloads[member].target.operation else { return None };
     let Some(Waves::Contexts(_)) = args.fleet.waves else { return None };
-    (0..all.len()).filter(|other| waves[*other] < waves[member]).find_map(|other| {
-        let Operation::Rollout(_, earlier) = &all[other].target.operation else { return None };
+    (0..workloads.len()).filter(|other| wave_by_member[*other] < wave_by_member[member]).find_map(|other| {
+        let Operation::Rollout(_, earlier) = &workloads[other].target.operation else { return None };
         let exit = Exit::from_code(outcomes[other].as_ref()?.exit_code);
-        promotion::blocker(&later.recommendation, &earlier.recommendation, &all[other].member, exit)
+        promotion::blocker(&later.recommendation, &earlier.recommendation, &workloads[other].member, exit)
     })
 }
 
 /// How long a workload that has not started waits for an unreachable API server.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(2);
+const OUTAGE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs one workload. Preflight is repeated first, because the survey may be hours old.
 async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSignal) -> CommandResult<WorkloadOutcome> {
@@ -186,14 +194,16 @@ async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSig
             Ok(Preflight::Ready(prepared)) => break *prepared,
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
             Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
+            // Only an unexpected error, such as an API server outage, is retried.
             Err(error) if error.exit != Exit::Unexpected => return Err(error),
             Err(error) if Instant::now() >= deadline || stop.borrow().is_some() => return Ok(not_tried(&error)),
-            Err(_) => tokio::time::sleep(Duration::from_secs(2)).await,
+            Err(_) => tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await,
         }
     };
     warn(&warnings);
     // The fleet's prompt does not show lease holders, so taking over another run requires --supersede.
-    let confirmation = target.consent().resolve(true, None);
+    let (is_confirmed, named_holder) = (true, None);
+    let confirmation = target.consent().resolve(is_confirmed, named_holder);
     let gate = DeployGate::default();
     let environment =
         RunEnvironment { screen, deploy_gate: &gate, in_flight: Some(&session.in_flight), stop: Some(stop) };

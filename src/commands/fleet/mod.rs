@@ -87,12 +87,13 @@ impl<'a> Options<'a> {
 
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut workloads = survey(targets, clusters).await;
-    let is_rolling_back = approval::check(&mut workloads, clusters.sessions[0].mode()).await;
+    let is_rolling_back = approval::refuse_incomplete(&mut workloads, clusters.sessions[0].mode()).await;
     let is_partial = is_rolling_back || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut workloads);
     if let Some(Waves::Shares(_)) = options.waves {
-        // Workloads with an unfinished or validated run of this revision go first, so that a rerun has the same first
-        // waves. Those whose run failed or is rolling back do not, so that each wave still tests something.
+        // Waves are filled in this order. Workloads with an unfinished or validated run of this revision go first, so
+        // that a rerun has the same first waves. Those whose run failed or is rolling back do not go first, so that
+        // each wave still tests something.
         workloads.sort_by_key(|surveyed| !surveyed.member.is_started);
     }
     let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);
@@ -118,7 +119,7 @@ pub(crate) async fn plan(
     Ok(summary)
 }
 
-/// The recommendations that change something, in execution order, and a warning for each refused one.
+/// The specs of the runs that would change something, in execution order, and a warning for each refused workload.
 pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
     let mut workloads = survey(targets, clusters).await;
     sort_for_execution(&mut workloads);
@@ -135,6 +136,7 @@ pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters)
     (specs.collect(), warnings)
 }
 
+/// Puts the pending workloads first, lowest risk first.
 fn sort_for_execution(workloads: &mut [Surveyed<'_>]) {
     workloads.sort_by(|a, b| (!a.is_pending(), a.member.order()).cmp(&(!b.is_pending(), b.member.order())));
 }
@@ -142,15 +144,15 @@ fn sort_for_execution(workloads: &mut [Surveyed<'_>]) {
 fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     let pending =
         workloads.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
-    let distinct = |of: fn(&FleetMember) -> Option<&str>| {
-        let names = pending.iter().filter_map(|member| of(member)).collect::<BTreeSet<_>>();
+    let distinct_names = |name_of: fn(&FleetMember) -> Option<&str>| {
+        let names = pending.iter().filter_map(|member| name_of(member)).collect::<BTreeSet<_>>();
         names.into_iter().collect::<Vec<_>>().join(", ")
     };
     let refused =
         workloads.iter().filter_map(|surveyed| Some(format!("{}: {}", surveyed.member.workload, surveyed.refusal()?)));
     let refused = refused.collect::<Vec<_>>();
     let unchanged = workloads.len() - pending.len() - refused.len();
-    let budget = match options.max_failed {
+    let failure_budget = match options.max_failed {
         MaxFailed::Percent(100) => String::new(),
         max_failed => format!("; no further workload starts once more than {max_failed} have failed"),
     };
@@ -160,15 +162,15 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
         options.action,
         plural(pending.iter().map(|member| member.pods).sum(), "pod"),
         plural(pending.len(), "workload"),
-        distinct(|member| Some(&member.workload.namespace)),
-        distinct(|member| member.context.as_deref()),
+        distinct_names(|member| Some(&member.workload.namespace)),
+        distinct_names(|member| member.context.as_deref()),
         fleet::requests_delta_text(delta),
     );
     let skipped = (unchanged > 0).then(|| format!("{} {}", plural(unchanged, "workload"), options.unchanged_label));
     let more =
         (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
     Prompt::new(title)
-        .field("parallel", format!("{} at a time{budget}", options.parallel.of(pending.len())))
+        .field("parallel", format!("{} at a time{failure_budget}", options.parallel.of(pending.len())))
         .fields("skipped", skipped)
         .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more))
         .warnings(fleet_warnings(pending.iter().copied()))

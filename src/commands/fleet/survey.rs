@@ -17,8 +17,10 @@ use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 use crate::render::{control, plan as plan_view};
 
+/// A workload of the fleet, with what the survey found out about it.
 pub(super) struct Surveyed<'a> {
     pub target: Target<'a>,
+    /// The summary for the prompt and the result table.
     pub member: FleetMember,
     /// Set if there is nothing to do, or the workload cannot start.
     pub outcome: Option<WorkloadOutcome>,
@@ -29,6 +31,7 @@ impl Surveyed<'_> {
         self.outcome.is_none()
     }
 
+    /// Why the workload cannot start, whether it was refused or could not be read.
     pub(crate) fn refusal(&self) -> Option<&str> {
         self.outcome.as_ref().filter(|outcome| outcome.exit_code != 0).map(|outcome| outcome.reason.as_str())
     }
@@ -40,7 +43,7 @@ enum SurveyResult {
     NotFound(CommandError),
 }
 
-/// Surveys the targets in their order. With several clusters, a workload may be missing from some of them.
+/// Surveys the targets in their order. With several clusters, a target whose workload does not exist is dropped.
 pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) -> Vec<Surveyed<'a>> {
     for session in &clusters.sessions {
         let in_cluster = targets.iter().filter(|target| std::ptr::eq(target.session, session));
@@ -85,7 +88,7 @@ async fn survey_rollout(
     let changes = plan_view::changes(spec.recommendation.containers(), &report.plan);
     *member = FleetMember::planned(&report, spec, changes, member.context.take());
     if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
-        // Any prompt about recorded credentials must come before the live view.
+        // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.
         args.guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
     match report.errors(spec).into_iter().next() {
@@ -107,7 +110,7 @@ async fn survey_control(
     let record = session.record(&workload).await?;
     member.uses_approval = approval::uses_approval(&record);
     // Preflight prints the warnings when the workload starts.
-    let run = match request.select(session, &workload, &record, &|_| {}).await? {
+    let run = match request.select_run(session, &workload, &record, &|_| {}).await? {
         Ok(selected) => selected.run,
         Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
     };

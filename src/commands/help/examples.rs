@@ -137,7 +137,7 @@ mod tests {
     use crate::commands::{Cli, command};
 
     #[test]
-    fn every_example_is_a_command_line() {
+    fn every_example_parses_and_fits_80_columns() {
         let mut count = 0;
         for command in command().get_subcommands() {
             let Some(examples) = command.get_before_long_help() else { continue };
@@ -145,12 +145,14 @@ mod tests {
             assert!(widest <= Some(80), "{examples}");
             let joined = examples.to_string().replace("\\\n", " ");
             for line in joined.lines().map(str::trim).filter(|line| line.starts_with("kubectl ")) {
+                // Drops any pipe or redirection, and the leading `kubectl`: `kapr` then acts as the program name.
                 let words = line.split(['|', '>']).next().unwrap_or_default().split_whitespace().skip(1);
                 assert_eq!(words.clone().nth(1), Some(command.get_name()), "{line}");
                 Cli::try_parse_from(words).unwrap_or_else(|error| panic!("{line}: {error}"));
                 count += 1;
             }
         }
+        // Guards against a loop that finds no examples.
         assert!(count >= 16, "only {count} examples");
     }
 }

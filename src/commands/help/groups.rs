@@ -16,7 +16,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Other Commands", &["check", "job", "revision", "demo", "sandbox", "completion"]),
 ];
 
-const COLUMNS: usize = 80;
+const LINE_WIDTH: usize = 80;
 /// The column at which descriptions start.
 const INDENT: usize = 14;
 
@@ -28,13 +28,14 @@ Use \"kubectl kapr --version\" to print the version.
 
 /// The help template of the root command. clap has no headings for subcommands.
 pub(crate) fn template(root: &Command) -> String {
+    // A style prints its escape code with `{style}`, and the reset code with `{style:#}`.
     let (heading, literal) = (root.get_styles().get_header(), root.get_styles().get_literal());
     let mut text = String::from("{about-with-newline}\n");
     for (title, names) in GROUPS {
         let _ = writeln!(text, "{heading}{title}:{heading:#}");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            let about = wrap(&about, COLUMNS - INDENT, usize::MAX).join(&format!("\n{:INDENT$}", ""));
+            let about = wrap(&about, LINE_WIDTH - INDENT, usize::MAX).join(&format!("\n{:INDENT$}", ""));
             let _ = writeln!(text, "  {literal}{:width$}{literal:#}{about}", command.get_name(), width = INDENT - 2);
         }
         text.push('\n');
@@ -53,6 +54,6 @@ mod tests {
             let name = subcommand.get_name();
             assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "add {name} to GROUPS:\n{help}");
         }
-        assert!(help.lines().all(|line| line.chars().count() <= super::COLUMNS), "{help}");
+        assert!(help.lines().all(|line| line.chars().count() <= super::LINE_WIDTH), "{help}");
     }
 }

@@ -13,7 +13,7 @@ use super::args::formats;
 /// The help template, with examples before usage and flags.
 const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
-/// The flags that `-h` shows for commands with too many for one screen. `--help` shows all.
+/// For each command whose flags do not fit on one screen, the clap IDs of those that `-h` shows. `--help` shows all.
 const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
     ("rollout", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "yes", "dry_run", OUTPUT]),
     ("plan", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "exit_code", OUTPUT]),
@@ -34,6 +34,7 @@ const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
     ("revision", &["workload", "filename", "set", "canonical"]),
 ];
 
+/// The clap ID of `-o`.
 const OUTPUT: &str = "output";
 
 /// Applies the help layout to the root command and every subcommand.
@@ -68,7 +69,7 @@ fn output_flag(output: &Arg, path: &str) -> Arg {
     output.clone().hide(formats.is_empty()).help(format!("Format: {}", formats.join(", ")))
 }
 
-/// Moves the examples before the flags. `-h` shows only the first.
+/// Moves the examples before the flags. `-h` shows only the first example.
 fn examples_first(command: Command) -> Command {
     let Some(examples) = command.get_after_help().map(ToString::to_string) else { return command };
     let first = examples.split("\n\n").next().unwrap_or_default().to_owned();
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_long_help_has_every_flag_under_a_heading() {
+    fn the_long_help_has_headings_and_the_flags_that_the_short_help_hides() {
         let help = help("rollout", clap::Command::render_long_help);
         for heading in ["Examples:", "Options:", "Run options:", "Analysis options:", "Connection options:"] {
             assert!(help.contains(&format!("\n{heading}\n")), "{heading} is not in {help}");

@@ -82,8 +82,8 @@ fn obsolete_pages(files: &BTreeMap<PathBuf, String>, root: &Path) -> Vec<PathBuf
 }
 
 fn add_man_pages(command: &Command, files: &mut BTreeMap<PathBuf, String>) -> io::Result<()> {
-    // clap_mangen omits the help of options that are hidden from `-h`.
     let examples = command.get_before_long_help().cloned();
+    // Unhide all options, because clap_mangen omits the help of those that are hidden from `-h`.
     let page = command.clone().mut_args(|arg| arg.hide_short_help(false)).after_help(Resettable::from(examples));
     let page = clap_mangen::Man::new(page);
     let mut text = Vec::new();
@@ -115,9 +115,9 @@ pub(crate) fn cli_reference(command: Command) -> String {
     text
 }
 
-fn add_section(command: &Command, level: usize, text: &mut String) {
+fn add_section(command: &Command, heading_level: usize, text: &mut String) {
     let name = command.get_bin_name().unwrap_or_else(|| command.get_name());
-    let _ = writeln!(text, "\n{} {name}\n", "#".repeat(level));
+    let _ = writeln!(text, "\n{} {name}\n", "#".repeat(heading_level));
     if let Some(about) = command.get_long_about().or_else(|| command.get_about()) {
         let _ = writeln!(text, "{about}\n");
     }
@@ -137,7 +137,7 @@ fn add_section(command: &Command, level: usize, text: &mut String) {
         let _ = writeln!(text, "\n{head}\n\n```\n{lines}\n```");
     }
     for subcommand in visible_subcommands(command) {
-        add_section(subcommand, level + 1, text);
+        add_section(subcommand, heading_level + 1, text);
     }
 }
 
@@ -162,7 +162,7 @@ fn add_argument(arg: &Arg, text: &mut String) {
     text.push('\n');
 }
 
-/// Joins a help text's paragraphs into one line. The first paragraph has no final period.
+/// Joins a help text's paragraphs into one line, adding the period that clap's first paragraph lacks.
 fn join_paragraphs(help: &str) -> String {
     let paragraphs = help.split("\n\n").map(|text| text.split_whitespace().collect::<Vec<_>>().join(" "));
     paragraphs.collect::<Vec<_>>().join(". ")
