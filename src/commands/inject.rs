@@ -63,20 +63,20 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
         checked: true,
         ..SourceArgs::default()
     };
-    let given = if source.is_empty() {
+    let from_flags = if source.is_empty() {
         Vec::new()
     } else {
         progress::during(Session::mode_of(output), "reading recommendations", None, source.read(&scope, None)).await?
     };
-    let texts = args.filename.iter().map(|file| Ok((file.as_str(), read_input(file)?)));
-    let texts = texts.collect::<CommandResult<Vec<_>>>()?;
-    let recommendations = match texts.first() {
+    let inputs = args.filename.iter().map(|file| Ok((file.as_str(), read_input(file)?)));
+    let inputs = inputs.collect::<CommandResult<Vec<_>>>()?;
+    let recommendations = match inputs.first() {
         _ if args.proven => {
             let session = Session::open(kube, output, "inject").await?;
-            validated_for(texts.iter().map(|(_, text)| text.as_str()), &session).await?
+            validated_recommendations(inputs.iter().map(|(_, text)| text.as_str()), &session).await?
         }
-        Some((name, text)) if given.is_empty() => from_function_config(name, text, &scope.namespace)?,
-        _ => given,
+        Some((name, text)) if from_flags.is_empty() => from_function_config(name, text, &scope.namespace)?,
+        _ => from_flags,
     };
     let injections = recommendations.iter().map(|loaded| Injection {
         recommendation: &loaded.recommendation,
@@ -86,24 +86,24 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
     let injections = injections.collect::<Vec<_>>();
     let (mut out, mut notes) = (String::new(), String::new());
     // For each injection, whether any input has a manifest of its workload.
-    let mut found = vec![false; injections.len()];
+    let mut has_manifest = vec![false; injections.len()];
     let inject_into =
         |(name, text): &(&str, String)| inject(text, &injections).map_err(|error| diagnostic(error, name, text));
-    let results = texts.iter().map(inject_into).collect::<CommandResult<Vec<_>>>()?;
+    let results = inputs.iter().map(inject_into).collect::<CommandResult<Vec<_>>>()?;
     // A skipped container is normally a warning. It is an error with --strict, or if nothing was applied and the user
     // gave explicit values. Only a recommender's output has `recommender_options`.
     let has_explicit_values = recommendations.iter().any(|loaded| loaded.recommender_options.is_none());
     let fails_on_skip = args.strict || (has_explicit_values && results.iter().all(|result| result.applied == 0));
-    for ((name, text), injected) in texts.iter().zip(results) {
+    for ((name, text), injected) in inputs.iter().zip(results) {
         if let Some(first) = injected.skipped.first().filter(|_| fails_on_skip) {
             return Err(diagnostic(first.reason.clone(), name, text));
         }
         append(&mut out, &injected.text);
         notes.push_str(&summary(&injected, name));
-        found.iter_mut().zip(injected.found).for_each(|(found, in_input)| *found |= in_input);
+        has_manifest.iter_mut().zip(injected.found).for_each(|(in_any, in_this)| *in_any |= in_this);
     }
     print(&out)?;
-    for (injection, _) in injections.iter().zip(found).filter(|(_, found)| !*found) {
+    for (injection, _) in injections.iter().zip(has_manifest).filter(|(_, found)| !*found) {
         let workload = &injection.recommendation.workload;
         let place =
             if injection.any_namespace { String::new() } else { format!(" in namespace {}", workload.namespace) };
@@ -114,15 +114,15 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
     Ok(Exit::Done)
 }
 
-/// The validated values of the workloads in these texts. The session's namespace is the default.
-async fn validated_for(
-    texts: impl Iterator<Item = &str>,
+/// The validated values of the workloads in these manifests. The session's namespace is the default.
+async fn validated_recommendations(
+    manifests: impl Iterator<Item = &str>,
     session: &Session,
 ) -> CommandResult<Vec<LoadedRecommendation>> {
     let default_namespace = &session.connection.namespace;
     // Invalid YAML is reported later, by the injection.
     let workloads =
-        texts.flat_map(|text| workload_refs(text, default_namespace).unwrap_or_default()).collect::<BTreeSet<_>>();
+        manifests.flat_map(|text| workload_refs(text, default_namespace).unwrap_or_default()).collect::<BTreeSet<_>>();
     let mut recommendations = Vec::new();
     for namespace in workloads.iter().map(|workload| &workload.namespace).collect::<BTreeSet<_>>() {
         for (owner, stored) in session.store.list(Some(namespace)).await? {
@@ -152,7 +152,7 @@ async fn validated_for(
     Ok(recommendations)
 }
 
-/// Concatenates two streams into one that `kubectl apply` accepts.
+/// Appends a YAML or JSON stream to `out`, with the separator that `kubectl apply` needs.
 fn append(out: &mut String, text: &str) {
     let is_json = |text: &str| text.trim_start().starts_with('{');
     if !out.is_empty() && !text.is_empty() {

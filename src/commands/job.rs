@@ -32,6 +32,9 @@ const DEFAULT_IMAGE: &str = match option_env!("KAPR_RELEASE_IMAGE") {
     None => concat!("kubectl-kapr:", env!("CARGO_PKG_VERSION")),
 };
 
+/// The pods of an Indexed Job have the hostname `NAME-INDEX`, which must fit in 63 characters.
+const MAX_JOB_NAME_LEN: usize = 52;
+
 /// Print a Job that rolls out many workloads from inside the cluster
 ///
 /// Prints a `ServiceAccount` with its permissions, the recommendations, and an Indexed Job with one index per workload
@@ -63,8 +66,9 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let clusters = Clusters::single(session);
     let session = &clusters.sessions[0];
     formats::expect(&session.output.output, "job")?;
-    if let Some(name) = args.name.as_ref().filter(|name| !is_valid_name(name, 52) || name.contains('.')) {
-        let message = format!("--name {name:?}: lower-case letters, digits and '-' only, at most 52 characters");
+    if let Some(name) = args.name.as_ref().filter(|name| !is_valid_name(name, MAX_JOB_NAME_LEN) || name.contains('.')) {
+        let message =
+            format!("--name {name:?}: lower-case letters, digits and '-' only, at most {MAX_JOB_NAME_LEN} characters");
         return Err(CommandError::usage(message));
     }
     let rollout = RolloutArgs { recommendation: args.recommendation.clone(), ..RolloutArgs::default() };
@@ -78,7 +82,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         progress::during(session.mode(), "discovering Prometheus", None, discover_prometheus(session, &mut specs))
             .await?;
     inform(&notices);
-    let recommendations = specs.iter().map(document).collect::<CommandResult<Vec<_>>>()?;
+    let recommendations = specs.iter().map(recommendation_document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
     let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
     let max_failed = args.max_failed.of(specs.len()).saturating_add(paused).min(specs.len());
@@ -89,7 +93,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         ));
     }
     let name = args.name.clone().unwrap_or_else(|| {
-        // Covers every immutable field of the Job, so that `kubectl apply` accepts a rerun with other flags.
+        // The hash covers every immutable field, so other flags yield a new Job and `kubectl apply` does not fail.
         let text = format!("{recommendations:?} {} {max_failed} {:?}", args.image, args.reason);
         format!("kapr-{}", hex_digest(text, 8))
     });
@@ -117,7 +121,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
 }
 
 /// Sets the Prometheus of each recommendation that needs one, and returns the notices. The Job cannot list Services to
-/// discover it, and needs permissions in the server's namespace.
+/// discover it, and its RBAC objects must name the namespace of that Prometheus.
 async fn discover_prometheus(session: &Session, specs: &mut [RunSpec]) -> CommandResult<Vec<String>> {
     let mut notices = Vec::new();
     let needs_prometheus =
@@ -129,7 +133,7 @@ async fn discover_prometheus(session: &Session, specs: &mut [RunSpec]) -> Comman
 }
 
 /// A Recommendation document with all of its settings.
-fn document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
+fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
     let (policy, workload) = (&spec.policy, &spec.recommendation.workload);
     if policy.queries_prometheus() && policy.analysis.prometheus.needs_local_credentials() {
         let message =
@@ -157,7 +161,7 @@ fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
         });
         features
     };
-    let permissions = |features: BTreeSet<RbacFeature>, namespaced: bool| {
+    let permissions_of = |features: BTreeSet<RbacFeature>, namespaced: bool| {
         let permissions =
             features.into_iter().flat_map(permissions_for).filter(|permission| permission.namespaced == namespaced);
         permissions.collect::<Vec<Permission>>()
@@ -167,7 +171,8 @@ fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
     for namespace in namespaces {
         let in_namespace = specs.iter().filter(|spec| spec.recommendation.workload.namespace == namespace);
         let features = in_namespace.flat_map(features_of).collect();
-        documents.push(grant_yaml(&permissions(features, true), namespace, account));
+        let namespaced = permissions_of(features, true);
+        documents.push(grant_yaml(&namespaced, namespace, account));
     }
     let querying = specs.iter().filter(|spec| spec.policy.queries_prometheus());
     let prometheus_namespaces =
@@ -175,7 +180,7 @@ fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
     for namespace in prometheus_namespaces.collect::<BTreeSet<_>>() {
         documents.push(grant_yaml(&permissions_for(RbacFeature::Analyze), namespace, account));
     }
-    let cluster_scoped = permissions(specs.iter().flat_map(features_of).collect(), false);
+    let cluster_scoped = permissions_of(specs.iter().flat_map(features_of).collect(), false);
     documents.push(grant_yaml(&cluster_scoped, "", account));
     documents.join("---\n")
 }

@@ -28,7 +28,7 @@ pub(crate) fn read_input(file: &str) -> CommandResult<String> {
     decode(bytes).map_err(|line| SourceError::NotText { name: file.to_owned(), line }.into())
 }
 
-/// The error with its location in `text`, the content of the file `name`.
-pub(crate) fn diagnostic(error: InputError, name: &str, text: &str) -> CommandError {
-    SourceError::from(Box::new(error.in_source(name, text))).into()
+/// Adds the file name and source location to an error that was found in `text`.
+pub(crate) fn diagnostic(error: InputError, file: &str, text: &str) -> CommandError {
+    SourceError::from(Box::new(error.in_source(file, text))).into()
 }

@@ -100,20 +100,20 @@ pub enum Command {
 }
 
 impl Cli {
-    /// The flags to repeat in output that does not identify its cluster, such as an error. With several contexts, the
-    /// context is a placeholder.
+    /// The connection flags to add to suggested commands in output that is not tied to one cluster, such as an error.
+    /// With several contexts, the context is a placeholder.
     fn connection_flags(&self) -> ConnectionFlags {
-        let of_fleet = |fleet: &FleetArgs| fleet.contexts().into_iter().flatten().collect();
+        let contexts_of = |fleet: &FleetArgs| fleet.contexts().into_iter().flatten().collect();
         let contexts: Vec<String> = match &self.command {
-            Command::Rollout(args) => of_fleet(&args.fleet),
-            Command::Plan(args) => of_fleet(&args.fleet),
-            Command::Resume(args) => of_fleet(&args.common.fleet),
-            Command::Rollback(args) => of_fleet(&args.common.fleet),
-            Command::Abort(args) => of_fleet(&args.common.fleet),
+            Command::Rollout(args) => contexts_of(&args.fleet),
+            Command::Plan(args) => contexts_of(&args.fleet),
+            Command::Resume(args) => contexts_of(&args.common.fleet),
+            Command::Rollback(args) => contexts_of(&args.common.fleet),
+            Command::Abort(args) => contexts_of(&args.common.fleet),
             Command::Adopt(args) => args.clusters.contexts.clone(),
             Command::Status(args) => args.clusters.contexts.clone(),
             Command::History(args) => args.clusters.contexts.clone(),
-            // These commands suggest commands for a cluster of their own.
+            // These run an embedded cluster, to which the connection flags do not apply.
             Command::Demo(_) | Command::Sandbox(_) => return ConnectionFlags::default(),
             _ => Vec::new(),
         };
@@ -142,6 +142,7 @@ impl Cli {
 }
 
 impl Command {
+    /// Whether the session must write nothing, not even the bookkeeping entries that `status` may add to a record.
     fn is_read_only(&self) -> bool {
         match self {
             Self::Plan(_) | Self::Recommend(_) | Self::Job(_) | Self::Export(_) | Self::Inject(_) => true,
@@ -244,7 +245,7 @@ pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScop
         // It was loaded, but the selection by --context, --cluster or --user failed.
         Ok(Err(error)) if needs_kubeconfig && selects_entry => return Err(error.into()),
         // Ignore any other error: the namespace is then `-n` or `default`.
-        read => read.ok().and_then(Result::ok),
+        result => result.ok().and_then(Result::ok),
     };
     let context_namespace = || selected.as_ref().and_then(|selected| selected.namespace.clone());
     let namespace = options.namespace.clone().or_else(context_namespace).unwrap_or_else(|| "default".to_owned());

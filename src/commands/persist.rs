@@ -174,6 +174,7 @@ async fn print_policies(args: &PolicyArgs, session: &Session) -> CommandResult {
     let template = read_template(session, &reference).await?;
     // Without read permission, render the policy as if none were installed.
     let installed = session.cluster.installed(Some(&reference)).await.unwrap_or_default();
+    // In `Pods` mode, the decision also depends on the resources that admission gives a new pod.
     let new_pod = match (request.mode, request.owners.first()) {
         (Persist::Pods, Some(owner)) => match session.cluster.dry_run_create_pod(&reference, owner, None).await? {
             Ok(pod) => Some(pod),
@@ -223,21 +224,22 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     }
     let template = session.cluster.template(&reference).await?;
     let installed = session.cluster.installed(Some(&reference)).await?;
-    let installed = PolicyWithRole::explain(installed, template.as_ref());
+    let policies = PolicyWithRole::explain(installed, template.as_ref());
     let managed_by = template.as_ref().and_then(|template| template.managed_by);
     let is_keeping_values =
-        installed.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
+        policies.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
     if let Some(managed_by) = managed_by.filter(|_| is_keeping_values) {
         write_stderr(&revert_warning(&reference, managed_by));
     }
-    let question = confirmation_prompt(&reference, &installed);
-    if !installed.is_empty() && !confirm(question, args.yes)? {
+    let prompt = clear_prompt(&reference, &policies);
+    if !policies.is_empty() && !confirm(prompt, args.yes)? {
         return Ok(Exit::Done);
     }
     let removed = engine::remove_policies(&session.cluster, &reference).await?;
     if let Some(workload) = workload {
-        let entry = |record: &Record| Ok(record.compacted.persistence.as_ref().map(|_| Entry::PersistenceCleared));
-        session.append_entry(&workload, entry).await?;
+        let clear_if_recorded =
+            |record: &Record| Ok(record.compacted.persistence.is_some().then_some(Entry::PersistenceCleared));
+        session.append_entry(&workload, clear_if_recorded).await?;
     }
     for policy in &removed {
         print(&format!("{}/{} removed\n", policy.policy_type.kind().to_lowercase(), policy.name))?;
@@ -253,21 +255,21 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
 
 /// The warning that, without the policy, the next sync or upgrade reverts the values.
 fn revert_warning(reference: &WorkloadRef, managed_by: ManagedBy) -> String {
-    let (next, source) = (managed_by.next_sync(), managed_by.source());
+    let (next_sync, source) = (managed_by.next_sync(), managed_by.source());
     format!(
-        "Warning: {reference} is managed by {managed_by}: without the policy, {next} restores the values in {source} \
-             and replaces all pods, unless {source} has these values by then\n  \
+        "Warning: {reference} is managed by {managed_by}: without the policy, {next_sync} restores the values in \
+         {source} and replaces all pods, unless {source} has these values by then\n  \
          to avoid this, update {source} and deploy it first; to print the values: kubectl kapr export {reference} -n {}\n",
         reference.namespace
     )
 }
 
-fn confirmation_prompt(reference: &WorkloadRef, policies: &[PolicyWithRole]) -> Prompt {
-    let named = policies
+fn clear_prompt(reference: &WorkloadRef, policies: &[PolicyWithRole]) -> Prompt {
+    let descriptions = policies
         .iter()
         .map(|PolicyWithRole { installed, role }| format!("{} ({})", installed.name, role.description()));
     Prompt::new(format!("Remove the admission policies of {reference} in namespace {}.", reference.namespace))
-        .fields("policies", named)
+        .fields("policies", descriptions)
 }
 
 async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {

@@ -82,6 +82,7 @@ pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult>
         Some((index, *session, &**spec, span))
     });
     let (mut remaining, mut notices) = (requests.collect::<Vec<_>>(), Vec::new());
+    // Each iteration reads the histories of the first remaining target and of all that can share its queries.
     while let Some(&(_, session, first, span)) = remaining.first() {
         let group;
         (group, remaining) = remaining.into_iter().partition(|(_, other_session, other, other_span)| {
@@ -91,9 +92,9 @@ pub(crate) async fn read_histories(targets: &[Target<'_>]) -> Vec<HistoryResult>
         let preflight = session.preflight();
         let read = preflight.usage_histories(&specs, span, &mut notices, &progress::update);
         let mut result = progress::during(session.mode(), "querying usage history", Some(0), read).await;
-        for (position, index) in indices.into_iter().enumerate() {
-            histories[index] =
-                result.as_mut().map(|by_spec| std::mem::take(&mut by_spec[position])).map_err(|error| error.clone());
+        for (in_group, in_targets) in indices.into_iter().enumerate() {
+            histories[in_targets] =
+                result.as_mut().map(|by_spec| std::mem::take(&mut by_spec[in_group])).map_err(|error| error.clone());
         }
     }
     inform(&notices);
@@ -107,7 +108,8 @@ fn shares_prometheus(first: &RunSpec, other: &RunSpec) -> bool {
     *source == other.policy.analysis.prometheus && (source.is_configured() || is_same_namespace)
 }
 
-/// The read-only part of preflight. A real run does the rest, including its server dry run, when it starts.
+/// The read-only part of preflight, for a plan or a fleet's survey. It includes the server dry run only for
+/// `--dry-run=server`; a real run sends its own when it starts.
 pub(crate) async fn inspect(
     session: &Session,
     args: &RolloutArgs,

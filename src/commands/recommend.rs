@@ -90,8 +90,8 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
 pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<RecommendView> {
     let (preflight, mode) = (session.preflight(), session.mode());
     let candidates = progress::during(mode, "reading workloads", None, read_candidates(args, session)).await?;
-    let is_single = candidates.len() == 1;
-    let targets = candidates.iter().map(|candidate| candidate.usage_target(is_single)).collect::<Vec<_>>();
+    let has_charts = candidates.len() == 1;
+    let targets = candidates.iter().map(|candidate| candidate.usage_target(has_charts)).collect::<Vec<_>>();
     let (source, mut notices) = (args.prometheus.source().unwrap_or_default(), Vec::new());
     let query = preflight.usage(&source, &targets, args.history, &mut notices, &progress::update);
     let usage = progress::during(mode, "querying usage history", Some(0), query).await?;
@@ -101,6 +101,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let recommendations = iter(candidates.into_iter().zip(&usage)).map(|(candidate, usage)| async move {
         let reference = candidate.workload.reference.clone();
         match preflight.recommend(candidate, usage, margins).await {
+            // The workload was deleted in the meantime, so it is skipped and has no pods.
             Err(PreflightFailure::NotFound(reason)) => {
                 Ok(WorkloadRecommendation::new(reference, 0, Some(SkipReason::Preflight(reason))))
             }
@@ -110,7 +111,8 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let recommendations =
         recommendations.buffered(CONCURRENT_READS).inspect(|_| progress::advance()).try_collect::<Vec<_>>();
     let mut workloads = progress::during(mode, "checking recommendations", Some(usage.len()), recommendations).await?;
-    let charts = if is_single { workloads[0].histories(&usage[0]) } else { Vec::new() };
+    let charts = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
+    // Largest saving first.
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
     let until = usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end);
     let (span, has_namespaces, has_prometheus_flags) = (args.history, args.all_namespaces, source.is_configured());
@@ -118,9 +120,9 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
 }
 
 async fn read_candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<Candidate>> {
-    let is_named = !args.workloads.is_empty();
+    let (is_named, namespace) = (!args.workloads.is_empty(), &session.connection.namespace);
     let references =
-        if is_named { parse_all(&args.workloads, &session.connection.namespace)? } else { list(args, session).await? };
+        if is_named { parse_all(&args.workloads, namespace)? } else { list_workloads(args, session).await? };
     session.start_informers(references.iter());
     let preflight = &session.preflight();
     let candidates = iter(&references).map(|reference| async move {
@@ -133,14 +135,14 @@ async fn read_candidates(args: &RecommendArgs, session: &Session) -> CommandResu
     Ok(candidates.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
 }
 
-async fn list(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+async fn list_workloads(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
     let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
     let selector = args.selector.as_deref().unwrap_or_default();
-    let (workloads, rollouts) = tokio::join!(
+    let (built_in, argo_rollouts) = tokio::join!(
         session.cluster.list_workloads(namespace, selector),
         session.cluster.list_rollouts(namespace, selector)
     );
-    let mut workloads = [workloads?, rollouts].concat();
+    let mut workloads = [built_in?, argo_rollouts].concat();
     if workloads.is_empty() {
         let scope = namespace.map_or_else(|| "any namespace".to_owned(), |name| format!("namespace {name:?}"));
         let labels = if selector.is_empty() { String::new() } else { format!(" with the labels {selector}") };

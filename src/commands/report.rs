@@ -41,23 +41,23 @@ pub struct ReportArgs {
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     /// Monthly price of one core
-    #[arg(long, value_name = "AMOUNT", value_parser = price)]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_price)]
     pub cpu_price: Option<Decimal>,
     /// Monthly price of one GiB of memory
-    #[arg(long, value_name = "AMOUNT", value_parser = price)]
+    #[arg(long, value_name = "AMOUNT", value_parser = parse_price)]
     pub memory_price: Option<Decimal>,
     /// Currency name or symbol to show with the prices
-    #[arg(long, value_name = "NAME", value_parser = currency, requires = "price")]
+    #[arg(long, value_name = "NAME", value_parser = parse_currency, requires = "price")]
     pub currency: Option<String>,
 }
 
-fn price(text: &str) -> Result<Decimal, String> {
+fn parse_price(text: &str) -> Result<Decimal, String> {
     let price = text.parse::<Decimal>().ok().filter(|price| *price >= Decimal::ZERO && !text.ends_with('%'));
     price.ok_or_else(|| "expected an amount of money, such as 25 or 3.50".to_owned())
 }
 
-/// Accepts names such as `EUR`, `$` or `€`, which are written into the report unescaped.
-fn currency(text: &str) -> Result<String, String> {
+/// Accepts only names such as `EUR`, `$` or `€`, because they are written into the report unescaped.
+fn parse_currency(text: &str) -> Result<String, String> {
     let is_allowed = |c: char| c.is_alphabetic() || "$€£¥₹₩₺₽₴₪".contains(c);
     let is_name = (1..=8).contains(&text.chars().count()) && text.chars().all(is_allowed);
     if is_name { Ok(text.to_owned()) } else { Err("expected a short name, such as EUR".to_owned()) }
@@ -68,6 +68,7 @@ const READ_CONCURRENCY: usize = 8;
 
 pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     let format = &session.output.output;
+    // `Table` is the default of `-o`, which for a report means HTML.
     if *format != OutputFormat::Table {
         formats::expect(format, "report")?;
     }
@@ -134,7 +135,7 @@ async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandR
     let live_workloads = stream::iter(live_workloads).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
     for ((workload, record, holder), live) in records.iter().zip(&live_workloads) {
         let inputs = ReportInputs { workload, record, holder, live };
-        // A record may have no run, for example only denied revisions.
+        // Adds nothing for a record without a run, such as one with only denied revisions.
         runs.extend(RunReport::of(inputs, None, session.clock.now()));
     }
     if runs.is_empty() && unread.is_empty() {

@@ -58,6 +58,7 @@ fn parse_command(text: &str) -> Result<String, &'static str> {
 /// Validates a name as `spec.evictionResponders` does.
 fn parse_name(text: &str) -> Result<String, &'static str> {
     let is_alphanumeric = |c: char| c.is_ascii_alphanumeric();
+    // The limits are those of a label key: a DNS subdomain, and a name of at most 63 characters.
     let is_key = |key: &str| {
         let has_alphanumeric_ends = key.starts_with(is_alphanumeric) && key.ends_with(is_alphanumeric);
         has_alphanumeric_ends && key.len() <= 63 && key.chars().all(|c| is_alphanumeric(c) || "-._".contains(c))
@@ -91,6 +92,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
             .hint("requires Kubernetes 1.37 or later with that API and the EvictionRequestAPI feature gate enabled"));
     }
     let namespace = (!args.all_namespaces).then(|| session.connection.namespace.clone());
+    // An empty namespace checks the permissions cluster-wide.
     let scope = namespace.as_deref().unwrap_or_default();
     session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
     let screen = session.screen(reporter);
@@ -151,6 +153,10 @@ mod tests {
     #[case("imperative-eviction.k8s.io/evictor", false)]
     fn responder_names_are_validated(#[case] name: &str, #[case] is_valid: bool) {
         assert_eq!(parse_name(name).is_ok(), is_valid);
+    }
+
+    #[test]
+    fn a_domain_longer_than_253_characters_is_refused() {
         assert!(parse_name(&format!("{}/x", "a".repeat(254))).is_err());
     }
 

@@ -63,8 +63,8 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
     let config = SandboxConfig { version: args.kubernetes, lifecycle: args.evictions, ..SandboxConfig::default() };
     let sandbox = Sandbox::start(config).await;
     sandbox.prometheus(|prometheus| prometheus.interval = SCRAPE_INTERVAL);
-    let monitoring = sandbox.apply_yaml(PROMETHEUS_SERVICE).await;
-    monitoring.map_err(|failure| CommandError::from_message(Exit::Unexpected, failure.message))?;
+    let applied = sandbox.apply_yaml(PROMETHEUS_SERVICE).await;
+    applied.map_err(|failure| CommandError::from_message(Exit::Unexpected, failure.message))?;
     if args.filename.is_empty() {
         apply_default_workloads(&sandbox).await?;
     }
@@ -87,7 +87,7 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// The default workloads, which are applied if `-f` is not given.
+/// The default workloads, in the namespace `shop`. They are applied if `-f` is not given.
 pub(super) const SHOP: &str = include_str!("sandbox.yaml");
 /// The number of pods of the default workloads.
 pub(super) const SHOP_PODS: usize = 15;
@@ -103,6 +103,7 @@ async fn apply_default_workloads(sandbox: &Sandbox) -> CommandResult<()> {
     Ok(())
 }
 
+/// An internal error of the embedded cluster. `problem` follows "the embedded cluster" in the message.
 pub(super) fn embedded_error(problem: &str) -> CommandError {
     CommandError::from_message(Exit::Unexpected, format!("the embedded cluster {problem}"))
 }
@@ -110,7 +111,7 @@ pub(super) fn embedded_error(problem: &str) -> CommandError {
 /// The startup message, with commands to try.
 fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool) -> String {
     let kubeconfig = shell_quote(&kubeconfig.to_string_lossy());
-    let next = if has_default_workloads {
+    let commands = if has_default_workloads {
         "kubectl get pods -n shop\n    kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m --pause 5s\n    \
          kubectl kapr rollout deployment/web -n shop --set limits.memory=160Mi \\\n        \
          --pause 5s --analyze auto --lookback 15s --collection-lag 2s\n    kubectl kapr recommend -n shop"
@@ -118,6 +119,7 @@ fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool
         "kubectl get pods -A"
     };
     format!(
-        "serving on {address} until Ctrl-C; in another terminal:\n\n    export KUBECONFIG={kubeconfig}\n    {next}\n\n"
+        "serving on {address} until Ctrl-C; in another terminal:\n\n    export KUBECONFIG={kubeconfig}\n    \
+         {commands}\n\n"
     )
 }

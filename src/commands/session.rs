@@ -40,7 +40,7 @@ pub struct Session {
     pub holder: ProcessIdentity,
     pub version: ServerVersion,
     pub output: OutputFlags,
-    /// The flags that commands suggested for this cluster repeat.
+    /// The flags, such as `--context`, to add to suggested commands so that they reach this cluster.
     pub connection_flags: ConnectionFlags,
     /// The namespace was named with `-n`.
     is_namespace_given: bool,
@@ -85,8 +85,9 @@ impl Session {
         let terminal = Terminal::default();
         let invocation = Invocation {
             command: format!("kubectl kapr {verb}"),
+            // The random suffix of the identity, which is unique to this process.
             session: holder.identity.rsplit(':').next().unwrap_or_default().to_owned(),
-            hooks: hooks(output.level(), terminal.clone()),
+            hooks: client_hooks(output.level(), terminal.clone()),
         };
         let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
         let version = server_version(&connection.read).await.map_err(|failure| {
@@ -147,6 +148,7 @@ impl Session {
         }
     }
 
+    /// The workload, if it exists. Unless the session is read-only, this may also mark its last run as persisted.
     pub async fn find(&self, reference: &WorkloadRef) -> CommandResult<Option<WorkloadView>> {
         Ok(self.preflight().find(reference).await?)
     }
@@ -165,16 +167,16 @@ impl Session {
         Journal::open(&self.store, RecordOwner::of(workload), &self.holder.operator).await
     }
 
-    /// Appends an entry that needs no lease. `entry` is called again after each conflict, and returns `None` to write
-    /// nothing.
+    /// Appends an entry that needs no lease. `build_entry` is called again after each conflict, and returns `None` to
+    /// write nothing.
     pub(crate) async fn append_entry(
         &self,
         workload: &WorkloadView,
-        mut entry: impl FnMut(&Record) -> CommandResult<Option<Entry>>,
+        mut build_entry: impl FnMut(&Record) -> CommandResult<Option<Entry>>,
     ) -> CommandResult<()> {
         for _ in 0..MAX_WRITE_ATTEMPTS {
             let mut journal = self.journal(workload).await?;
-            let Some(entry) = entry(&journal.record)? else { return Ok(()) };
+            let Some(entry) = build_entry(&journal.record)? else { return Ok(()) };
             if journal.append(&self.store, vec![entry], self.clock.now(), |_| {}).await? == AppendResult::Done {
                 warn(journal.take_redaction_warning().as_slice());
                 return Ok(());
@@ -193,7 +195,7 @@ impl Session {
         Err(CommandError::refused(message))
     }
 
-    /// Prints warnings about this cluster. Suggested commands get its context, even if the command has several.
+    /// Prints warnings about this cluster. Commands that they suggest get its context, even with `--contexts`.
     pub(crate) fn warn(&self, warnings: &[String]) {
         warn(&warnings.iter().map(|warning| self.connection_flags.add_to(warning)).collect::<Vec<_>>());
     }
@@ -241,7 +243,7 @@ pub(crate) fn is_env_set(name: &str) -> bool {
     std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "false")
 }
 
-fn hooks(verbosity: u8, terminal: Terminal) -> Hooks {
+fn client_hooks(verbosity: u8, terminal: Terminal) -> Hooks {
     let warning: Hook<str> = Arc::new(|text| write_stderr(&format!("Warning: {}\n", sanitize(text))));
     let request: Hook<RequestTrace> = Arc::new(|trace| write_stderr_verbatim(&format!("{trace}\n")));
     let plugin: Hook<bool> = Arc::new(move |is_running| {
@@ -254,13 +256,14 @@ fn hooks(verbosity: u8, terminal: Terminal) -> Hooks {
 /// The precision of a clock skew estimate from a single response.
 const SKEW_PRECISION: SignedDuration = SignedDuration::from_secs(3);
 
-/// The API server's time, for timestamps that it validates. Tracks clock changes in a long-running process.
+/// The API server's time, for timestamps that it validates. Unlike `Session::clock`, it uses the latest skew estimate,
+/// so it follows clock changes in a long-running process.
 #[derive(Clone)]
 pub(crate) struct ServerClock(pub Connection);
 
 impl Clock for ServerClock {
     fn now(&self) -> Timestamp {
-        // The server rejects future timestamps, and a small skew may only be latency.
+        // Ignore a small skew: it may only be latency, and the server rejects a timestamp corrected into the future.
         let skew = self.0.clock_skew().filter(|skew| skew.abs() >= SKEW_PRECISION);
         SystemClock { correction: skew.unwrap_or_default() }.now()
     }
@@ -289,7 +292,7 @@ pub(crate) fn warn(warnings: &[String]) {
     }
 }
 
-/// Tells the user what kapr chose on their behalf.
+/// Prints notices to stderr, such as which Prometheus was discovered.
 pub(crate) fn inform(notices: &[String]) {
     for notice in notices {
         write_stderr(&format!("{}\n", sanitize(notice)));

@@ -1,4 +1,5 @@
-//! The values of a workload's last validated run, for `commit`, `export` and `inject`.
+//! The values of a workload's last validated run, for `commit`, `export` and `inject`: reads them, adapts them to the
+//! manifest, and rechecks the health of the pods that have them.
 
 use super::args::recommendation::injected;
 use super::session::{Session, warn, write_stderr};
@@ -45,12 +46,12 @@ pub(crate) async fn drop_injected_sidecars(
     recommendation: &mut Recommendation,
 ) -> CommandResult<Option<WorkloadView>> {
     let Some(view) = session.find(&recommendation.workload).await? else { return Ok(None) };
-    let mut target = recommendation.containers().clone();
-    if target.keys().all(|name| view.template.contains_key(name)) {
+    let mut values = recommendation.containers().clone();
+    if values.keys().all(|name| view.template.contains_key(name)) {
         return Ok(Some(view));
     }
     let sidecars = injected(session, &view).await?;
-    let names = target.keys().filter(|name| sidecars.contains_key(*name)).cloned().collect::<Vec<_>>();
+    let names = values.keys().filter(|name| sidecars.contains_key(*name)).cloned().collect::<Vec<_>>();
     if names.is_empty() {
         return Ok(Some(view));
     }
@@ -58,16 +59,17 @@ pub(crate) async fn drop_injected_sidecars(
     let message = format!(
         "the template of {workload} does not contain injected containers, such as service mesh sidecars: {names}"
     );
-    target.retain(|name, _| !sidecars.contains_key(name));
-    if target.is_empty() {
+    values.retain(|name, _| !sidecars.contains_key(name));
+    if values.is_empty() {
         return Err(CommandError::refused(message).hint("set their resources in the injector's configuration"));
     }
     write_stderr(&format!("skipped: {message}; set their resources in the injector's configuration\n"));
-    *recommendation = recommendation_of(workload, target)?;
+    *recommendation = recommendation_of(workload, values)?;
     Ok(Some(view))
 }
 
-/// Adds the requests that the API server would otherwise default to the new limits, as `adopt` does.
+/// Adds the running pods' requests where the template has none, as `adopt` does. Otherwise the API server would default
+/// each missing request to its limit.
 pub(crate) async fn add_defaulted_requests(
     session: &Session,
     workload: &WorkloadView,

@@ -35,6 +35,7 @@ const VERBS: &[(&str, &str)] = &[
 const ROLLOUT_ALIASES: [&str; 2] = ["status", "history"];
 
 /// Rewrites `rollout status …` to `status …`, and likewise for `history`. `None` if that does not apply.
+/// `parsed` is the result of parsing `words` unchanged, in which the alias is read as a workload.
 pub(crate) fn resolve_rollout_alias(words: &[OsString], parsed: Result<&Cli, &clap::Error>) -> Option<Vec<OsString>> {
     let may_be_alias = match parsed.map(|cli| &cli.command) {
         Ok(Command::Rollout(args)) => {
@@ -49,13 +50,15 @@ pub(crate) fn resolve_rollout_alias(words: &[OsString], parsed: Result<&Cli, &cl
     Some([&words[..at], &words[at + 1..]].concat())
 }
 
-/// Accepts `--verify-startup MODE`, `-v N` and `-vN`. These values are optional, so clap would read them as a workload.
+/// Rewrites `--verify-startup MODE`, `-v N` and `-vN` to `FLAG=VALUE`. These values are optional, so without the `=`
+/// clap would read them as a workload.
 pub(crate) fn with_joined_values(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
     let is_number = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let mut joined = Vec::<OsString>::new();
     for word in words {
-        // Everything after `--` belongs to another command.
-        let text = word.to_str().filter(|_| !joined.iter().any(|earlier| earlier == "--")).unwrap_or_default();
+        // Everything after `--` belongs to another command. An empty `text` matches nothing below.
+        let is_after_separator = joined.iter().any(|earlier| earlier == "--");
+        let text = word.to_str().filter(|_| !is_after_separator).unwrap_or_default();
         let is_value = match joined.last().and_then(|flag| flag.to_str()) {
             Some("--verify-startup") => text == "pod" || text == "replace",
             Some("-v" | "--v") => is_number(text),

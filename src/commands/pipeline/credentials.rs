@@ -15,13 +15,13 @@ use crate::render::term::text::shell_quote;
 
 static TRUSTED: LazyLock<TrustStore> = LazyLock::new(|| TrustStore::new(std::env::home_dir()));
 
-/// Checks Prometheus destinations against the settings given on this command line.
+/// Allows local credentials to be sent only to a Prometheus that the user has named or confirmed.
 #[derive(Clone, Copy)]
 pub(crate) struct CredentialGuard<'a> {
     pub session: &'a Session,
-    /// The settings from flags or from a local file.
+    /// The settings that the user named in flags or in a local file. They need no confirmation.
     pub named: Option<&'a PrometheusSource>,
-    /// `--yes` never confirms a destination.
+    /// `--yes` suppresses the prompt but confirms nothing, so an unconfirmed destination is refused.
     pub yes: bool,
     pub warn: Warn<'a>,
 }
@@ -43,14 +43,16 @@ impl CredentialGuard<'_> {
     }
 
     /// Passes if the user has named or confirmed each credential together with its destination, now or earlier.
+    /// `origin` tells the user where `source` comes from.
     pub(crate) fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
         let uses = |source| credential_uses(source, self.named, &self.session.connection.server_url);
-        let (required, explicit) = (uses(source), self.named.map(uses).unwrap_or_default());
-        let untrusted = required.iter().filter(|usage| !explicit.contains(usage) && !TRUSTED.contains(usage));
-        let credentials = untrusted.map(|usage| usage.credential.as_str()).collect::<Vec<_>>().join(", ");
-        if let Some(first) = required.first().filter(|_| !credentials.is_empty()) {
+        let (required, named) = (uses(source), self.named.map(uses).unwrap_or_default());
+        let untrusted = required.iter().filter(|usage| !named.contains(usage) && !TRUSTED.contains(usage));
+        let unconfirmed = untrusted.map(|usage| usage.credential.as_str()).collect::<Vec<_>>().join(", ");
+        // All uses have the same destination.
+        if let Some(first) = required.first().filter(|_| !unconfirmed.is_empty()) {
             let unverified = if source.insecure_skip_tls_verify { " without TLS verification" } else { "" };
-            let transfer = format!("{credentials} from this machine to {}{unverified}", first.destination);
+            let transfer = format!("{unconfirmed} from this machine to {}{unverified}", first.destination);
             let prompt = format!("Send {transfer}? The settings come from {origin}, which others may be able to edit.");
             if self.yes || !can_prompt() || !confirm(&prompt, false)? {
                 let flags = flags(source).iter().map(|flag| shell_quote(flag)).collect::<Vec<_>>().join(" ");

@@ -46,7 +46,7 @@ pub struct RunTask<'a> {
     pub confirmation: ConsentDecision,
     pub revision: Revision,
     pub decide: Decide<'a>,
-    /// The first input of the state machine: roll back or abort.
+    /// The first input of the state machine, if the run is to be rolled back or aborted.
     pub command: Option<Command>,
     pub timeout: Option<Duration>,
     pub metrics: Option<Box<dyn Metrics>>,
@@ -80,7 +80,8 @@ pub(crate) struct RunEnvironment<'a> {
     pub deploy_gate: &'a DeployGate,
     /// Resizes in flight across all runs of this process.
     pub in_flight: Option<&'a InFlightByNode>,
-    /// A signal shared by all runs of this process. Without it, the run installs its own handler.
+    /// Receives the number of the OS signal that stops all runs of this process. Without it, the run installs its own
+    /// handler.
     pub stop: Option<watch::Receiver<Option<i32>>>,
 }
 
@@ -91,18 +92,19 @@ pub(crate) async fn execute_run(session: &Session, task: RunTask<'_>) -> Command
     Ok(Exit::from_code(execute_run_in(session, task, environment).await?.exit_code))
 }
 
+/// Executes a run in the caller's environment and returns its full result.
 pub(crate) async fn execute_run_in(
     session: &Session,
     task: RunTask<'_>,
     environment: RunEnvironment<'_>,
 ) -> CommandResult<RunResult> {
     let RunEnvironment { screen, deploy_gate, in_flight, stop } = environment;
-    let (send, commands) = mpsc::unbounded_channel();
-    let handle = RunHandle { commands: send.clone(), screen: screen.clone() };
+    let (sender, commands) = mpsc::unbounded_channel();
+    let handle = RunHandle { commands: sender.clone(), screen: screen.clone() };
     let reference = task.workload.reference.clone();
     let signal_task = match stop {
-        None => tokio::spawn(forward_signals(send, screen.clone(), reference.clone())),
-        Some(stop) => tokio::spawn(forward_shared_signal(send, stop)),
+        None => tokio::spawn(forward_signals(sender, screen.clone(), reference.clone())),
+        Some(stop) => tokio::spawn(forward_shared_signal(sender, stop)),
     };
     let evictions = eviction_tasks(session, &screen, &reference.namespace);
     let runner =
@@ -122,7 +124,7 @@ pub(crate) async fn execute_run_in(
         deadline: task.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
         supersede: takes_over.then_some(task.revision),
     };
-    let mut events = |at: Timestamp, event: &Event| {
+    let mut on_event = |at: Timestamp, event: &Event| {
         screen.event(at, event);
         if let Some(WorkloadEvent { is_warning, reason, message }) = WorkloadEvent::of(event, &session.holder.operator)
         {
@@ -130,7 +132,8 @@ pub(crate) async fn execute_run_in(
         }
     };
     // Boxed because it is the largest future of the program.
-    let run = Box::pin(runner.run(request, &mut events));
+    let run = Box::pin(runner.run(request, &mut on_event));
+    // Never completes, so that a finished background task does not end the run.
     let background = async {
         if let Some(background) = task.background {
             background(handle).await;
@@ -175,17 +178,18 @@ fn runner<'a>(
     }
 }
 
-async fn forward_shared_signal(run: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<Option<i32>>) {
+async fn forward_shared_signal(sender: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<Option<i32>>) {
     if let Ok(Some(signal)) = stop.wait_for(Option::is_some).await.map(|signal| *signal) {
-        let _ = run.send(Command::Interrupt { signal });
+        // Sending fails only if the run has ended.
+        let _ = sender.send(Command::Interrupt { signal });
     }
 }
 
 /// Stops the run gracefully at the first signal, and exits at the second. That is safe because the record and the lease
 /// are in the cluster.
-async fn forward_signals(run: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
+async fn forward_signals(sender: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
     let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.to_owned() };
-    let stop = move |signal| drop(run.send(Command::Interrupt { signal }));
+    let stop = move |signal| drop(sender.send(Command::Interrupt { signal }));
     let (resume, rollback) = (command("resume", &workload), command("rollback", &workload));
     let exit_message = format!("stopped at once; resume with `{resume}`, or undo with `{rollback}`");
     signals::forward(screen, notice, stop, exit_message).await;

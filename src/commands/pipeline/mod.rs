@@ -33,7 +33,7 @@ const WAVES_HINT: &str = "--waves takes contexts such as staging,eu, or shares o
 /// The clusters that a command works on.
 pub(crate) struct Clusters {
     pub sessions: Vec<Session>,
-    /// A requested cluster was skipped.
+    /// Whether a requested cluster was skipped.
     pub is_partial: bool,
 }
 
@@ -52,6 +52,7 @@ impl Clusters {
                 opened => opened?,
             },
         };
+        // A single cluster fails with its own error instead of being skipped.
         if let [only] = &clusters.sessions[..] {
             only.require_resize_support()?;
         }
@@ -71,7 +72,8 @@ impl Clusters {
         Self { sessions: vec![session], is_partial: false }
     }
 
-    /// Connects to all contexts concurrently and skips the unreachable ones. `None` is the current context.
+    /// Connects to all contexts concurrently and skips the unreachable ones. `None` is the current context. Unlike
+    /// [`Self::connect`], does not require in-place resize.
     pub(crate) async fn open(
         contexts: &[Option<String>],
         kube: &KubeFlags,
@@ -95,7 +97,8 @@ impl Clusters {
             }
         }
         if sessions.is_empty() {
-            return Err(failed.swap_remove(0).1);
+            let (_, first_error) = failed.swap_remove(0);
+            return Err(first_error);
         }
         for (context, error) in &failed {
             warn_skipped(context.as_deref(), error);
@@ -136,7 +139,7 @@ pub enum Preflight {
 pub struct Prepared {
     pub task: RunTask<'static>,
     pub prompt: Prompt,
-    /// Appended to the prompt, or printed if there is none.
+    /// Appended to the prompt, or printed if `--yes` skips it.
     pub warnings: Vec<String>,
 }
 
@@ -186,7 +189,7 @@ impl Target<'_> {
         can_prompt() && self.session.mode().output == OutputFlag::Text && !is_env_set("CI")
     }
 
-    /// Returns `None` if the user declined.
+    /// Runs preflight, confirmation and execution. Returns `None` if the user declined.
     async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Exit>> {
         let (session, consent) = (self.session, self.consent());
         let preflight = progress::during(session.mode(), "planning", None, self.preflight(&warn)).await?;
@@ -210,8 +213,8 @@ impl Target<'_> {
     }
 }
 
-/// Runs the targets one after another, and stops at the first that does not succeed. If approval cannot be prompted
-/// for, a paused target does not block the others, so that one `resume -f` approves a step of each.
+/// Runs the targets one after another, and stops at the first that does not succeed. Without an approval prompt,
+/// a paused target does not block the others, so that one `resume -f` approves a step of each.
 pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
     let mut worst = Exit::Done;
     for target in targets {

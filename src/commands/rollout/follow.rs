@@ -19,20 +19,20 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// A recommendation that is newer than the one being rolled out.
 type NewerRecommendation = OnceLock<RunSpec>;
 
-/// Rejects sources that cannot change or cannot be read twice.
-pub(crate) fn expect_followable(args: &RolloutArgs, recommendations: usize) -> CommandResult<()> {
+/// Rejects sources that cannot change, cannot be read twice, or are not for exactly one workload.
+pub(crate) fn expect_followable(args: &RolloutArgs, workload_count: usize) -> CommandResult<()> {
     let source = &args.recommendation.source;
     if !source.set.is_empty() || source.resources.is_set() || source.filename.iter().any(|file| file == "-") {
         return Err(CommandError::usage("--follow requires a source that can change: a file, a URL, or --from"));
     }
-    if recommendations != 1 {
-        let message = format!("--follow requires one workload, but there are recommendations for {recommendations}");
+    if workload_count != 1 {
+        let message = format!("--follow requires one workload, but there are recommendations for {workload_count}");
         return Err(CommandError::usage(message).hint("name it as TYPE/NAME"));
     }
     Ok(())
 }
 
-/// Polls the source. Returns once it has changed and the run has been told to stop.
+/// Polls the source. When it changes, stores the recommendation in `newer`, tells the run to stop, and returns.
 async fn supersede_on_change(
     args: &RolloutArgs,
     session: &Session,
@@ -93,7 +93,7 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
         let poll: BackgroundTask<'_> =
             Box::new(|run| Box::pin(supersede_on_change(&args, session, &spec, &newer, run)));
         let exit = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await?;
-        // A superseded run ends with `LeaseHeld`.
+        // Continue if the run succeeded, or was superseded, which ends it with `LeaseHeld`.
         match newer.into_inner() {
             Some(next) if matches!(exit, Exit::Done | Exit::PartiallyDone | Exit::LeaseHeld) => spec = next,
             _ => return Ok(exit),

@@ -33,6 +33,7 @@ impl RolloutArgs {
     pub(crate) async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
         let (mut targets, mut is_partial) = (Vec::new(), clusters.is_partial);
         for session in &clusters.sessions {
+            // Among several clusters, one that fails is skipped. A usage error always ends the command.
             match progress::during(session.mode(), "reading recommendations", None, self.load(session)).await {
                 Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
                 Err(error) if clusters.sessions.len() > 1 && matches!(error.exit, Exit::Refused | Exit::Unexpected) => {
@@ -77,6 +78,7 @@ pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFla
     run_in(args, &Clusters::connect(args.fleet(), kube, output, "rollout").await?).await
 }
 
+/// Like [`run`], for clusters that are already connected.
 pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
     let (targets, is_partial) = args.resolve(clusters).await?;
     if args.follow {
@@ -101,7 +103,7 @@ pub(crate) async fn preflight(
     warn: Warn<'_>,
 ) -> CommandResult<Preflight> {
     let read_at = Some(Instant::now());
-    let (report, version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
+    let (report, record_version) = session.preflight().check_with_version(spec, PreflightDepth::Run).await?;
     // A fleet's view owns the terminal, and shows a workload's messages as warnings.
     if args.fleet.is_set() {
         warn(&report.notices);
@@ -136,7 +138,8 @@ pub(crate) async fn preflight(
     let task = RunTask {
         workload: report.workload,
         read_at,
-        record: Some(StoredRecord { record: report.record, version }),
+        record: Some(StoredRecord { record: report.record, version: record_version }),
+        // The caller replaces this with the user's answer.
         confirmation: ConsentDecision::No,
         revision: spec.revision(),
         decide: Box::new(move |record| Ok(first_entries(record, &reference, &start)?)),
@@ -163,12 +166,12 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
         Persist::Adopt => Some("the pod template is updated without replacing any pod"),
         Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => Some("an admission policy keeps the values"),
     };
-    let minimum = Some(plan.min_duration(policy)).filter(|minimum| !minimum.is_zero());
+    let min_duration = Some(plan.min_duration(policy)).filter(|duration| !duration.is_zero());
     Prompt::new(format!("{action} {workload} in namespace {} of context {context}.", workload.namespace))
         .fields("change", changes)
         .field("pods", format!("{} of {} (after each step: {steps})", plan.to_change(), plan.pods.len()))
         .fields("pause", (policy.pause == Pause::Manual).then(|| plan_view::MANUAL_PAUSE.to_owned()))
         .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
         .fields("then", persistence.map(str::to_owned))
-        .fields("time", minimum.map(|minimum| format!("at least {}", humantime::format_duration(minimum))))
+        .fields("time", min_duration.map(|duration| format!("at least {}", humantime::format_duration(duration))))
 }

@@ -47,8 +47,8 @@ async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandR
             failed.push(error);
         }
     }
-    let minimum = if clusters.is_partial { Exit::PartiallyDone } else { Exit::Done };
-    Ok(combined_exit(failed, &clusters.sessions)?.max(minimum))
+    let best_possible = if clusters.is_partial { Exit::PartiallyDone } else { Exit::Done };
+    Ok(combined_exit(failed, &clusters.sessions)?.max(best_possible))
 }
 
 pub(crate) fn warn_failed(session: &Session, error: &CommandError) {
@@ -58,9 +58,10 @@ pub(crate) fn warn_failed(session: &Session, error: &CommandError) {
 
 /// Fails only if every cluster failed.
 pub(crate) fn combined_exit(mut failed: Vec<CommandError>, sessions: &[Session]) -> CommandResult {
+    let all_failed = failed.len() == sessions.len();
     match failed.pop() {
         None => Ok(Exit::Done),
-        Some(last) if failed.len() + 1 == sessions.len() => Err(last),
+        Some(last) if all_failed => Err(last),
         Some(_) => Ok(Exit::PartiallyDone),
     }
 }

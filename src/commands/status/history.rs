@@ -1,4 +1,4 @@
-//! `kubectl kapr history`: the runs of a workload, or the details of one run.
+//! `kubectl kapr history`: the runs of a namespace or a workload, or the details of one run.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
             return Err(CommandError::refused(format!("{reference} has no run {number}: {detail}")));
         }
     }
-    let table = |wide: bool, columns| match (args.run, entries.first()) {
+    let text = |wide: bool, columns| match (args.run, entries.first()) {
         (_, None) => {
             write_stderr(&format!("no run of {reference} is recorded\n"));
             String::new()
@@ -71,13 +71,14 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
         }
         (None, Some(_)) => session.output.list(history::table(&entries, wide, columns, now)),
     };
-    show(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), table)
+    show(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), text)
 }
 
 /// Lists every run in the namespace. An unreadable record only causes a warning.
 async fn list_all_runs(session: &Session) -> CommandResult {
+    let all_namespaces = false;
     let (now, mut records, mut runs) = (session.clock.now(), BTreeMap::new(), Vec::new());
-    for StatusRow { workload, record, holder, .. } in list_records(session, false).await? {
+    for StatusRow { workload, record, holder, .. } in list_records(session, all_namespaces).await? {
         match record {
             Ok(record) => {
                 let entries = history_entries(&record, &holder, now);
@@ -91,7 +92,7 @@ async fn list_all_runs(session: &Session) -> CommandResult {
     let context = session.connection.context.as_deref();
     let table = |wide, columns| {
         if runs.is_empty() {
-            write_stderr(&format!("{}\n", none_recorded(session, false)));
+            write_stderr(&format!("{}\n", none_recorded(session, all_namespaces)));
             return String::new();
         }
         session.output.list(history::table_of_all(&runs, wide, columns, now))
@@ -99,7 +100,7 @@ async fn list_all_runs(session: &Session) -> CommandResult {
     show(session, || history::json_of_all(context, &runs, &records), table)
 }
 
-/// The record and lease holder of a workload, which may have been deleted.
+/// The record and lease holder of a workload. The record can outlive a deleted workload.
 pub(crate) struct WorkloadRecord {
     pub record: Record,
     pub holder: LeaseHolder,

@@ -106,9 +106,10 @@ fn name_line(workload: &WorkloadRef) -> String {
 
 /// Lists the records of one or more clusters in one table.
 pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
+    // All sessions have the same output flags.
     let first = &sessions[0];
     formats::expect(&first.output.output, "status")?;
-    let (mut records, mut failed) = (Vec::new(), Vec::new());
+    let (mut all_rows, mut failed) = (Vec::new(), Vec::new());
     let reads = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
         fill_managed_by(session, &mut rows).await;
@@ -118,7 +119,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     for (session, result) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
         match result {
-            Ok(rows) => records.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
+            Ok(rows) => all_rows.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
             Err(error) if sessions.len() > 1 => {
                 warn_failed(session, &error);
                 failed.push(error);
@@ -129,15 +130,15 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     let exit = combined_exit(failed, sessions)?;
     let text = |_, _| {
         if first.output.output == OutputFormat::Name {
-            return records.iter().map(|row| name_line(&row.workload)).collect();
+            return all_rows.iter().map(|row| name_line(&row.workload)).collect();
         }
-        if records.is_empty() {
+        if all_rows.is_empty() {
             write_stderr(&format!("{}\n", none_recorded(first, args.all_namespaces)));
             return String::new();
         }
-        table(first, &records, args.all_namespaces)
+        table(first, &all_rows, args.all_namespaces)
     };
-    show(first, || list::json(&records), text)?;
+    show(first, || list::json(&all_rows), text)?;
     Ok(exit)
 }
 
@@ -148,12 +149,12 @@ pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
     format!("no runs are recorded{scope}")
 }
 
-fn table(session: &Session, records: &[StatusRow], all_namespaces: bool) -> String {
+fn table(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {
     let wide = session.output.output.name() == "wide";
-    session.output.list(list::table(records, all_namespaces, wide, columns(), session.clock.now()))
+    session.output.list(list::table(rows, all_namespaces, wide, columns(), session.clock.now()))
 }
 
-/// Every record, with the lease of those that have an unfinished run.
+/// A row for every record. The lease holder is read only for records with an unfinished run.
 pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> CommandResult<Vec<StatusRow>> {
     let namespace = (!all_namespaces).then_some(session.connection.namespace.as_str());
     let records = session.store.list(namespace).await?;

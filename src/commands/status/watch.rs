@@ -1,4 +1,5 @@
-//! `kubectl kapr status -w`: watches a run that another process drives, using the same reporters as `rollout`.
+//! `kubectl kapr status -w`: watches a run that another process drives, using the same reporters as `rollout`. Without
+//! a workload, polls the list of records.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -114,7 +115,7 @@ fn screen(session: &Session) -> Screen {
     Screen::new(reporter(mode, streams), session.clock)
 }
 
-/// Watches until Ctrl-C. No cleanup is needed.
+/// Runs `watching` until it ends or the user presses Ctrl-C. A watch holds no lease, so it needs no cleanup.
 async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine::EngineError>>) -> CommandResult {
     tokio::select! {
         ended = watching => ended.map(|()| Exit::Done).map_err(Into::into),
@@ -135,14 +136,15 @@ async fn print_changed_records(session: &Session, all_namespaces: bool) -> Comma
     let (mut printed, mut is_first_list) = (BTreeMap::new(), true);
     loop {
         let needs_header = printed.is_empty();
-        let mut records = super::list_records(session, all_namespaces).await?;
-        records.retain(|row| {
+        let mut rows = super::list_records(session, all_namespaces).await?;
+        // Keep only the rows that differ from what was last printed.
+        rows.retain(|row| {
             let value = list::item(row);
             printed.insert(row.workload.clone(), value.clone()) != Some(value)
         });
-        super::fill_managed_by(session, &mut records).await;
-        if !records.is_empty() {
-            print(&format_rows(session, &records, all_namespaces, needs_header)?)?;
+        super::fill_managed_by(session, &mut rows).await;
+        if !rows.is_empty() {
+            print(&format_rows(session, &rows, all_namespaces, needs_header)?)?;
         } else if is_first_list {
             let none_recorded = super::none_recorded(session, all_namespaces);
             write_stderr(&format!("{none_recorded}; waiting for one (Ctrl-C to stop)\n"));
@@ -154,14 +156,15 @@ async fn print_changed_records(session: &Session, all_namespaces: bool) -> Comma
 
 fn format_rows(
     session: &Session,
-    records: &[list::StatusRow],
+    rows: &[list::StatusRow],
     all_namespaces: bool,
     needs_header: bool,
 ) -> CommandResult<String> {
     let format = &session.output.output;
     if !matches!(format, OutputFormat::Table | OutputFormat::Wide) {
-        return records.iter().map(|row| format_change(format, &row.workload, list::item(row).into())).collect();
+        return rows.iter().map(|row| format_change(format, &row.workload, list::item(row).into())).collect();
     }
-    let table = super::table(session, records, all_namespaces);
-    Ok(if needs_header || session.output.no_headers { table } else { table.split_inclusive('\n').skip(1).collect() })
+    let table = super::table(session, rows, all_namespaces);
+    let strips_header = !needs_header && !session.output.no_headers;
+    Ok(if strips_header { table.split_inclusive('\n').skip(1).collect() } else { table })
 }

@@ -16,8 +16,8 @@ use crate::error::{CommandError, CommandResult};
 use crate::render::prompt::Prompt;
 use crate::store::{RecordOwner, Store as _};
 
-/// Prompts for confirmation unless `--yes` was given, and fails without a terminal. Returns `false` after telling the
-/// user that nothing was changed.
+/// Prompts for confirmation unless `--yes` was given, and fails without a terminal. If the user declines, says that
+/// nothing was changed and returns `false`.
 pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<bool> {
     if yes {
         return Ok(true);
@@ -56,6 +56,7 @@ pub(crate) async fn confirm_takeover(
 async fn confirm_interruptibly(prompt: Prompt) -> CommandResult<bool> {
     let mut signals = Signals::listen()?;
     tokio::select! {
+        // The leading space separates the message from the `^C` that the terminal echoes.
         signal = signals.next() => exit_with_signal(signal, " cancelled; this request changed nothing"),
         answer = tokio::task::spawn_blocking(|| confirm(prompt, false)) => answer.unwrap_or(Ok(false)),
     }

@@ -1,4 +1,4 @@
-//! Output of read-only commands: JSON, YAML, jsonpath or text.
+//! Output on stdout: the results of read-only commands as JSON, YAML, jsonpath or text, and a run's summary.
 
 use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
@@ -20,9 +20,9 @@ pub(crate) fn show<'a, D: Into<Document<'a>>>(
     text: impl FnOnce(bool, usize) -> String,
 ) -> CommandResult {
     let format = &session.output.output;
-    let text = document(format, value)?
+    let output = document(format, value)?
         .unwrap_or_else(|| session.connection_flags.add_to(&text(format.name() == "wide", columns())));
-    print(&text)?;
+    print(&output)?;
     Ok(Exit::Done)
 }
 
@@ -64,6 +64,7 @@ pub(crate) fn yaml(value: &Document<'_>) -> CommandResult<String> {
 
 /// The writer for a run's summary. Lines are wrapped only on a terminal.
 pub(crate) fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
+    // A width of `usize::MAX` means that stdout is not a terminal.
     match (format, columns()) {
         (OutputFormat::Json, _) | (_, usize::MAX) => Box::new(io::stdout()),
         (_, columns) => Box::new(WrappingWriter { columns }),

@@ -28,8 +28,9 @@ impl Drop for ClearOnDrop {
     }
 }
 
-/// Shows `message` on a terminal while `work` runs, with a bar if there is a `total`. Nested calls show nothing. `work`
-/// must not write to stdout, and must call [`clear`] before it reads from the terminal.
+/// Shows `message` on a terminal while `work` runs, with a bar if there is a `total`. Pass `Some(0)` if `work` sets the
+/// total later, with [`update`]. Nested calls show nothing. `work` must not write to stdout, and must call [`clear`]
+/// before it reads from the terminal.
 pub(crate) async fn during<T>(
     mode: Mode,
     message: &'static str,
@@ -84,6 +85,7 @@ pub(crate) fn update(done: usize, total: usize) {
 
 /// Removes the bar, for example before a prompt.
 pub(crate) fn clear() {
+    // Dropping the bar erases it (`ProgressFinish::AndClear`).
     current().take();
 }
 

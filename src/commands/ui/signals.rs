@@ -14,7 +14,8 @@ const SIGTERM: i32 = 15;
 
 pub(crate) const STOPPING_NOTICE: &str = "stopping after the requests in flight; a second signal stops at once";
 
-/// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits.
+/// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits. With an
+/// embedded cluster, the first signal exits.
 pub(crate) async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
@@ -52,7 +53,7 @@ pub(crate) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
     std::process::exit(128 + if signal == SIGHUP { SIGTERM } else { signal })
 }
 
-/// Signals within this interval count as one, because `timeout` signals both the process and its group.
+/// Signals within this interval count as one, because timeout(1) signals both the process and its group.
 const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// A debounced stream of termination signals.

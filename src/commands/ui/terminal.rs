@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::render::term::live::RESTORE;
 
+/// The live view's writer to stderr, which can be suspended.
 #[derive(Clone)]
 pub(crate) struct Terminal(Arc<Mutex<State>>);
 
@@ -49,6 +50,7 @@ impl Write for Terminal {
         let mut state = self.lock();
         if !state.suspended {
             state.writer.write_all(text)?;
+            // Every write is a frame, except `RESTORE`, which erases the view.
             state.drawn = text != RESTORE.as_bytes();
         }
         Ok(text.len())
@@ -111,7 +113,8 @@ mod tests {
 
         terminal.set_suspended(false);
         live.tick(now + TICK * 20);
-        let after = screen.text();
-        assert!(after.starts_with("Password for ann: \n") && after.matches("deployment/web").count() == 1, "{after}");
+        let resumed = screen.text();
+        assert!(resumed.starts_with("Password for ann: \n"), "{resumed}");
+        assert_eq!(resumed.matches("deployment/web").count(), 1, "{resumed}");
     }
 }

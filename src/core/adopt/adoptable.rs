@@ -43,7 +43,7 @@ impl Adoptable {
             return Err(refusal);
         }
         // Leave unhealthy pods out of the plan: they have the values, but it would report them as ineligible.
-        let healthy = owned.filter(|pod| unhealthy.iter().all(|unhealthy| unhealthy.pod != pod.name));
+        let healthy = owned.filter(|pod| unhealthy.iter().all(|entry| entry.pod != pod.name));
         let plan = plan(&workload, healthy.clone(), target, &Policy::default(), server_minor);
         let created_since_run = healthy.filter(|pod| is_created_since(record, pod));
         let new_uids = created_since_run.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
@@ -52,7 +52,8 @@ impl Adoptable {
         let startup_warning =
             startup::warning(options.verify_startup, &workload, target, pods).filter(|_| !was_verified_by_run);
         let mut warnings = startup_warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
-        if options.until.is_some() {
+        let waits_for_external_apply = options.until.is_some();
+        if waits_for_external_apply {
             warnings.extend(hold_warnings(&workload, &validated.values, pods));
         }
         Ok(Self { workload, validated, new_pods, warnings })
@@ -65,6 +66,7 @@ impl Adoptable {
 
     /// Whether there is nothing to write, record or verify.
     pub(crate) fn is_already_adopted(&self, verify_startup: Option<StartupMode>) -> bool {
+        // After a rollback (`new_run`), restored values that the template already has need no entry either.
         let needs_no_entry = self.validated.is_persisted || self.validated.new_run.is_some();
         self.is_in_template() && needs_no_entry && verify_startup.is_none()
     }

@@ -12,20 +12,22 @@ pub(crate) struct UnavailablePods {
     pub missing: usize,
     /// Evictions in flight.
     pub in_flight: usize,
-    /// Evictions in flight whose pod is still ready, and so not counted in `missing`.
+    /// Evictions in flight whose pod is not counted in `missing`, because it is still ready or has no controller.
     pub in_flight_ready: usize,
 }
 
 impl UnavailablePods {
     /// Whether one more eviction may start within `max_unavailable`. Evicting an unready pod costs no availability.
-    pub(crate) const fn allows(self, is_ready: bool, max_unavailable: usize) -> bool {
-        self.in_flight < max_unavailable && (!is_ready || self.missing + self.in_flight_ready < max_unavailable)
+    pub(crate) const fn allows(self, reduces_availability: bool, max_unavailable: usize) -> bool {
+        let is_below_concurrency_limit = self.in_flight < max_unavailable;
+        let can_lose_ready_pod = self.missing + self.in_flight_ready < max_unavailable;
+        is_below_concurrency_limit && (!reduces_availability || can_lose_ready_pod)
     }
 
     /// Counts one more eviction in flight.
-    pub(crate) fn add(&mut self, is_ready: bool) {
+    pub(crate) fn add(&mut self, reduces_availability: bool) {
         self.in_flight += 1;
-        self.in_flight_ready += usize::from(is_ready);
+        self.in_flight_ready += usize::from(reduces_availability);
     }
 }
 
@@ -37,6 +39,7 @@ struct TrackedPod {
     /// Neither terminating nor terminated.
     is_active: bool,
     has_node: bool,
+    /// The scheduler's message if the pod is unschedulable.
     unschedulable: Option<Box<str>>,
 }
 
@@ -68,10 +71,10 @@ impl WorkloadPods {
         self.desired.unwrap_or(self.peak_ready)
     }
 
-    fn is_scheduled(&self) -> bool {
+    fn is_scheduling_decided(&self) -> bool {
         let active = self.pods.values().filter(|pod| pod.is_active);
-        let scheduled = active.filter(|pod| pod.has_node || pod.unschedulable.is_some());
-        scheduled.count() >= self.expected()
+        let decided = active.filter(|pod| pod.has_node || pod.unschedulable.is_some());
+        decided.count() >= self.expected()
     }
 }
 
@@ -147,7 +150,7 @@ impl Availability {
 
     /// Whether every replacement pod exists and is scheduled or unschedulable.
     pub(crate) fn is_scheduled(&self) -> bool {
-        self.workloads.values().all(WorkloadPods::is_scheduled)
+        self.workloads.values().all(WorkloadPods::is_scheduling_decided)
     }
 
     /// A message for each unschedulable pod, with the scheduler's reason.
@@ -165,7 +168,7 @@ impl Availability {
         self.readiness(uid) == Some(true)
     }
 
-    /// Whether evicting the pod reduces availability. A pod that is not replaced counts until it is gone.
+    /// Whether evicting the pod reduces availability: true if it is ready, or if it belongs to no tracked workload.
     pub(crate) fn reduces_availability(&self, uid: &PodUid) -> bool {
         self.readiness(uid) != Some(false)
     }

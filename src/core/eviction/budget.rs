@@ -56,9 +56,11 @@ pub enum BudgetBlock<'a> {
     MultipleBudgets(&'a [BudgetView]),
     /// The pod is running but not ready, and the budget protects such pods too.
     UnhealthyPod(&'a BudgetView),
+    /// The disruption controller cannot compute the budget's status.
     SyncFailed(&'a BudgetView),
+    /// The budget allows no disruption even with all pods ready.
     NeverAllows(&'a BudgetView),
-    /// Waiting may help.
+    /// The budget allows no disruption now, but may once more pods are ready.
     Exhausted(&'a BudgetView),
 }
 
@@ -86,6 +88,7 @@ mod tests {
     use super::*;
     use crate::core::eviction::tests::harness;
 
+    /// A budget that selects three pods.
     fn budget(healthy: i64, needed: i64) -> BudgetView {
         BudgetView { healthy, needed, allowed: (healthy - needed).max(0), expected: 3, ..BudgetView::default() }
     }
@@ -114,7 +117,7 @@ mod tests {
     #[rstest]
     #[case::pending(TargetPod { is_pending: true, ..unready_pod() })]
     #[case::terminating(TargetPod { deleting_at: Some(Timestamp::UNIX_EPOCH), ..harness::pod(&[]) })]
-    fn budgets_do_not_apply(#[case] pod: TargetPod, #[values(1, 2)] count: usize) {
-        assert_eq!(budget_block(&pod, &vec![budget(1, 2); count]), None);
+    fn budgets_do_not_apply(#[case] pod: TargetPod, #[values(1, 2)] budget_count: usize) {
+        assert_eq!(budget_block(&pod, &vec![budget(1, 2); budget_count]), None);
     }
 }

@@ -67,6 +67,7 @@ impl EvictionCache {
     pub(crate) fn update_pod(&mut self, pod: TargetPod, now: Timestamp) {
         let uid = pod.target.uid.clone();
         let known = self.pods.get(&uid);
+        // Any update of a pod that is gone is stale too.
         let is_stale =
             known.is_some_and(|known| known.pod.as_ref().is_none_or(|last| is_older(&pod.version, &last.version)));
         if is_stale {
@@ -144,13 +145,14 @@ impl EvictionCache {
         }
     }
 
+    /// Removes an `EvictionRequest` or `Eviction` without marking it as deleted. Returns its target pod's UID.
     fn drop_object(&mut self, uid: &str) -> Option<PodUid> {
         let requests = self.requests().map(|request| (&request.uid, &request.target.uid));
         let evictions = self.evictions().map(|eviction| (&eviction.uid, &eviction.target.uid));
-        let pod = requests.chain(evictions).find(|(known, _)| &***known == uid).map(|(_, pod)| pod.clone())?;
-        self.requests.entry(pod.clone()).or_default().retain(|request| &*request.uid != uid);
-        self.evictions.entry(pod.clone()).or_default().retain(|eviction| &*eviction.uid != uid);
-        Some(pod)
+        let pod_uid = requests.chain(evictions).find(|(known, _)| &***known == uid).map(|(_, pod)| pod.clone())?;
+        self.requests.entry(pod_uid.clone()).or_default().retain(|request| &*request.uid != uid);
+        self.evictions.entry(pod_uid.clone()).or_default().retain(|eviction| &*eviction.uid != uid);
+        Some(pod_uid)
     }
 
     /// Replaces the requests with a full list.
@@ -197,7 +199,7 @@ impl EvictionCache {
     }
 }
 
-/// Inserts or replaces an object, unless a newer version is cached.
+/// Inserts or replaces an object, unless a newer version is cached. `key` returns its UID and resourceVersion.
 fn upsert<T>(list: &mut Vec<T>, object: T, key: impl Fn(&T) -> (&Box<str>, &Box<str>)) {
     let position = list.iter().position(|known| key(known).0 == key(&object).0);
     match position {

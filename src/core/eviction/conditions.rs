@@ -63,7 +63,9 @@ pub(crate) enum EvictionVerdict {
     Deleted,
     /// All containers have terminated.
     Terminal,
+    /// No requester wants the eviction any more.
     Canceled,
+    /// Every responder has finished, and the pod is still running.
     NoFurtherResponder,
     /// The pod cannot be evicted, for this reason.
     Invalid(&'static str),
@@ -76,8 +78,8 @@ impl EvictionVerdict {
             Some(Condition { is_true, reason: reason.into(), message: message.into(), since })
         };
         let awaiting = |message| condition(false, "AwaitingEviction", message);
-        let evicted = |reason, message| (condition(false, "Succeeded", ""), condition(true, reason, message));
-        let failed = |reason, message| (condition(true, reason, message), condition(false, "EvictionFailed", ""));
+        let as_evicted = |reason, message| (condition(false, "Succeeded", ""), condition(true, reason, message));
+        let as_failed = |reason, message| (condition(true, reason, message), condition(false, "EvictionFailed", ""));
         let (failed, evicted) = match self {
             Self::NotStarted => {
                 let message = "waiting for an Eviction to report on progress";
@@ -87,13 +89,13 @@ impl EvictionVerdict {
             Self::AwaitingFinalReport => {
                 (awaiting(""), awaiting("Target is evicted, but waiting for the last active responder update."))
             }
-            Self::Deleted => evicted("PodDeleted", "Target pod has been deleted."),
-            Self::Terminal => evicted("PodTerminal", "Pod has reached terminal state."),
-            Self::Canceled => failed("CanceledDueToNoRequesters", "No active requesters with eviction intent."),
+            Self::Deleted => as_evicted("PodDeleted", "Target pod has been deleted."),
+            Self::Terminal => as_evicted("PodTerminal", "Pod has reached terminal state."),
+            Self::Canceled => as_failed("CanceledDueToNoRequesters", "No active requesters with eviction intent."),
             Self::NoFurtherResponder => {
-                failed("NoFurtherResponder", "All responders have completed without evicting the target.")
+                as_failed("NoFurtherResponder", "All responders have completed without evicting the target.")
             }
-            Self::Invalid(message) => failed("EvictionInvalid", message),
+            Self::Invalid(message) => as_failed("EvictionInvalid", message),
         };
         Conditions { failed, evicted }
     }

@@ -25,12 +25,15 @@ const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum length of `status.requesters`.
 const MAX_REQUESTERS: usize = 100;
 
+/// The spec of an `Eviction` never changes, so this is its only generation.
+const EVICTION_GENERATION: i64 = 1;
+
 /// The next write for this pod.
 pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
     let relevant = relevant(observation.evictions);
     let invalid = invalid_verdict(observation);
-    let is_active_or_evicted = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
-    if observation.is_requested() && !is_active_or_evicted && invalid.is_none() {
+    let is_in_progress_or_evicted = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
+    if observation.is_requested() && !is_in_progress_or_evicted && invalid.is_none() {
         return EvictionAction::write(Write::CreateEviction(new_metadata(target, observation)));
     }
     if !observation.requests.is_empty()
@@ -46,6 +49,7 @@ pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> Ev
             fail_duplicate(eviction, observation)
         }
     });
+    // The first write, or else the earliest requeue time.
     let update = updates.fold(EvictionAction::nothing(), |combined, action| combined.or(|| action));
     update.or(|| sync_request_status(relevant, invalid, observation))
 }
@@ -53,7 +57,7 @@ pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> Ev
 /// Whether no controller appears to be running: work that controllers do at once is pending, or only kapr has driven
 /// this eviction. If this persists, the cluster has no controllers.
 pub(crate) fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
-    let is_unobserved = observation.requests.iter().any(|request| {
+    let has_unobserved_request = observation.requests.iter().any(|request| {
         !request.deleting && request.observed_generation.is_none_or(|observed| observed < request.generation)
     });
     let awaits_controller = |active: &ResponderView| {
@@ -62,17 +66,17 @@ pub(crate) fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
     };
     let mut open = observation.open_evictions().peekable();
     let is_driven_only_by_kapr = open.peek().is_some() && other_drivers(observation).is_empty();
-    is_unobserved || is_driven_only_by_kapr || open.filter_map(EvictionView::active).any(awaits_controller)
+    has_unobserved_request || is_driven_only_by_kapr || open.filter_map(EvictionView::active).any(awaits_controller)
 }
 
 /// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.
 pub(crate) fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
     let succeeded = evictions.iter().filter(|eviction| eviction.conditions.is_evicted());
-    let active = evictions.iter().filter(|eviction| !eviction.is_final());
+    let in_progress = evictions.iter().filter(|eviction| !eviction.is_final());
     let failed = evictions.iter().filter(|eviction| eviction.conditions.has_failed());
     succeeded
         .max_by_key(|eviction| eviction.conditions.evicted.as_ref().map(|evicted| evicted.since))
-        .or_else(|| active.min_by_key(|eviction| (eviction.created_at, &eviction.name)))
+        .or_else(|| in_progress.min_by_key(|eviction| (eviction.created_at, &eviction.name)))
         .or_else(|| failed.max_by_key(|eviction| eviction.conditions.failed.as_ref().map(|failed| failed.since)))
 }
 
@@ -95,8 +99,8 @@ fn fail_duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>
     }
     let verdict = EvictionVerdict::Invalid("Active Eviction already exists for the same target.");
     let conditions = eviction.conditions.with_verdict(verdict, observation.now);
-    let status =
-        EvictionStatusPatch { observed_generation: 1, conditions, requesters: Vec::new(), responders: Vec::new() };
+    let (requesters, responders) = (Vec::new(), Vec::new());
+    let status = EvictionStatusPatch { observed_generation: EVICTION_GENERATION, conditions, requesters, responders };
     EvictionAction::write(Write::UpdateStatus { eviction: eviction.into(), status })
 }
 
@@ -104,6 +108,7 @@ fn fail_duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>
 fn advance(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> EvictionAction {
     let mut responders = eviction.responders.clone();
     let (verdict, requeue_at) = match (observation.pod, invalid_verdict(observation)) {
+        // The responders are listed once the eviction has started.
         _ if !responders.is_empty() => transition(&mut responders, observation),
         (_, Some(invalid)) => (invalid, None),
         (None, None) => (EvictionVerdict::Deleted, None),
@@ -117,8 +122,8 @@ fn advance(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> Ev
     let has_changed = responders != eviction.responders
         || conditions != eviction.conditions
         || requesters != eviction.requesters
-        || eviction.observed_generation != Some(1);
-    let status = EvictionStatusPatch { observed_generation: 1, conditions, requesters, responders };
+        || eviction.observed_generation != Some(EVICTION_GENERATION);
+    let status = EvictionStatusPatch { observed_generation: EVICTION_GENERATION, conditions, requesters, responders };
     EvictionAction { write: has_changed.then(|| Write::UpdateStatus { eviction: eviction.into(), status }), requeue_at }
 }
 
@@ -167,7 +172,7 @@ fn transition(
     }
 }
 
-/// `status.requesters`: current requesters by relevance, then past ones, deduplicated by name.
+/// `status.requesters`: current requesters, those that want the eviction first, then past ones, deduplicated by name.
 fn requesters(requests: &[RequestView], existing: &[Requester]) -> Vec<Requester> {
     let mut current = requests.iter().collect::<Vec<_>>();
     current.sort_by_key(|request| (request.deleting, request.intent, request.created_at, request.name.clone()));

@@ -83,7 +83,8 @@ pub struct Blocked {
     pub message: String,
     /// The current state of the PDBs that select the pod.
     pub budgets: Vec<BudgetView>,
-    /// The pod was not ready while blocked: `unhealthyPodEvictionPolicy: AlwaysAllow` would have allowed its eviction.
+    /// Whether the PDB has blocked the pod while it was not ready, which `unhealthyPodEvictionPolicy: AlwaysAllow`
+    /// would prevent.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub by_unhealthy_pod_policy: bool,
 }

@@ -21,6 +21,9 @@ const BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duratio
 /// Delay before repeating an accepted eviction that the watch has not shown yet.
 const ACCEPTED_RETRY_DELAY: Duration = Duration::from_secs(10);
 
+/// Delay before repeating an eviction that found no pod, while the watch still shows it.
+const GONE_RETRY_DELAY: Duration = Duration::from_secs(1);
+
 /// The response of the eviction subresource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EvictResponse {
@@ -58,7 +61,8 @@ impl Evictor {
             EvictionAction::write(Write::Report { eviction: eviction.into(), report })
         };
         if observation.is_terminated() {
-            return report(final_message(target, observation.pod), heartbeat_at, heartbeat_at);
+            let (expected_at, completed_at) = (heartbeat_at, heartbeat_at);
+            return report(final_message(target, observation.pod), expected_at, completed_at);
         }
         let heartbeat_due = entry.heartbeat_at.map(|last| after(last, HEARTBEAT_INTERVAL));
         if let Some(grace_period_end) = observation.pod.and_then(|pod| pod.deleting_at) {
@@ -84,7 +88,8 @@ impl Evictor {
         EvictionAction { write: None, requeue_at: self.next_try.into_iter().chain(heartbeat_due).min() }
     }
 
-    /// Clears the pending message once it is observed, so that it never overwrites another evictor's later message.
+    /// Clears the pending message once the status shows it, so that it never overwrites a later message from the
+    /// evictor of another process.
     pub(super) fn observe(&mut self, observation: &EvictionObservation<'_>) {
         if self.pending_message.as_deref() == reported_message(observation) {
             self.pending_message = None;
@@ -101,9 +106,9 @@ impl Evictor {
                     "\"{pod}\" pod has been marked for deletion via the /eviction subresource and will be terminated gracefully"
                 ));
             }
-            // Not retried.
+            // Not retried: the requester withdraws.
             EvictResponse::Denied { .. } => {}
-            EvictResponse::Gone => self.next_try = Some(after(observation.now, Duration::from_secs(1))),
+            EvictResponse::Gone => self.next_try = Some(after(observation.now, GONE_RETRY_DELAY)),
             EvictResponse::Refused { message, retry_after } => {
                 let last_message = self.pending_message.as_deref().or(reported_message(observation));
                 let count = last_message.and_then(attempts).unwrap_or(0).saturating_add(1);
@@ -137,7 +142,8 @@ fn reported_message<'a>(observation: &EvictionObservation<'a>) -> Option<&'a str
     active_entry(observation).map(|(_, entry)| &*entry.message)
 }
 
-/// The status message for a terminating pod. It keeps any mention of the eviction subresource.
+/// The status message for a terminating pod. It names the eviction subresource only if the previous message says that
+/// the pod was deleted through it.
 fn terminating_message(target: &Target, entry: &ResponderView) -> String {
     let via = if entry.message.contains("marked for deletion via") { " via the /eviction subresource" } else { "" };
     format!("\"{}\" pod has been marked for deletion{via} and is being terminated gracefully", target.name)

@@ -15,7 +15,9 @@ use super::write::{EvictionMetadata, EvictionObjectRef, ResponderReport, Write};
 pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) -> bool {
     match write {
         Write::Evict(_) => return false,
-        Write::CreateRequest { name, target } => cache.update_request(request(name, target, new_uid(name, cache), now)),
+        Write::CreateRequest { name, target } => {
+            cache.update_request(new_request(name, target, new_uid(name, cache), now));
+        }
         Write::SetIntent { request, intent } => {
             change_request(cache, request, |known| {
                 known.generation += 1;
@@ -24,6 +26,7 @@ pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) ->
         }
         Write::DeleteRequest { request } => {
             cache.mark_deleted(&request.uid);
+            // As the garbage collector would, delete the `Eviction`s that have no owner left.
             let exists = |uid: &str| cache.requests().any(|request| &*request.uid == uid);
             let orphans = cache.evictions().filter(|eviction| !eviction.owners.iter().any(|owner| exists(&owner.uid)));
             let orphans = orphans.map(|eviction| eviction.uid.clone()).collect::<Vec<_>>();
@@ -32,7 +35,7 @@ pub(crate) fn apply(cache: &mut EvictionCache, write: &Write, now: Timestamp) ->
             }
         }
         Write::CreateEviction(metadata) => {
-            cache.update_eviction(eviction(metadata, new_uid(&metadata.name, cache), now));
+            cache.update_eviction(new_eviction(metadata, new_uid(&metadata.name, cache), now));
         }
         Write::UpdateMetadata { eviction, metadata } => {
             change_eviction(cache, eviction, |known| {
@@ -64,7 +67,7 @@ fn new_uid(name: &str, cache: &EvictionCache) -> Box<str> {
     format!("{name}-{}", cache.deletions()).into()
 }
 
-fn request(name: &str, target: &Target, uid: Box<str>, now: Timestamp) -> RequestView {
+fn new_request(name: &str, target: &Target, uid: Box<str>, now: Timestamp) -> RequestView {
     RequestView {
         name: name.into(),
         uid,
@@ -80,7 +83,7 @@ fn request(name: &str, target: &Target, uid: Box<str>, now: Timestamp) -> Reques
     }
 }
 
-fn eviction(metadata: &EvictionMetadata, uid: Box<str>, now: Timestamp) -> EvictionView {
+fn new_eviction(metadata: &EvictionMetadata, uid: Box<str>, now: Timestamp) -> EvictionView {
     EvictionView {
         name: metadata.name.clone(),
         uid,

@@ -34,13 +34,14 @@ fn evicting(numbers: &[usize]) -> BTreeSet<PodUid> {
 }
 
 #[test]
-fn a_pod_without_a_replacement_counts_until_it_is_gone() {
+fn a_pod_that_is_gone_still_counts_only_if_it_has_a_controller() {
     for controller in [Some(controller("web")), None] {
         let mut availability = Availability::default();
         let pods = [0, 1, 2].map(|number| TargetPod { controller: controller.clone(), ..pod(number, true) });
         availability.replace(&pods, |_| true);
         assert!(!availability.may_evict(&uid(1), &evicting(&[0]), 1), "{controller:?}");
         availability.remove(&uid(0));
+        // A controller's pod still counts as missing until its replacement is ready.
         assert_eq!(availability.may_evict(&uid(1), &evicting(&[]), 1), controller.is_none());
     }
 }
@@ -62,7 +63,7 @@ fn desired_replicas_override_the_peak_ready_count() {
 fn pods_of_other_workloads_are_ignored() {
     let mut availability = Availability::default();
     let unrelated = TargetPod { controller: Some(controller("other")), ..pod(9, true) };
-    availability.replace(&[pod(0, true), unrelated.clone()], |chosen| *chosen == uid(0));
+    availability.replace(&[pod(0, true), unrelated.clone()], |candidate| *candidate == uid(0));
     availability.update(&unrelated);
     assert_eq!((availability.ready_and_expected(), availability.controllers().count()), ((1, 1), 1));
 }
@@ -86,11 +87,13 @@ fn a_surplus_does_not_offset_another_workloads_shortage() {
 enum AvailabilityEvent {
     /// Start as many evictions as allowed.
     EvictionsStarted,
-    /// An evicted pod starts terminating.
+    /// The nth evicted pod starts terminating. Indexes wrap around.
     Deleted(usize),
+    /// The nth evicted pod is removed, if it is terminating.
     Gone(usize),
     /// The controller creates a missing pod.
     Created,
+    /// The nth pod becomes ready.
     Ready(usize),
 }
 
@@ -110,11 +113,12 @@ struct AvailabilityModel {
     pods: Vec<TargetPod>,
     evicting: BTreeSet<PodUid>,
     replicas: usize,
-    created: usize,
+    next_pod_number: usize,
 }
 
 impl AvailabilityModel {
-    fn evicting_index(&self, index: usize) -> Option<usize> {
+    /// The position in `pods` of the nth pod that is being evicted.
+    fn position_of_evicting(&self, index: usize) -> Option<usize> {
         let uid = self.evicting.iter().nth(index % self.evicting.len().max(1))?;
         self.pods.iter().position(|pod| pod.target.uid == *uid)
     }
@@ -131,14 +135,14 @@ impl AvailabilityModel {
                 }
             }
             AvailabilityEvent::Deleted(index) => {
-                if let Some(position) = self.evicting_index(index) {
+                if let Some(position) = self.position_of_evicting(index) {
                     self.pods[position].deleting_at = Some(jiff::Timestamp::UNIX_EPOCH);
                     self.availability.update(&self.pods[position]);
                 }
             }
             AvailabilityEvent::Gone(index) => {
                 if let Some(position) =
-                    self.evicting_index(index).filter(|position| self.pods[*position].deleting_at.is_some())
+                    self.position_of_evicting(index).filter(|position| self.pods[*position].deleting_at.is_some())
                 {
                     let pod = self.pods.remove(position);
                     self.availability.remove(&pod.target.uid);
@@ -146,8 +150,8 @@ impl AvailabilityModel {
                 }
             }
             AvailabilityEvent::Created if self.pods.len() < self.replicas => {
-                self.pods.push(pod(self.created, false));
-                self.created += 1;
+                self.pods.push(pod(self.next_pod_number, false));
+                self.next_pod_number += 1;
             }
             AvailabilityEvent::Created => {}
             AvailabilityEvent::Ready(index) => {
@@ -181,7 +185,7 @@ proptest! {
         availability.replace(&pods, |_| true);
         availability.set_desired(&controller("web"), Some(replicas));
         let evicting = BTreeSet::new();
-        let mut model = AvailabilityModel { availability, pods, evicting, replicas, created: replicas };
+        let mut model = AvailabilityModel { availability, pods, evicting, replicas, next_pod_number: replicas };
         for event in events {
             let before = model.available_pods();
             model.apply(event, max_unavailable);
