@@ -58,7 +58,8 @@ pub struct EvictArgs {
     /// Only pods not at the last run's values
     ///
     /// Evicts the workload's pods that differ from the recommendation of the active run, or of the last successful one.
-    #[arg(long, requires = "pods_or_workload")]
+    // The conflict is explicit, because clap waives `requires` if the required argument conflicts with a given one.
+    #[arg(long, requires = "pods_or_workload", conflicts_with = "selector")]
     pub off_target: bool,
     /// Eviction mode: request, drive or api
     ///

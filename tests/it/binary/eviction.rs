@@ -22,6 +22,15 @@ async fn wait_for_three_ready_pods(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn off_target_is_refused_with_a_selector() {
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
+    workdir
+        .run(&["evict", "-n", "shop", "-l", "app=web", "--off-target", "--yes"])
+        .assert_error(2, &["cannot be used with", "--off-target"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn warns_if_replacement_pods_lose_the_validated_values() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
