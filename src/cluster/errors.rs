@@ -60,9 +60,10 @@ impl RequestError {
     pub fn may_have_applied(&self) -> bool {
         match self {
             Self::Timeout { .. } | Self::ConnectionLost { .. } => true,
+            // A load balancer also answers with an error page after it has forwarded the request.
+            Self::WebPage { status, .. } => *status >= 500,
             Self::Unreachable { .. }
             | Self::Restarting { .. }
-            | Self::WebPage { .. }
             | Self::Redirect { .. }
             | Self::Credentials { .. } => false,
         }

@@ -251,7 +251,18 @@ async fn an_html_response_is_reported_as_a_web_page() {
         let text = explain(&error);
         assert!(text.contains("answered GET /api/v1/namespaces/shop/pods with a web page (HTTP"), "{text}");
         assert!(text.len() < 250, "{text}");
+        assert_eq!(request_error(&error).unwrap().may_have_applied(), status == 502);
     }
+}
+
+#[tokio::test]
+async fn a_read_is_retried_after_a_load_balancers_error_page() {
+    let server = MockServer::start().await;
+    let page = ResponseTemplate::new(502).set_body_raw("<html>Bad Gateway</html>", "text/html");
+    Mock::given(method("GET")).respond_with(page).up_to_n_times(1).expect(1).mount(&server).await;
+    Mock::given(method("GET")).respond_with(ResponseTemplate::new(200).set_body_json(pod())).mount(&server).await;
+    let connection = open(options(&server.uri()), Invocation::default()).await;
+    pods(&connection.read).get("web-0").await.unwrap();
 }
 
 #[tokio::test]

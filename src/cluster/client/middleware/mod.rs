@@ -431,7 +431,11 @@ impl Middleware {
 }
 
 fn is_transient(error: &BoxError) -> bool {
-    matches!(error.downcast_ref(), Some(RequestError::ConnectionLost { .. } | RequestError::Restarting { .. }))
+    match error.downcast_ref() {
+        Some(RequestError::ConnectionLost { .. } | RequestError::Restarting { .. }) => true,
+        Some(RequestError::WebPage { status, .. }) => StatusCode::from_u16(*status).is_ok_and(is_retryable),
+        _ => false,
+    }
 }
 
 /// Runs `work` as its own task, so that it progresses while the caller is not polled: the caller may be waiting for a
