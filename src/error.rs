@@ -70,8 +70,8 @@ impl CommandError {
         format!("{event}\n")
     }
 
-    /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters. Suggested
-    /// commands get `flags`.
+    /// Formats the error for stderr, wrapped at `columns`, without repeated causes or control characters. `flags`
+    /// are added to the commands that it suggests.
     pub fn render(&self, columns: usize, flags: &ConnectionFlags) -> String {
         let has_snippet = self.error.is::<SourceError>();
         let mut text = String::from("error: ");
@@ -258,21 +258,24 @@ impl From<SourceError> for CommandError {
     }
 }
 
+const SIDE_EFFECT_HINT: &str = "add a patch or Helm value that sets only this container's resources; \
+     or, if only other requests and limits would change, pass --allow-shared";
+
 impl From<PlacementError> for CommandError {
     fn from(error: PlacementError) -> Self {
         let hint = match &error {
             PlacementError::Absent { .. } => {
-                "check --repo, or name the source with --file or, for a chart, its last values file with --values-file"
+                "check --repo, or name the source with --file, or the chart's last values file with --values-file"
             }
             PlacementError::SplitValues { .. } => {
                 "pass --values-file with the last -f file of this release's helm upgrade"
             }
             PlacementError::Overridden { .. } => "set the values in that file by hand, or remove the override",
             PlacementError::Unrenderable { .. } => {
-                "fix the render, name the source with --file or --values-file, or edit it by hand"
+                "set the values by hand, name the source with --file or --values-file, or correct any invalid file"
             }
             PlacementError::NotRead { .. } => {
-                "check the kubeconfig context, or omit the flag to use the owner's source"
+                "check the kubeconfig context, or omit --file and --values-file to edit the detected source"
             }
             PlacementError::Ambiguous { .. } => "choose this cluster's source with --file or --values-file",
             PlacementError::Unconfirmed { .. } => {
@@ -292,9 +295,7 @@ impl From<PlacementError> for CommandError {
             PlacementError::Shared { .. } => {
                 "give this environment its own patch or values file, or pass --allow-shared"
             }
-            PlacementError::SideEffect { .. } => {
-                "give this container its own key or patch; --allow-shared lets other containers' resources change too"
-            }
+            PlacementError::SideEffect { .. } => SIDE_EFFECT_HINT,
             PlacementError::Generated { .. } => "set the values in its source and regenerate it",
             PlacementError::Unverified { .. } => "without --strict, the commit is made and marked as not verified",
             PlacementError::Uneditable(_) => "correct the file and commit it, or set the values by hand",

@@ -1,5 +1,7 @@
-//! Reads and edits of the literal `resources` blocks in a Helm template. A template is not YAML, so each block without
-//! template actions is treated as a separate document.
+//! Reading and editing the hard-coded `resources:` blocks of a Helm chart template.
+//!
+//! A template is not valid YAML, so each block is cut out and parsed as a YAML document of its own. Blocks that contain
+//! a template action (`{{ … }}`) are ignored.
 
 use std::ops::Range;
 
@@ -9,7 +11,7 @@ use super::path::{self, Segment, Shape, dotted, json_documents};
 use crate::core::model::resources::Resources;
 use crate::source::diagnostic::InputError;
 
-/// The byte ranges of the blocks, as whole lines.
+/// The byte range of each hard-coded block: its `resources:` line and the lines nested under it.
 fn block_ranges(text: &str) -> Vec<Range<usize>> {
     let indent = |line: &str| line.len() - line.trim_start().len();
     let (mut ranges, mut start) = (Vec::new(), 0);
@@ -26,7 +28,7 @@ fn block_ranges(text: &str) -> Vec<Range<usize>> {
     ranges
 }
 
-/// Each block as a map with the key `resources`, indexed like [`Segment::Document`].
+/// Each hard-coded block as `{"resources": …}`. In a path, [`Segment::Document`] is an index into this list.
 pub(crate) fn blocks(text: &str) -> Vec<Value> {
     block_ranges(text).into_iter().map(|range| json_documents(&text[range]).pop().unwrap_or_default()).collect()
 }
@@ -36,7 +38,7 @@ pub(crate) fn set(text: &str, path: &[Segment], shape: Shape, values: &Resources
     let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let [Segment::Document(index), rest @ ..] = path else { return Err(missing()) };
     let range = block_ranges(text).into_iter().nth(*index).ok_or_else(missing)?;
-    // Positions in the block do not apply to the file.
+    // Drop the position of an error: it is relative to the block, not to the file.
     let block = path::set(&text[range.clone()], &[&[Segment::Document(0)], rest].concat(), shape, values)
         .map_err(|error| InputError { span: None, ..error })?;
     Ok([&text[..range.start], &block, &text[range.end..]].concat())
@@ -62,7 +64,7 @@ mod tests {
 ";
 
     #[test]
-    fn only_blocks_without_actions_are_listed() {
+    fn only_blocks_without_template_actions_are_listed() {
         assert_eq!(blocks(TEMPLATE), [json!({"resources": {"requests": {"cpu": "100m"}}})]);
     }
 

@@ -36,15 +36,15 @@ const SECTIONS: [(&str, [ResourceKey; 2]); 2] = [
     ("limits", [ResourceKey::LimitsCpu, ResourceKey::LimitsMemory]),
 ];
 
-/// The indentation of a new nested block.
+/// The indentation of each new nesting level.
 const INDENT: usize = 2;
 
-/// The container's resources. An invalid quantity counts as absent and is replaced.
+/// The container's resources. An invalid quantity is read as absent, so that an edit overwrites it.
 pub(crate) fn read(container: &Node) -> Result<Resources, InputError> {
     let mut current = Resources::default();
-    let Some(block) = field(container, "resources")? else { return Ok(current) };
+    let Some(resources) = field(container, "resources")? else { return Ok(current) };
     for (section, keys) in SECTIONS {
-        let Some(quantities) = field(block, section)? else { continue };
+        let Some(quantities) = field(resources, section)? else { continue };
         for key in keys {
             let text = field(quantities, resource_name(key))?.and_then(Node::text);
             current.set(key, text.and_then(|text| parse_quantity(key, text)));
@@ -82,46 +82,46 @@ pub(crate) struct Writer<'a> {
 
 impl Writer<'_> {
     /// The edits that set `changes` on a container. Edits at the same offset apply in the order returned.
-    pub(crate) fn edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, InputError> {
-        self.reject_if_aliased(container)?;
+    pub(crate) fn container_edits(&self, container: &Node, changes: &Resources) -> Result<Vec<Edit>, InputError> {
+        self.reject_referenced_anchor(container)?;
         match container.entry("resources") {
             None => Ok(vec![self.insert_resources(container, changes)?]),
-            Some(block) => self.edit_resources(block, changes, uses_json_style(container)),
+            Some(resources) => self.edit_resources(resources, changes, uses_json_style(container)),
         }
     }
 
-    /// Like `edits`, for the block at `path` below a map. Missing keys are created.
+    /// Like `container_edits`, for the resources at `path` below a map. Missing keys are created.
     pub(crate) fn edits_below(&self, map: &Node, path: &[&str], changes: &Resources) -> Result<Vec<Edit>, InputError> {
-        self.reject_if_aliased(map)?;
+        self.reject_referenced_anchor(map)?;
         let Some((first, rest)) = path.split_first() else { return Ok(Vec::new()) };
         let json = uses_json_style(map);
-        let nested = in_flow_maps(rest, flow_resources(changes, json), json);
+        let nested = in_flow_maps(rest, flow_style_resources(changes, json), json);
         match map.entry(first) {
             Some(entry) if rest.is_empty() => self.edit_resources(entry, changes, json),
             Some(entry) if !entry.value.entries().is_empty() => self.edits_below(&entry.value, rest, changes),
             Some(entry) if entry.value.is_empty() => Ok(vec![self.replace_empty(entry, &nested)]),
             Some(entry) => Err(InputError::at(entry.value.span, format!("{first} is not a map"))),
             None if map.is_flow_map() => Ok(vec![self.append(map, &flow_entry(first, &nested, json))]),
-            None => Ok(vec![self.append(map, &block_below(path, changes, column(map), self.newline()))]),
+            None => Ok(vec![self.append(map, &block_style_resources(path, changes, key_indent(map), self.newline()))]),
         }
     }
 
-    /// `json` selects JSON syntax for new text, here and below; see [`uses_json_style`].
-    fn edit_resources(&self, block: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
-        self.reject_if_aliased(&block.value)?;
-        reject_alias(&block.value)?;
-        if block.value.entries().is_empty() {
-            if block.value.text().is_some() || !block.value.items().is_empty() {
-                return Err(InputError::at(block.value.span, format!("{} is not a map", block.name())));
+    /// Updates an existing `resources` field. Throughout this file, `json` selects JSON syntax for new text.
+    fn edit_resources(&self, resources: &Entry, changes: &Resources, json: bool) -> Result<Vec<Edit>, InputError> {
+        self.reject_referenced_anchor(&resources.value)?;
+        reject_alias(&resources.value)?;
+        if resources.value.entries().is_empty() {
+            if resources.value.text().is_some() || !resources.value.items().is_empty() {
+                return Err(InputError::at(resources.value.span, format!("{} is not a map", resources.name())));
             }
-            return Ok(vec![self.replace_empty(block, &flow_resources(changes, json))]);
+            return Ok(vec![self.replace_empty(resources, &flow_style_resources(changes, json))]);
         }
         let (mut edits, mut additions) = (Vec::new(), Vec::new());
         for (section, values) in changed_sections(changes) {
-            match block.value.entry(section) {
-                None => additions.push(self.insert_section(&block.value, section, &values, json)),
+            match resources.value.entry(section) {
+                None => additions.push(self.insert_section(&resources.value, section, &values, json)),
                 Some(entry) => {
-                    self.reject_if_aliased(&entry.value)?;
+                    self.reject_referenced_anchor(&entry.value)?;
                     edits.extend(self.edit_quantities(entry, &values, json)?);
                 }
             }
@@ -130,8 +130,8 @@ impl Writer<'_> {
         Ok(edits)
     }
 
-    /// Fails if an alias refers to the node, because the edit would apply there too.
-    pub(super) fn reject_if_aliased(&self, node: &Node) -> Result<(), InputError> {
+    /// Fails if the node has an anchor that an alias refers to, because the edit would apply there too.
+    pub(super) fn reject_referenced_anchor(&self, node: &Node) -> Result<(), InputError> {
         if node.anchor != 0 && self.document.aliased_anchors.contains(&node.anchor) {
             return Err(InputError::at(
                 node.span,
@@ -152,7 +152,7 @@ impl Writer<'_> {
         if section.value.entries().is_empty() {
             return Ok(vec![self.replace_empty(section, &flow_quantities(values, json))]);
         }
-        // Additions go last, because after an empty value both edits start at the same offset.
+        // Additions go last: filling an empty value and appending an entry after it insert at the same offset.
         let (mut edits, mut additions) = (Vec::new(), Vec::new());
         for &(key, value) in values {
             let text = key.exact(value);
@@ -161,7 +161,7 @@ impl Writer<'_> {
                 additions.push(self.append(&section.value, &entry));
                 continue;
             };
-            self.reject_if_aliased(&entry.value)?;
+            self.reject_referenced_anchor(&entry.value)?;
             match &entry.value.value {
                 Value::Scalar { style: Quotes::Block, .. } | Value::List { .. } | Value::Map { .. } | Value::Alias => {
                     return Err(InputError::at(entry.value.span, format!("{key} is not a single-line scalar")));
@@ -192,19 +192,19 @@ impl Writer<'_> {
         Edit { bytes: entry.value.bytes.clone(), text: value.to_owned() }
     }
 
-    fn insert_section(&self, block: &Node, section: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
-        if block.is_flow_map() {
-            return self.append(block, &flow_entry(section, &flow_quantities(values, json), json));
+    fn insert_section(&self, resources: &Node, section: &str, values: &[(ResourceKey, u64)], json: bool) -> Edit {
+        if resources.is_flow_map() {
+            return self.append(resources, &flow_entry(section, &flow_quantities(values, json), json));
         }
-        let indent = column(block) + INDENT;
-        self.append(block, &block_section(section, values, indent, self.newline()))
+        let indent = key_indent(resources) + INDENT;
+        self.append(resources, &block_style_section(section, values, indent, self.newline()))
     }
 
     /// Inserts `resources` after `image`, or else after `name`.
     fn insert_resources(&self, container: &Node, changes: &Resources) -> Result<Edit, InputError> {
         if !matches!(container.value, Value::Map { flow: false, .. }) {
             let json = uses_json_style(container);
-            return Ok(self.append(container, &flow_entry("resources", &flow_resources(changes, json), json)));
+            return Ok(self.append(container, &flow_entry("resources", &flow_style_resources(changes, json), json)));
         }
         let is_single_line = |node: &&Node| match &node.value {
             Value::Scalar { style, text } => *style != Quotes::Block && !text.contains('\n'),
@@ -213,9 +213,9 @@ impl Writer<'_> {
         let preceding = ["image", "name"].iter().find_map(|name| container.get(name).filter(is_single_line));
         let preceding =
             preceding.ok_or_else(|| InputError::at(container.span, "this container has no single-line name"))?;
-        let indent = column(container);
-        let text = block_below(&["resources"], changes, indent, self.newline());
-        Ok(self.new_line(preceding.bytes.end, indent, &text))
+        let indent = key_indent(container);
+        let text = block_style_resources(&["resources"], changes, indent, self.newline());
+        Ok(self.insert_line_after(preceding.bytes.end, indent, &text))
     }
 
     /// Appends an entry to a non-empty map.
@@ -226,11 +226,11 @@ impl Writer<'_> {
         if map.is_flow_map() {
             return Edit { bytes: end..end, text: format!(", {entry}") };
         }
-        self.new_line(end, column(map), entry)
+        self.insert_line_after(end, key_indent(map), entry)
     }
 
     /// Inserts a line after the one that contains `byte`, so that a trailing comment stays in place.
-    pub(super) fn new_line(&self, byte: usize, indent: usize, text: &str) -> Edit {
+    pub(super) fn insert_line_after(&self, byte: usize, indent: usize, text: &str) -> Edit {
         // A block scalar ends after its last line break.
         let byte = self.text[..byte].trim_end_matches(['\r', '\n']).len();
         let rest = &self.text[byte..];
@@ -249,14 +249,14 @@ pub(crate) fn newline(text: &str) -> &'static str {
     if text.find('\n').is_some_and(|at| text[..at].ends_with('\r')) { "\r\n" } else { "\n" }
 }
 
-/// A flow map with double-quoted keys is JSON, and must stay valid JSON.
+/// Whether the map is a flow map whose first key is double-quoted. It is then taken for JSON, and must stay valid JSON.
 pub(crate) fn uses_json_style(map: &Node) -> bool {
     let is_quoted = |entry: &Entry| matches!(entry.key.value, Value::Scalar { style: Quotes::Double, .. });
     map.is_flow_map() && map.entries().first().is_some_and(is_quoted)
 }
 
 /// The indentation of the keys in a block map.
-pub(super) fn column(map: &Node) -> usize {
+pub(super) fn key_indent(map: &Node) -> usize {
     // A key with a tag or an anchor starts further right.
     map.entries().iter().map(|entry| entry.key.span.column - 1).min().unwrap_or(0)
 }
@@ -275,7 +275,7 @@ pub(super) fn in_flow_maps(keys: &[&str], value: String, json: bool) -> String {
     keys.iter().rev().fold(value, |inner, key| format!("{{{}}}", flow_entry(key, &inner, json)))
 }
 
-fn flow_resources(changes: &Resources, json: bool) -> String {
+fn flow_style_resources(changes: &Resources, json: bool) -> String {
     let entries =
         changed_sections(changes).map(|(section, values)| flow_entry(section, &flow_quantities(&values, json), json));
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
@@ -297,26 +297,26 @@ pub(super) fn nested_keys(keys: &[&str], indent: usize, newline: &str) -> String
     keys.iter().enumerate().map(line).collect()
 }
 
-/// A resources block nested under `path`, at `indent`. The caller indents the first line.
-pub(crate) fn block_below(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
+/// `requests` and `limits` nested under the keys of `path`, at `indent`. The caller indents the first line.
+pub(crate) fn block_style_resources(path: &[&str], changes: &Resources, indent: usize, newline: &str) -> String {
     let mut text = nested_keys(path, indent, newline);
     let indent = indent + path.len() * INDENT;
     for (section, values) in changed_sections(changes) {
-        let inner = block_section(section, &values, indent + INDENT, newline);
+        let inner = block_style_section(section, &values, indent + INDENT, newline);
         let _ = write!(text, "{newline}{}{inner}", " ".repeat(indent));
     }
     text
 }
 
 /// `requests:` or `limits:` with its quantities. The caller indents the first line.
-fn block_section(section: &str, values: &[(ResourceKey, u64)], indent: usize, newline: &str) -> String {
+fn block_style_section(section: &str, values: &[(ResourceKey, u64)], indent: usize, newline: &str) -> String {
     let indent = " ".repeat(indent);
     let lines =
         values.iter().map(|&(key, value)| format!("{newline}{indent}{}: {}", resource_name(key), key.exact(value)));
     format!("{section}:{}", lines.collect::<String>())
 }
 
-/// An alias has no entries of its own, and replacing it would drop the values that it refers to.
+/// Fails if the node is an alias: it has no entries to edit, and replacing it would drop the values that it refers to.
 pub(super) fn reject_alias(node: &Node) -> Result<(), InputError> {
     if node.value == Value::Alias {
         return Err(InputError::at(node.span, "cannot edit a YAML alias; replace it with its values"));

@@ -1,4 +1,5 @@
-//! A recommendation as input for kustomize, `kubectl patch`, server-side apply or Helm.
+//! The output formats of `export`: a recommendation as a patch (for kustomize, `kubectl patch` or server-side apply),
+//! as Helm values, or as a recommendation file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -27,9 +28,10 @@ struct ContainerLayout {
 /// The layout of the pod template that a patch targets.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TemplateLayout {
+    /// The containers that the recommendation has values for, by name.
     recommended: BTreeMap<String, ContainerLayout>,
-    /// All container names, by list.
-    order: BTreeMap<&'static str, Vec<String>>,
+    /// The names in `containers` and in `initContainers`, in template order.
+    names_by_list: BTreeMap<&'static str, Vec<String>>,
 }
 
 impl TemplateLayout {
@@ -43,13 +45,14 @@ impl TemplateLayout {
         let mut recommended = BTreeMap::new();
         for (name, values) in recommendation.containers() {
             let container = container_named(&workload, &present, name)?;
+            // Called only to reject values that would put a request above its limit.
             checked_resources(container, values)?;
-            let block = field(container.node, "resources")?;
-            let has_section = |section| block.and_then(|block| block.get(section)).is_some_and(is_map);
+            let resources = field(container.node, "resources")?;
+            let has_section = |section| resources.and_then(|node| node.get(section)).is_some_and(is_map);
             let layout = ContainerLayout {
                 list: container.list,
                 index: container.index,
-                has_resources: block.is_some_and(is_map),
+                has_resources: resources.is_some_and(is_map),
                 has_requests: has_section("requests"),
                 has_limits: has_section("limits"),
             };
@@ -61,7 +64,7 @@ impl TemplateLayout {
             let names = items.iter().map(|item| item.get("name").and_then(Node::text).unwrap_or_default().to_owned());
             (list, names.collect())
         };
-        Ok(Some(Self { recommended, order: CONTAINER_LISTS.map(names).into() }))
+        Ok(Some(Self { recommended, names_by_list: CONTAINER_LISTS.map(names).into() }))
     }
 }
 
@@ -84,7 +87,7 @@ pub enum UnchangedContainers {
 #[derive(Clone, Copy, Debug)]
 pub struct Export<'a> {
     pub recommendation: &'a Recommendation,
-    /// Without a layout, no container is treated as a sidecar.
+    /// With `None`, every container is put in `containers`, even a sidecar.
     pub template: Option<&'a TemplateLayout>,
     /// Header lines that state the origin of the values.
     pub header_lines: &'a [String],
@@ -94,7 +97,8 @@ impl Export<'_> {
     /// A strategic merge patch, which is also a partial manifest for server-side apply.
     pub fn object(&self, unchanged: UnchangedContainers) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
-        // `Named` is for kustomize, which matches by the patch's target. Its base often has no namespace.
+        // `Named` is used for kustomize, so omit the namespace: the patch's `target` selects the workload, and a base
+        // often has no namespace.
         let metadata = match unchanged {
             UnchangedContainers::Omitted => json!({"name": name, "namespace": namespace}),
             UnchangedContainers::Named => json!({"name": name}),
@@ -132,15 +136,15 @@ impl Export<'_> {
 
     /// The entries of one container list, in the template's order if it is known.
     fn list_entries(&self, list: &'static str, unchanged: UnchangedContainers) -> Vec<Json> {
-        let target = self.recommendation.containers();
-        let entry = |name: &String| match target.get(name) {
+        let recommended = self.recommendation.containers();
+        let entry = |name: &String| match recommended.get(name) {
             Some(values) => json!({"name": name, "resources": resources_json(values)}),
             None => json!({"name": name}),
         };
         let Some(template) = self.template else {
-            return if list == "containers" { target.keys().map(entry).collect() } else { Vec::new() };
+            return if list == "containers" { recommended.keys().map(entry).collect() } else { Vec::new() };
         };
-        let order = template.order.get(list).map(Vec::as_slice).unwrap_or_default();
+        let order = template.names_by_list.get(list).map(Vec::as_slice).unwrap_or_default();
         let is_recommended = |name: &String| template.recommended.get(name).is_some_and(|layout| layout.list == list);
         let end = order.iter().rposition(is_recommended).map_or(0, |at| at + 1);
         order[..end]
@@ -178,8 +182,8 @@ impl Export<'_> {
         json!(operations)
     }
 
-    /// Helm values. `paths` gives each container's key; the default is `resources`, or `CONTAINER.resources` if
-    /// there are several containers.
+    /// Helm values. `paths` maps a container to the dotted path of its resources. The default is `resources`, or
+    /// `CONTAINER.resources` if there are several containers.
     pub fn values(&self, paths: &BTreeMap<String, String>) -> Json {
         let containers = self.recommendation.containers();
         let mut root = json!({});
@@ -192,7 +196,7 @@ impl Export<'_> {
         root
     }
 
-    /// The header comment.
+    /// `header_lines` and then `usage`, the command that applies the output, as YAML comment lines.
     pub fn header(&self, usage: &str) -> String {
         let lines = self.header_lines.iter().map(String::as_str).chain(usage.lines());
         lines.fold(String::new(), |mut text, line| {

@@ -1,5 +1,5 @@
-//! Helmfile's `*.gotmpl` values files. Templates are never evaluated: they are masked, so that the plain lines parse as
-//! YAML at unchanged byte offsets.
+//! Reading and editing Helmfile's `*.gotmpl` values files. Template actions (`{{ … }}`) are never evaluated. They are
+//! masked with filler of the same length, so that the rest parses as YAML at unchanged byte offsets.
 
 use std::ops::Range;
 
@@ -8,13 +8,14 @@ use super::path::{self, Segment, Shape};
 use crate::core::model::resources::Resources;
 use crate::source::diagnostic::InputError;
 
-/// Every masked inline action contains this, because even `{{}}` is four bytes long.
+/// Identifies a masked value. An inline action becomes at least this many `z`, because `{{}}` is four bytes long.
 pub(crate) const PLACEHOLDER: &str = "zzzz";
 
 /// The text with its template actions masked, and the byte ranges that depend on them. An action alone on its line
 /// becomes spaces. An inline action becomes a run of `z`, which is valid in a plain scalar.
 fn mask(text: &str) -> (String, Vec<Range<usize>>) {
     let (mut masked, mut templated, mut open_blocks) = (String::with_capacity(text.len()), Vec::new(), Vec::new());
+    // Masking keeps the length, so `masked.len()` is also the current offset in `text`.
     while let Some(start) = text[masked.len()..].find("{{").map(|at| at + masked.len()) {
         let end = text[start..].find("}}").map_or(text.len(), |at| start + at + 2);
         masked.push_str(&text[masked.len()..start]);

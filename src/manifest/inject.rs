@@ -19,7 +19,8 @@ pub(crate) struct Injection<'a> {
     pub recommendation: &'a Recommendation,
     /// No namespace was specified, so workloads match by name.
     pub any_namespace: bool,
-    /// Set for a recommender's output, of which only the applicable values are written.
+    /// Set if the values come from a recommender, such as VPA or KRR. They are then fitted to the manifest: containers
+    /// that it lacks are skipped, and limits may be scaled with their requests.
     pub recommender_options: Option<&'a RecommenderOptions>,
 }
 
@@ -28,14 +29,14 @@ pub(crate) struct Injection<'a> {
 pub(crate) struct Injected {
     pub text: String,
     pub changes: Vec<InjectedChange>,
-    /// For each recommendation, whether its workload was found.
+    /// For each injection, in order, whether its workload was found.
     pub found: Vec<bool>,
     pub skipped: Vec<SkippedContainer>,
-    /// The number of containers that now have their values.
+    /// The number of containers that have the recommended values, including those that already had them.
     pub applied: usize,
 }
 
-/// A skipped container. The others are still updated.
+/// A container that could not be updated. It does not block the workload's other containers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct SkippedContainer {
     pub workload: String,
@@ -50,7 +51,7 @@ pub struct InjectedChange {
     pub workload: String,
     pub container: String,
     pub before: Resources,
-    /// The values that differ.
+    /// The new values that differ from `before`.
     pub changed: Resources,
 }
 
@@ -115,14 +116,14 @@ fn inject_workload(
         container: container.to_owned(),
         reason,
     };
-    let applicable = applicable_values(&present, injection);
-    // Only a recommender's output can lose containers here.
-    for missing in injection.recommendation.containers().keys().filter(|name| !applicable.contains_key(*name)) {
+    let fitted = fitted_values(&present, injection);
+    // `fitted_values` drops a recommender's containers that the manifest lacks. Report them as skipped.
+    for missing in injection.recommendation.containers().keys().filter(|name| !fitted.contains_key(*name)) {
         let reason = InputError::at(workload.node.span, "the manifest has no such container");
         injected.skipped.push(skipped_container(missing, reason));
     }
     let mut all_edits = Vec::new();
-    for (name, values) in &applicable {
+    for (name, values) in &fitted {
         // A container that the user named must exist.
         let container = container_named(workload, &present, name)?;
         match inject_container(writer, workload, container, values) {
@@ -155,16 +156,16 @@ fn inject_container(
     // If an alias refers to an ancestor, the edit would apply there too.
     let spec = workload.node.get("spec");
     let template = spec.and_then(|node| node.get("template"));
-    let pod = template.and_then(|node| node.get("spec"));
-    let list = pod.and_then(|node| node.get(container.list));
-    for node in [Some(workload.node), spec, template, pod, list].into_iter().flatten() {
-        writer.reject_if_aliased(node)?;
+    let pod_spec = template.and_then(|node| node.get("spec"));
+    let list = pod_spec.and_then(|node| node.get(container.list));
+    for node in [Some(workload.node), spec, template, pod_spec, list].into_iter().flatten() {
+        writer.reject_referenced_anchor(node)?;
     }
-    Ok((before, changed, writer.edits(container.node, &changed)?))
+    Ok((before, changed, writer.container_edits(container.node, &changed)?))
 }
 
-/// The recommended values that apply to these containers.
-fn applicable_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -> ContainerResources {
+/// A recommender's values fitted to these containers (see [`Injection`]). Other values are returned unchanged.
+fn fitted_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -> ContainerResources {
     let target = injection.recommendation.containers();
     let Some(options) = injection.recommender_options else { return target.clone() };
     // An unreadable container is reported later, when it is edited.
@@ -173,12 +174,12 @@ fn applicable_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -
     options.adapt(target, &present.iter().map(current).collect())
 }
 
-/// A recommender's output restricted to what applies to the manifest; `None` if the workload is not in the text.
+/// The recommendation with its `fitted_values`; `None` if the workload is not in the text.
 pub(crate) fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<Recommendation>, InputError> {
     let workload = &injection.recommendation.workload;
     let documents = parse(text)?;
     let Some(node) = find_workload(&documents, workload, injection.any_namespace) else { return Ok(None) };
-    let adapted = Recommendation::new(workload.clone(), applicable_values(&containers(&node)?, injection));
+    let adapted = Recommendation::new(workload.clone(), fitted_values(&containers(&node)?, injection));
     adapted.map(Some).map_err(|error| InputError::at(node.node.span, error.to_string()))
 }
 

@@ -5,6 +5,7 @@ use serde_json::{Value as Json, json};
 use super::export::yaml;
 use crate::core::exit::Exit;
 
+/// A Job that runs `rollout` in the cluster, once per recommendation.
 #[derive(Clone, Debug)]
 pub(crate) struct FleetJob<'a> {
     pub name: &'a str,
@@ -13,16 +14,18 @@ pub(crate) struct FleetJob<'a> {
     pub parallel: usize,
     pub max_failed: usize,
     pub reason: Option<&'a str>,
-    /// In execution order.
+    /// Recommendation files, in execution order. The position of each is its completion index.
     pub recommendations: Vec<Json>,
 }
 
-/// `kubectl apply` copies a ConfigMap, as JSON, into an annotation of at most 256 KiB.
+/// The data limit of one ConfigMap. `kubectl apply` copies the object into an annotation, which must fit in 256 KiB.
 const MAX_DATA_BYTES: usize = 240_000;
 /// Where the pod mounts the recommendations.
 const MOUNT_PATH: &str = "/fleet";
 /// Retries per workload after an unexpected failure, such as a lost node.
 const MAX_RETRIES: usize = 6;
+/// The user and group ID of the image (release/image).
+const NON_ROOT_ID: u32 = 65532;
 
 /// Exit codes after which a retry would be refused or a human must decide.
 const NON_RETRYABLE_EXITS: [Exit; 7] = [
@@ -36,12 +39,12 @@ const NON_RETRYABLE_EXITS: [Exit; 7] = [
 ];
 
 impl FleetJob<'_> {
-    /// The objects, without the RBAC rules of their `ServiceAccount`.
+    /// The `ServiceAccount`, ConfigMaps and Job. The account's RBAC objects are not included.
     pub(crate) fn yaml(&self) -> String {
-        let maps = self.config_maps();
-        let names = maps.iter().map(|map| map["metadata"]["name"].clone()).collect::<Vec<_>>();
+        let config_maps = self.config_maps();
+        let names = config_maps.iter().map(|map| map["metadata"]["name"].clone()).collect::<Vec<_>>();
         let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": self.metadata(self.name)});
-        let documents = [vec![account], maps, vec![self.job(&names)]].concat();
+        let documents = [vec![account], config_maps, vec![self.job(&names)]].concat();
         documents.iter().map(yaml).collect::<Vec<_>>().join("---\n")
     }
 
@@ -49,8 +52,9 @@ impl FleetJob<'_> {
         json!({"name": name, "namespace": self.namespace, "labels": {"app.kubernetes.io/name": "kubectl-kapr"}})
     }
 
-    /// The recommendations as `INDEX.yaml`, split into parts of at most `MAX_DATA_BYTES`.
+    /// The recommendations under the keys `INDEX.yaml`, split across ConfigMaps of at most `MAX_DATA_BYTES`.
     fn config_maps(&self) -> Vec<Json> {
+        // The size in bytes and the data of each ConfigMap.
         let mut parts = vec![(0, serde_json::Map::new())];
         for (index, recommendation) in self.recommendations.iter().enumerate() {
             let (key, text) = (format!("{index}.yaml"), yaml(recommendation));
@@ -63,15 +67,15 @@ impl FleetJob<'_> {
                 data.insert(key, text.into());
             }
         }
-        let map = |(part, (_, data)): (usize, (usize, serde_json::Map<String, Json>))| {
+        let config_map = |(part, (_, data)): (usize, (usize, serde_json::Map<String, Json>))| {
             let name = if part == 0 { self.name.to_owned() } else { format!("{}-{part}", self.name) };
             json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": self.metadata(&name), "data": data})
         };
-        parts.into_iter().enumerate().map(map).collect()
+        parts.into_iter().enumerate().map(config_map).collect()
     }
 
     fn job(&self, config_map_names: &[Json]) -> Json {
-        let codes = |exits: &[Exit]| {
+        let exit_code_matcher = |exits: &[Exit]| {
             let mut codes = exits.iter().map(|exit| exit.code()).collect::<Vec<_>>();
             codes.sort_unstable();
             json!({"containerName": "kapr", "operator": "In", "values": codes})
@@ -91,9 +95,9 @@ impl FleetJob<'_> {
                 "backoffLimitPerIndex": MAX_RETRIES,
                 "maxFailedIndexes": self.max_failed,
                 "podFailurePolicy": {"rules": [
-                    {"action": "FailIndex", "onExitCodes": codes(&NON_RETRYABLE_EXITS)},
+                    {"action": "FailIndex", "onExitCodes": exit_code_matcher(&NON_RETRYABLE_EXITS)},
                     // After a deletion or eviction, the next pod resumes the run.
-                    {"action": "Ignore", "onExitCodes": codes(&[Exit::Interrupted, Exit::Terminated])},
+                    {"action": "Ignore", "onExitCodes": exit_code_matcher(&[Exit::Interrupted, Exit::Terminated])},
                     {"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget", "status": "True"}]},
                 ]},
                 "template": {
@@ -103,8 +107,8 @@ impl FleetJob<'_> {
                         "restartPolicy": "Never",
                         "securityContext": {
                             "runAsNonRoot": true,
-                            "runAsUser": 65532,
-                            "runAsGroup": 65532,
+                            "runAsUser": NON_ROOT_ID,
+                            "runAsGroup": NON_ROOT_ID,
                             "seccompProfile": {"type": "RuntimeDefault"},
                         },
                         "containers": [{

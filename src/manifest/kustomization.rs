@@ -14,12 +14,14 @@ pub(crate) struct Kustomization {
     /// Files, directories and URLs, as written.
     pub resources: Vec<String>,
     pub components: Vec<String>,
+    /// `namePrefix`.
     pub prefix: String,
+    /// `nameSuffix`.
     pub suffix: String,
     pub namespace: Option<String>,
     /// In the order in which kustomize applies them.
     pub patches: Vec<PatchEntry>,
-    /// The nested single-line strings that may name a file.
+    /// Candidates for file references: the single-line strings inside lists and maps, except in literal data.
     pub strings: BTreeSet<String>,
 }
 
@@ -65,7 +67,7 @@ pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
         prefix: field("namePrefix").unwrap_or_default(),
         suffix: field("nameSuffix").unwrap_or_default(),
         namespace: field("namespace"),
-        patches: PATCH_FIELDS.into_iter().flat_map(items).filter_map(patch).collect(),
+        patches: PATCH_FIELDS.into_iter().flat_map(items).filter_map(read_patch).collect(),
         strings,
     })
 }
@@ -83,7 +85,7 @@ fn collect_strings(node: &Node, strings: &mut BTreeSet<String>) {
     }
 }
 
-fn patch(node: &Node) -> Option<PatchEntry> {
+fn read_patch(node: &Node) -> Option<PatchEntry> {
     let target = node.get("target").map(|target| {
         let field = |name| target.get(name).and_then(Node::text).map(str::to_owned);
         let has_selector = ["labelSelector", "annotationSelector"].iter().any(|name| target.get(name).is_some());
@@ -116,9 +118,9 @@ pub(crate) fn with_patch(text: &str, file: &str) -> Result<String, InputError> {
                 Edit { bytes: end..end, text: format!(", {flow_item}") }
             }
             ([first, ..], _) => {
-                let before = text[..first.bytes.start].rsplit('\n').next().unwrap_or_default();
-                let indent = before.len() - before.trim_start().len();
-                writer.new_line(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &block_item)
+                let line_prefix = text[..first.bytes.start].rsplit('\n').next().unwrap_or_default();
+                let indent = line_prefix.len() - line_prefix.trim_start().len();
+                writer.insert_line_after(entry.value.end().unwrap_or(entry.value.bytes.end), indent, &block_item)
             }
             ([], Value::List { .. } | Value::Null) => writer.replace_empty(entry, &format!("[{flow_item}]")),
             ([], _) => return Err(InputError::at(entry.value.span, "expected a list of patches")),

@@ -1,4 +1,4 @@
-//! Text edits of manifests and Helm values (`inject`, `path`), and patches for them (`export`).
+//! Text edits of manifests, kustomizations, Helm values and templates, and the manifests that `export` and `job` print.
 //!
 //! Pure: text in, text out, with no cluster access. Unchanged text is preserved byte for byte.
 

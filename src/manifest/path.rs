@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use serde_saphyr::DuplicateKeyPolicy;
 
 use super::edit::{
-    Edit, Writer, apply, block_below, column, flow_entry, in_flow_maps, nested_keys, newline, quote_if_json,
+    Edit, Writer, apply, block_style_resources, flow_entry, in_flow_maps, key_indent, nested_keys, newline,
     reject_alias, uses_json_style,
 };
 use super::embedded::EmbeddedYaml;
@@ -18,7 +18,8 @@ use crate::source::text::documents;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Segment {
-    /// A document of the file or, after the first segment, of a block scalar.
+    /// The index of a YAML document: in the file if this is the first segment, otherwise in the block scalar that the
+    /// path has reached.
     Document(usize),
     Key(String),
     Index(usize),
@@ -59,6 +60,7 @@ pub(crate) fn dotted(path: &[Segment]) -> String {
 /// Each document as JSON, indexed like [`Segment::Document`], with aliases resolved. An invalid document is `null`.
 pub(crate) fn json_documents(text: &str) -> Vec<Json> {
     let read = |text| {
+        // Lift the parser's size limits, so that large manifests parse. The depth limit is the same as in `tree`.
         let max = usize::MAX;
         let budget = serde_saphyr::budget! {
             max_depth: 200, max_events: max, max_nodes: max, max_total_scalar_bytes: max, enforce_alias_anchor_ratio: false,
@@ -71,7 +73,7 @@ pub(crate) fn json_documents(text: &str) -> Vec<Json> {
     documents(text).iter().map(|document| read(document.text)).collect()
 }
 
-/// The edits that write `values` at `path`, which starts with a document. Missing maps are created.
+/// The edits that write `values` at `path`, which starts with a [`Segment::Document`]. Missing maps are created.
 pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resources) -> Result<Vec<Edit>, InputError> {
     let missing = || InputError { span: None, text: format!("{} does not exist", dotted(path)) };
     let Some((Segment::Document(index), path)) = path.split_first() else { return Err(missing()) };
@@ -86,6 +88,8 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     let keys = path[required_len..].iter().map(|segment| dotted(std::slice::from_ref(segment))).collect::<Vec<_>>();
     let keys = keys.iter().map(String::as_str).collect::<Vec<_>>();
     let Some(document) = document.filter(|document| !document.root.is_empty()) else {
+        // The document is empty or missing. It can be filled only if no segment must exist and the text has at most
+        // one parsed document.
         let empty_map =
             document.filter(|document| document.root.is_empty_map()).map(|document| document.root.bytes.clone());
         let can_create = required_len == 0 && parsed.len() <= 1;
@@ -93,7 +97,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     };
     let (writer, mut node) = (Writer { text, document }, &document.root);
     for (at, segment) in path[..required_len].iter().enumerate() {
-        writer.reject_if_aliased(node)?;
+        writer.reject_referenced_anchor(node)?;
         node = match segment {
             Segment::Key(key) => node.get(key).ok_or_else(missing)?,
             Segment::Index(index) => node.items().get(*index).ok_or_else(missing)?,
@@ -102,7 +106,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     }
     reject_path_to_alias(node, &keys)?;
     match shape {
-        Shape::Container => writer.edits(node, values),
+        Shape::Container => writer.container_edits(node, values),
         Shape::Block => writer.edits_below(node, &keys, values),
         Shape::Quantity(key) => scalar_edit(&writer, node, &keys, &quantity_text(key, values)).map(|edit| vec![edit]),
     }
@@ -122,7 +126,7 @@ fn embedded_edits(
 ) -> Result<Vec<Edit>, InputError> {
     let inner = EmbeddedYaml::of(text, node)
         .ok_or_else(|| InputError::at(node.span, "cannot edit YAML in a quoted string; use a block scalar (|)"))?;
-    // Positions in the embedded text do not apply to the file.
+    // Report an error at the block scalar: its own position is relative to the embedded text, not to the file.
     let edits = edits(&inner.text, path, shape, values).map_err(|error| InputError::at(node.span, error.text))?;
     Ok(edits.iter().map(|edit| inner.to_outer(edit)).collect())
 }
@@ -130,7 +134,8 @@ fn embedded_edits(
 /// Fails if the existing part of the path leads to an alias.
 fn reject_path_to_alias(mut node: &Node, keys: &[&str]) -> Result<(), InputError> {
     for key in keys {
-        if node.entries().is_empty() && !node.is_empty() {
+        let is_map_or_null = !node.entries().is_empty() || node.is_empty();
+        if !is_map_or_null {
             break;
         }
         let Some(next) = node.get(key) else { return Ok(()) };
@@ -156,7 +161,7 @@ fn insert_first_entry(
     let newline = newline(text);
     let entry = match shape {
         Shape::Quantity(key) => format!("{} {}", nested_keys(keys, 0, newline), quantity_text(key, values)),
-        Shape::Container | Shape::Block => block_below(keys, values, 0, newline),
+        Shape::Container | Shape::Block => block_style_resources(keys, values, 0, newline),
     };
     if let Some(bytes) = empty_map {
         return Edit { bytes, text: entry };
@@ -165,28 +170,30 @@ fn insert_first_entry(
     Edit { bytes: text.len()..text.len(), text: format!("{gap}{entry}{newline}") }
 }
 
+/// Sets the scalar at `keys` below `map`, creating missing maps. An existing scalar keeps its quotes.
 fn scalar_edit(writer: &Writer<'_>, map: &Node, keys: &[&str], value: &str) -> Result<Edit, InputError> {
-    writer.reject_if_aliased(map)?;
+    writer.reject_referenced_anchor(map)?;
     let Some((first, rest)) = keys.split_first().filter(|_| !map.entries().is_empty()) else {
         return Err(InputError::at(map.span, "expected a map"));
     };
     let (json, unquoted) = (uses_json_style(map), value.trim_matches('"'));
-    let leaf = if json { quote_if_json(unquoted, true) } else { value.to_owned() };
-    let flow = in_flow_maps(rest, leaf, json);
+    let leaf = if json { format!("\"{unquoted}\"") } else { value.to_owned() };
+    // The value of `first` in flow style. It is `leaf` itself if `first` is the last key.
+    let flow_value = in_flow_maps(rest, leaf, json);
     let Some(entry) = map.entry(first) else {
         let text = match map.value {
-            Value::Map { flow: true, .. } => flow_entry(first, &flow, json),
-            _ => format!("{} {value}", nested_keys(keys, column(map), writer.newline())),
+            Value::Map { flow: true, .. } => flow_entry(first, &flow_value, json),
+            _ => format!("{} {value}", nested_keys(keys, key_indent(map), writer.newline())),
         };
         return Ok(writer.append(map, &text));
     };
-    writer.reject_if_aliased(&entry.value)?;
+    writer.reject_referenced_anchor(&entry.value)?;
     let text = match &entry.value.value {
-        _ if entry.value.is_empty() => return Ok(writer.replace_empty(entry, &flow)),
+        _ if entry.value.is_empty() => return Ok(writer.replace_empty(entry, &flow_value)),
         _ if !rest.is_empty() => return scalar_edit(writer, &entry.value, rest, value),
         Value::Scalar { style: Quotes::Single, .. } => format!("'{unquoted}'"),
-        Value::Scalar { style: Quotes::Double, .. } => quote_if_json(unquoted, true),
-        Value::Scalar { style: Quotes::None, .. } => flow,
+        Value::Scalar { style: Quotes::Double, .. } => format!("\"{unquoted}\""),
+        Value::Scalar { style: Quotes::None, .. } => flow_value,
         _ => return Err(InputError::at(entry.value.span, format!("{} is not a single-line scalar", quote(first)))),
     };
     Ok(Edit { bytes: entry.value.bytes.clone(), text })

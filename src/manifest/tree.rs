@@ -1,7 +1,7 @@
 //! A YAML tree with byte ranges, so that one node can be replaced without touching the rest.
 //!
 //! More lenient than the recommendation parser (`source/document.rs`), because manifests contain unrelated fields.
-//! Aliases and merge keys are not resolved; callers that depend on them must fail.
+//! Aliases and merge keys are not resolved; a caller that meets one on the path that it edits must fail.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -23,10 +23,11 @@ pub(crate) struct Document {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Node {
+    /// The line and column, for error messages and indentation.
     pub span: SourceSpan,
-    /// Exact for scalars and flow collections. For a block collection, only the start is exact.
+    /// The byte range in the whole text. The end is not exact for a block collection; use [`Node::end`].
     pub bytes: Range<usize>,
-    /// Zero if the node has no anchor.
+    /// The parser's ID of the node's anchor; zero if it has none.
     pub anchor: usize,
     pub value: Value,
 }
@@ -52,7 +53,7 @@ pub(crate) enum Quotes {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Entry {
-    /// A scalar in every map that kapr reads.
+    /// YAML allows any node as a key, but only scalar keys can be looked up.
     pub key: Node,
     pub value: Node,
 }

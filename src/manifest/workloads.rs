@@ -28,7 +28,8 @@ pub(crate) struct ContainerNode<'a> {
 }
 
 impl WorkloadNode<'_> {
-    /// Whether this is the manifest of `workload`. A manifest without a namespace matches any namespace.
+    /// Whether this is the manifest of `workload`. Namespaces are not compared with `any_namespace`, or if the manifest
+    /// has none.
     pub(crate) fn is(&self, workload: &WorkloadRef, any_namespace: bool) -> bool {
         self.kind == workload.kind
             && self.name == workload.name
@@ -54,14 +55,15 @@ pub(crate) fn find_workload<'a>(
 
 fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
     let text_of = |name| node.get(name).and_then(Node::text).unwrap_or_default();
-    let (version, kind) = (text_of("apiVersion"), text_of("kind"));
-    let is_list = ["v1", WorkloadKind::API_VERSION].contains(&version) && kind.ends_with("List");
+    let (api_version, kind) = (text_of("apiVersion"), text_of("kind"));
+    // A `v1` `List`, or a typed list such as an `apps/v1` `DeploymentList`.
+    let is_list = ["v1", WorkloadKind::API_VERSION].contains(&api_version) && kind.ends_with("List");
     if is_list || is_resource_list(node) {
         for item in node.get("items").map(Node::items).unwrap_or_default() {
             collect(item, workloads);
         }
     }
-    let Some(kind) = WorkloadKind::from_kind(kind).filter(|kind| kind.api_version() == version) else { return };
+    let Some(kind) = WorkloadKind::from_kind(kind).filter(|kind| kind.api_version() == api_version) else { return };
     let Some(metadata) = node.get("metadata") else { return };
     let text = |name| metadata.get(name).and_then(Node::text);
     if let Some(name) = text("name") {
@@ -95,7 +97,7 @@ pub(crate) fn containers<'a>(workload: &WorkloadNode<'a>) -> Result<Vec<Containe
     Ok(containers)
 }
 
-/// The container with that name, or an error that lists the others.
+/// The container with that name, or an error that suggests a similar name or lists the existing ones.
 pub(crate) fn container_named<'a, 'b>(
     workload: &WorkloadNode<'_>,
     present: &'b [ContainerNode<'a>],

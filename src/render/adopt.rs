@@ -68,7 +68,7 @@ impl Reporter for AdoptReporter {
                         self.suggest(&command(verb, &result.workload));
                     }
                 }
-                // `commit` is suggested only if the values did not come from a manifest.
+                // `result.next` includes `commit` only if the values did not come from a manifest.
                 if let Some(commit) = result.next.iter().find(|next| next.starts_with("kubectl kapr commit ")) {
                     self.log(
                         "applying a manifest with the old values would replace the pods. If git does not have the new values yet:",
@@ -91,6 +91,9 @@ fn result_line(result: &RunResult) -> String {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
             "not adopted; the workload is released".to_owned()
         }
-        _ => wording::outcome(result).2,
+        _ => {
+            let (_, _, message) = wording::outcome(result);
+            message
+        }
     }
 }

@@ -19,6 +19,7 @@ pub(crate) struct CommitEvidence {
     pub workload: WorkloadRef,
     pub run: u32,
     pub revision: String,
+    /// Who validated the values, and when.
     pub by: String,
     pub at: Timestamp,
     /// One line per step and per evaluator.
@@ -29,21 +30,21 @@ pub(crate) struct CommitEvidence {
 impl CommitEvidence {
     pub(crate) fn new(
         workload: &WorkloadRef,
-        run: &Validated<'_>,
+        validated: &Validated<'_>,
         record: &Record,
         unhealthy: &[UnhealthyPod],
     ) -> Self {
-        let number = run.started.run;
-        let summary = record.summaries(run.at).into_iter().find(|summary| summary.started.run == number);
-        let shares = run.started.policy.steps.shares();
+        let run = validated.started.run;
+        let summary = record.summaries(validated.at).into_iter().find(|summary| summary.started.run == run);
+        let shares = validated.started.policy.steps.shares();
         let prefix = |step: &StepRecord| shares.get(step.step).map_or_else(String::new, |share| format!("{share}: "));
         let steps = summary.as_ref().map(|summary| summary.steps.as_slice()).unwrap_or_default();
         Self {
             workload: workload.clone(),
-            run: number,
-            revision: run.started.revision.to_string(),
-            by: text::sanitize(run.by).into_owned(),
-            at: run.at,
+            run,
+            revision: validated.started.revision.to_string(),
+            by: text::sanitize(validated.by).into_owned(),
+            at: validated.at,
             checks: summary.as_ref().map(Checks::of).unwrap_or_default().rechecked(unhealthy),
             steps: steps.iter().flat_map(|step| step_lines(&prefix(step), step)).collect(),
         }
@@ -101,10 +102,13 @@ mod tests {
     use crate::core::rollout::types::outcome::RunOutcome;
     use crate::render::record_fixtures::{self, RecordBuilder};
 
+    const REVISION_DIGIT: char = '3';
+
     #[test]
     fn a_message_has_the_change_and_its_evidence() {
         let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
-        builder.start('3', record_fixtures::TWO, 11, Some("an internal note"));
+        let reason = Some("an internal note");
+        builder.start(REVISION_DIGIT, record_fixtures::TWO, pods.len(), reason);
         for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
             builder.step(step, &pods[from..to], to);
         }
@@ -134,7 +138,7 @@ mod tests {
     #[test]
     fn a_subject_fits_in_72_columns() {
         let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(1));
-        builder.start('3', record_fixtures::TWO, 1, None);
+        builder.start(REVISION_DIGIT, record_fixtures::TWO, pods.len(), None);
         builder.step(0, &pods, 1);
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {

@@ -9,7 +9,7 @@ use crate::core::journal::Run;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::command;
 
-const fn title(action: ControlAction) -> &'static str {
+const fn label_of(action: ControlAction) -> &'static str {
     match action {
         ControlAction::Resume => "Resume",
         ControlAction::RollBack => "Roll back",
@@ -36,7 +36,7 @@ pub(crate) fn prompt(action: ControlAction, run: &Run, workload: &WorkloadRef, c
     };
     let title = format!(
         "{} run {} (revision {}) of {workload} in namespace {} of context {}.",
-        title(action),
+        label_of(action),
         run.started.run,
         run.started.revision,
         workload.namespace,
@@ -85,9 +85,9 @@ pub(crate) fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
     (label, reason.to_owned())
 }
 
-/// The message and its hints.
+/// The error message and its hints.
 pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<String>) {
-    let verb = title(action).to_lowercase();
+    let verb = label_of(action).to_lowercase();
     let history = || vec![command("history", workload)];
     let retry = || vec![command("status", workload), "to continue anyway, run the command again".to_owned()];
     match error {

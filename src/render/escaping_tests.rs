@@ -1,6 +1,7 @@
-//! Tests that untrusted text cannot inject terminal escapes or forge log lines in any output. Names, kubelet messages
-//! and nodes come from pods. Operators, reasons, origins and causes come from the record, which any user with ConfigMap
-//! write permission can edit.
+//! Tests that untrusted input cannot inject terminal escapes, forge log lines or cause a panic in any output.
+//!
+//! Pod names, node names and kubelet messages come from pods. User names, reasons, origins and causes come from the
+//! record, which any user with ConfigMap write permission can edit.
 
 use jiff::Timestamp;
 use proptest::prelude::*;
@@ -30,7 +31,7 @@ use crate::core::testing;
 const FORBIDDEN: &[&str] =
     &["\x1b[2J", "\x1b[999", "\x1b]", "\x1bc", "\x1b[6n", "\x1b[31;7", "\x07", "\x08", "\x0b", "\0"];
 
-fn hostile() -> impl Strategy<Value = String> {
+fn hostile_text() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         Just("\x1b[2J".to_owned()),
         Just("\x1b[999;1H".to_owned()),
@@ -53,7 +54,7 @@ fn hostile() -> impl Strategy<Value = String> {
 
 /// Asserts that the output has no forbidden sequence or forged line, and that every line is valid.
 #[track_caller]
-fn check(label: &str, output: &str, is_valid_line: impl Fn(&str) -> bool) {
+fn assert_safe(label: &str, output: &str, is_valid_line: impl Fn(&str) -> bool) {
     for sequence in FORBIDDEN {
         assert!(!output.contains(sequence), "{label}: {sequence:?} in {output:?}");
     }
@@ -65,11 +66,11 @@ fn check(label: &str, output: &str, is_valid_line: impl Fn(&str) -> bool) {
     }
 }
 
-/// Like `check`, but forbids all escape sequences.
+/// Like `assert_safe`, but forbids all escape sequences.
 #[track_caller]
-fn check_plain(label: &str, output: &str) {
+fn assert_safe_plain_text(label: &str, output: &str) {
     assert!(!output.contains(['\x1b', '\r']), "{label}: {output:?}");
-    check(label, output, |_| true);
+    assert_safe(label, output, |_| true);
 }
 
 fn poison_cause(cause: &mut Cause, payload: &str) {
@@ -213,7 +214,8 @@ fn conclusions(payload: &str) -> Vec<Conclusion> {
     ]
 }
 
-fn poisoned(payload: &str) -> Vec<EventScript> {
+/// Runs with various conclusions, with `payload` in every free-text field.
+fn poisoned_scripts(payload: &str) -> Vec<EventScript> {
     let mut all = vec![
         event_fixtures::healthy(),
         event_fixtures::deferred(),
@@ -222,7 +224,7 @@ fn poisoned(payload: &str) -> Vec<EventScript> {
     ];
     for conclusion in conclusions(payload) {
         let mut script = EventScript::begin(2, "100%");
-        script.good_step(0);
+        script.step_until_pause(0);
         script.result(conclusion, 7, &["kubectl kapr resume"]);
         all.push(script);
     }
@@ -232,6 +234,7 @@ fn poisoned(payload: &str) -> Vec<EventScript> {
     all
 }
 
+/// The stdout and stderr of a reporter.
 fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, color: bool) -> (String, String) {
     let (stdout, stderr) = (SharedBuffer::default(), SharedBuffer::default());
     let streams = Streams {
@@ -246,28 +249,28 @@ fn render_streams(script: &EventScript, progress: Progress, output: OutputFlag, 
     (stdout.text(), stderr.text())
 }
 
-/// Replaces every string in a record write, as long as it still deserializes.
+/// Replaces the container name and every string in a record write with `payload`, except for identifiers and strings
+/// without which the write would not deserialize.
 fn poison_append(append: &Append, payload: &str) -> Append {
-    const STRUCTURE: [&str; 3] = ["uid", "workloadUid", "revision"];
-    fn paths(value: &Value, at: &str, collected: &mut Vec<String>) {
+    const IDENTIFIERS: [&str; 3] = ["uid", "workloadUid", "revision"];
+    fn string_paths(value: &Value, at: &str, collected: &mut Vec<String>) {
         match value {
             Value::String(_) => collected.push(at.to_owned()),
             Value::Array(items) => {
-                items.iter().enumerate().for_each(|(n, item)| paths(item, &format!("{at}/{n}"), collected));
+                items.iter().enumerate().for_each(|(n, item)| string_paths(item, &format!("{at}/{n}"), collected));
             }
             Value::Object(fields) => fields
                 .iter()
-                .filter(|(name, _)| !STRUCTURE.contains(&name.as_str()))
-                .for_each(|(name, field)| paths(field, &format!("{at}/{name}"), collected)),
+                .filter(|(name, _)| !IDENTIFIERS.contains(&name.as_str()))
+                .for_each(|(name, field)| string_paths(field, &format!("{at}/{name}"), collected)),
             Value::Null | Value::Bool(_) | Value::Number(_) => {}
         }
     }
-    let container = json!({ payload: 0 }).as_object().and_then(|object| object.keys().next().cloned()).unwrap();
     let text = serde_json::to_string(append).unwrap();
-    let text = text.replace("\"app\":", &format!("{}:", Value::from(container)));
+    let text = text.replace("\"app\":", &format!("{}:", Value::from(payload)));
     let mut value: Value = serde_json::from_str(&text).unwrap();
     let mut collected = Vec::new();
-    paths(&value, "", &mut collected);
+    string_paths(&value, "", &mut collected);
     for path in collected {
         let before = std::mem::replace(value.pointer_mut(&path).unwrap(), payload.into());
         if serde_json::from_value::<Append>(value.clone()).is_err() {
@@ -316,12 +319,12 @@ fn pages(
     let target = record_fixtures::containers(&[(payload, "requests.cpu=25m")]);
     let spec = testing::run_spec(&reference, &target);
     let mut report = testing::preflight_report(workload, &pods, &spec);
-    let (node, refused) = (
+    let (no_capacity, refused) = (
         ResizePatchResult::NodeCapacity { message: payload.into() },
         ResizePatchResult::Refused { message: payload.into() },
     );
     report.dry_runs =
-        [node, refused].map(|response| DryRunResult { pod: payload.into(), pods: vec![0, 1], response }).into();
+        [no_capacity, refused].map(|response| DryRunResult { pod: payload.into(), pods: vec![0, 1], response }).into();
     let denial = record.compacted.denied.values().next().cloned();
     report.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
     let planned = plan::PlanView { context: Some(payload), spec: &spec, preflight: &report };
@@ -332,9 +335,10 @@ fn pages(
         holder: LeaseHolder::Unknown(payload.into()),
         managed_by: None,
     });
+    let (all_namespaces, wide) = (true, true);
     let mut pages = vec![
-        ("denied", history::denied_table(&record, true, usize::MAX, now)),
-        ("list", list::table(&listed, true, true, 120, now)),
+        ("denied", history::denied_table(&record, wide, usize::MAX, now)),
+        ("list", list::table(&listed, all_namespaces, wide, 120, now)),
     ];
     for (wide, columns) in [(false, 80), (true, 80), (false, usize::MAX)] {
         pages.push(("status", workload::table(&view, wide, columns)));
@@ -383,7 +387,7 @@ proptest! {
     #[test]
     fn extreme_record_values_do_not_panic(
         changes in proptest::collection::vec((any::<prop::sample::Index>(), extreme_value()), 1..12),
-        late in any::<bool>(),
+        at_max_time in any::<bool>(),
     ) {
         let (mut builder, pods) = record_fixtures::deferred(5, record_fixtures::ONE);
         for (at, replacement) in changes {
@@ -398,41 +402,41 @@ proptest! {
                 builder.written = written;
             }
         }
-        let now = if late { Timestamp::MAX } else { record_fixtures::at(builder.now) };
+        let now = if at_max_time { Timestamp::MAX } else { record_fixtures::at(builder.now) };
         pages(&builder, pods, "web", now);
     }
 
     #[test]
-    fn reporters_escape_untrusted_text(payload in hostile()) {
-        for script in poisoned(&payload) {
+    fn reporters_escape_untrusted_text(payload in hostile_text()) {
+        for script in poisoned_scripts(&payload) {
             let (summary, plain) = render_streams(&script, Progress::Plain, OutputFlag::Text, false);
-            check_plain("summary", &summary);
-            check_plain("plain", &plain);
-            check("plain", &plain, |line| line.starts_with("2026-03-01T1"));
-            let (json, lines) = render_streams(&script, Progress::Json, OutputFlag::Json, false);
-            for text in [json, lines] {
-                check_plain("json", &text);
+            assert_safe_plain_text("summary", &summary);
+            assert_safe_plain_text("plain", &plain);
+            assert_safe("plain", &plain, |line| line.starts_with("2026-03-01T1"));
+            let (stdout, stderr) = render_streams(&script, Progress::Json, OutputFlag::Json, false);
+            for text in [stdout, stderr] {
+                assert_safe_plain_text("json", &text);
                 prop_assert!(text.lines().all(|line| serde_json::from_str::<Value>(line).is_ok()));
             }
             let (_, live) = render_streams(&script, Progress::Live, OutputFlag::Text, true);
-            check("live", &live, |_| true);
+            assert_safe("live", &live, |_| true);
         }
     }
 
     #[test]
-    fn pages_escape_untrusted_text(payload in hostile()) {
+    fn pages_escape_untrusted_text(payload in hostile_text()) {
         let (builder, pods) = record_fixtures::deferred(11, record_fixtures::ONE);
         let now = record_fixtures::at(builder.now);
         for (label, page) in pages(&builder, pods, &payload, now) {
-            check_plain(label, &page);
+            assert_safe_plain_text(label, &page);
         }
     }
 
     #[test]
-    fn json_escaping_preserves_the_value(payload in hostile()) {
+    fn json_escaping_preserves_the_value(payload in hostile_text()) {
         let value = json!({ "a": payload, payload.clone(): [payload] });
         let shown = text::sanitize_json(&value.to_string()).into_owned();
-        check_plain("json", &shown);
+        assert_safe_plain_text("json", &shown);
         prop_assert_eq!(serde_json::from_str::<Value>(&shown).unwrap(), value);
     }
 }

@@ -1,4 +1,4 @@
-//! Realistic event sequences for testing reporters.
+//! Fixtures for testing reporters: realistic event sequences, their replay, and a buffer that captures the output.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
@@ -22,8 +22,10 @@ use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 pub(crate) struct EventScript {
     pub events: Vec<(Timestamp, Event)>,
     now: Timestamp,
+    /// The number of eligible pods. Methods identify a pod by its index.
     pods: usize,
     steps: Vec<Share>,
+    /// The last state and message of each pod.
     states: Vec<(PodState, String)>,
 }
 
@@ -81,6 +83,7 @@ impl EventScript {
     /// `payments-7d4b9c6f5-` and five letters, as a ReplicaSet names its pods.
     pub(crate) fn name(pod: usize) -> Box<str> {
         const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz";
+        // Arbitrary constants that make the suffixes look random.
         let mut rest = pod.wrapping_mul(7_919) + 31_337;
         let mut out = String::from("payments-7d4b9c6f5-");
         for _ in 0..5 {
@@ -90,6 +93,7 @@ impl EventScript {
         out.into()
     }
 
+    /// Emits a pod's change to `state`.
     pub(crate) fn pod(&mut self, pod: usize, state: PodState, message: &str) {
         self.states[pod] = (state, message.to_owned());
         let event = PodEvent {
@@ -103,6 +107,7 @@ impl EventScript {
         self.emit(Event::Pod(event));
     }
 
+    /// Like `pod`, during a rollback.
     pub(crate) fn restoring(&mut self, pod: usize, state: PodState) {
         self.pod(pod, state, "");
         if let Some((_, Event::Pod(event))) = self.events.last_mut() {
@@ -110,6 +115,7 @@ impl EventScript {
         }
     }
 
+    /// Starts a step, and returns the indexes of the pods that it adds.
     pub(crate) fn step(&mut self, step: usize) -> std::ops::Range<usize> {
         let first = if step == 0 { 0 } else { self.steps[step - 1].of(self.pods) };
         let desired = self.steps[step].of(self.pods);
@@ -118,14 +124,15 @@ impl EventScript {
         first..desired
     }
 
-    pub(crate) fn wait(&mut self, reason: Option<WaitReason>, until: Option<i64>) {
-        let until = until.map(|seconds| self.now + SignedDuration::from_secs(seconds));
+    /// Starts a wait, or ends it if `reason` is `None`.
+    pub(crate) fn wait(&mut self, reason: Option<WaitReason>, max_seconds: Option<i64>) {
+        let until = max_seconds.map(|seconds| self.now + SignedDuration::from_secs(seconds));
         let on = reason.map(|reason| WaitingOn { reason, since: self.now, until });
         self.emit(Event::Waiting { on });
     }
 
-    /// A successful step, up to its pause.
-    pub(crate) fn good_step(&mut self, step: usize) {
+    /// Starts a step, resizes its pods successfully, and starts its pause.
+    pub(crate) fn step_until_pause(&mut self, step: usize) {
         let pods = self.step(step);
         let first = Self::name(pods.start);
         for pod in pods.clone() {
@@ -155,6 +162,7 @@ impl EventScript {
         self.emit(Event::StepPassed { step, share: self.steps[step], pods: self.steps[step].of(self.pods) });
     }
 
+    /// Ends the run. `next` has the suggested commands.
     pub(crate) fn result(&mut self, conclusion: Conclusion, exit_code: u8, next: &[&str]) {
         let affected = self.states.iter().enumerate().filter(|(_, (state, _))| *state != PodState::Chosen);
         let pods = affected.map(|(pod, (state, message))| PodResult {
@@ -190,7 +198,7 @@ impl EventScript {
 pub(crate) fn healthy() -> EventScript {
     let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     for step in 0..4 {
-        script.good_step(step);
+        script.step_until_pause(step);
         script.pass_step(step);
     }
     let next = ["kubectl kapr status deployment/payments -n shop", "kubectl kapr export deployment/payments -n shop"];
@@ -201,7 +209,7 @@ pub(crate) fn healthy() -> EventScript {
 /// The second step is Deferred, and then the user presses Ctrl-C.
 pub(crate) fn deferred() -> EventScript {
     let mut script = EventScript::begin(11, "10%,25%,50%,100%");
-    script.good_step(0);
+    script.step_until_pause(0);
     script.pass_step(0);
     script.step(1);
     script.pod(2, PodState::Pending, "");
@@ -223,7 +231,7 @@ pub(crate) fn deferred() -> EventScript {
 pub(crate) fn rolled_back() -> EventScript {
     let mut script = EventScript::begin(11, "10%,25%,50%,100%");
     for step in 0..2 {
-        script.good_step(step);
+        script.step_until_pause(step);
         script.pass_step(step);
     }
     for pod in script.step(2) {
@@ -252,19 +260,23 @@ pub(crate) fn rolled_back() -> EventScript {
     script
 }
 
-/// Many pods, at most 32 in flight. Ends halfway through the last step, with one pod failed and two deferred.
+const MAX_IN_FLIGHT: usize = 32;
+
+/// Many pods, at most `MAX_IN_FLIGHT` in flight. Ends halfway through the last step, with one pod failed and two
+/// deferred.
 pub(crate) fn many(pods: usize) -> EventScript {
     let mut script = EventScript::begin(pods, "10%,100%");
-    script.good_step(0);
+    script.step_until_pause(0);
     script.pass_step(0);
     let last = script.step(1);
     for pod in last.clone().take(last.len() / 2) {
         script.pod(pod, PodState::Pending, "");
         let position = pod - last.start;
-        if position >= 32 {
-            script.pod(pod - 32, if position.is_multiple_of(3) { PodState::Applied } else { PodState::Ready }, "");
+        if position >= MAX_IN_FLIGHT {
+            let state = if position.is_multiple_of(3) { PodState::Applied } else { PodState::Ready };
+            script.pod(pod - MAX_IN_FLIGHT, state, "");
         }
-        if position % 32 == 31 {
+        if (position + 1).is_multiple_of(MAX_IN_FLIGHT) {
             script.advance(1);
         }
     }
@@ -284,7 +296,7 @@ pub(crate) fn many(pods: usize) -> EventScript {
 pub(crate) fn many_ended(pods: usize) -> EventScript {
     let mut script = EventScript::begin(pods, "10%,100%");
     for step in 0..2 {
-        script.good_step(step);
+        script.step_until_pause(step);
         script.pass_step(step);
     }
     script.result(

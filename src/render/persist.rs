@@ -34,7 +34,8 @@ pub(crate) struct PersistView<'a> {
     pub policies: Vec<PolicyWithRole>,
     /// Why the policies could not be read.
     pub read_error: Option<String>,
-    /// The revision that a dry-run update wrote into the template; `None` if there was none or the dry run failed.
+    /// The revision that an admission policy would write on the next template update, according to a dry run. `None` if
+    /// there is none or the dry run failed.
     pub pending_revision: Option<String>,
     pub now: Timestamp,
 }
@@ -66,9 +67,9 @@ pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
         page.field("policies", "none");
     }
     page.gap();
-    let workload = text::sanitize(&format!("{} -n {}", view.workload, view.workload.namespace)).into_owned();
+    let arguments = text::sanitize(&format!("{} -n {}", view.workload, view.workload.namespace)).into_owned();
     if !view.policies.is_empty() {
-        page.field("next", &format!("kubectl kapr persist clear {workload}"));
+        page.field("next", &format!("kubectl kapr persist clear {arguments}"));
     }
     page.into_text()
 }
@@ -97,7 +98,7 @@ const fn policy_type_name(policy_type: PolicyType) -> &'static str {
     }
 }
 
-const COLUMNS: &[Column] = &[
+const TABLE_COLUMNS: &[Column] = &[
     Column::new("NAMESPACE"),
     Column::new("WORKLOAD"),
     Column::new("FOR"),
@@ -109,12 +110,12 @@ const COLUMNS: &[Column] = &[
     Column::wide("NAME"),
     Column::wide("EXPLANATION"),
 ];
-const WORKLOAD: usize = 1;
-const BY: usize = 6;
+const WORKLOAD_INDEX: usize = 1;
+const BY_INDEX: usize = 6;
 
 /// A row for each policy.
 pub(crate) fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now: Timestamp) -> String {
-    let mut table = Table::new(COLUMNS, wide);
+    let mut table = Table::new(TABLE_COLUMNS, wide);
     for PolicyWithRole { installed, role } in policies {
         table.row([
             installed.workload.namespace.clone(),
@@ -129,7 +130,8 @@ pub(crate) fn list(policies: &[PolicyWithRole], wide: bool, columns: usize, now:
             role.description().to_owned(),
         ]);
     }
-    table.fit(if wide { usize::MAX } else { columns }, &[(BY, TruncateAt::End), (WORKLOAD, TruncateAt::Middle)]);
+    let max_width = if wide { usize::MAX } else { columns };
+    table.fit(max_width, &[(BY_INDEX, TruncateAt::End), (WORKLOAD_INDEX, TruncateAt::Middle)]);
     table.to_string()
 }
 

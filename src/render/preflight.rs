@@ -1,4 +1,4 @@
-//! The messages and hints of preflight errors.
+//! The messages and hints of preflight errors, and the RBAC manifest that follows a permission error.
 
 use std::fmt;
 
@@ -16,7 +16,7 @@ use crate::core::preflight::{MissingPermissions, PermissionPurpose};
 use crate::core::startup::trial_blocker::TrialBlocker;
 use crate::core::status::command;
 
-/// The maximum number of reasons or Services in one error.
+/// The maximum number of ineligibility reasons, or of Prometheus candidates, listed in the hints of one error.
 const MAX_LISTED: usize = 5;
 
 impl fmt::Display for PreflightError {
@@ -104,7 +104,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
         E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => {
             reasons.iter().take(MAX_LISTED).map(describe_reason).collect()
         }
-        E::Irreversible(_) => single("a rollback could not restore the pods; pass --allow-one-way to continue"),
+        E::Irreversible(_) => single("this change cannot be rolled back; pass --allow-one-way to continue"),
         E::DryRunRejected { workload, target, .. } => {
             let plan = command("plan", workload) + &set_flags(target);
             vec![format!("nothing was changed; for the result of every pod: {plan}")]
@@ -116,7 +116,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
             vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary")]
         }
         E::HistoryRisk { .. } => {
-            vec![format!("require a period that has complete data, or {OMIT_HISTORY} to test the values on a canary")]
+            vec![format!("choose a period with complete data, or {OMIT_HISTORY} to test the values on a canary")]
         }
         E::PrometheusNotConfigured { candidates, .. } => prometheus_hints(candidates),
         E::AnalysisUnusable(_) => single("nothing was changed"),
@@ -167,7 +167,10 @@ fn eviction_fallback_hints(error: &EvictionFallbackError) -> Vec<String> {
     match error {
         E::EvictsDaemonSetPod(_) | E::EvictsJobPod(_) => vec![OMIT_EVICT.to_owned()],
         E::TemplateLacksValues(_) => vec![format!("put the values into the template first, or {OMIT_EVICT}")],
-        E::TemplateNotRolledOut(workload) => vec![rollout_blocker(workload).1],
+        E::TemplateNotRolledOut(workload) => {
+            let (_, hint) = rollout_blocker(workload);
+            vec![hint]
+        }
     }
 }
 
@@ -340,7 +343,7 @@ fn prometheus_hints(candidates: &[String]) -> Vec<String> {
     std::iter::once(flags).chain(candidates).collect()
 }
 
-/// Why the workload does not roll out its template, and the command that unblocks it.
+/// Why the workload does not roll out its template, and a hint with the command that unblocks or inspects it.
 fn rollout_blocker(workload: &WorkloadRef) -> (&'static str, String) {
     let namespace = &workload.namespace;
     match workload.kind {
@@ -360,7 +363,7 @@ fn unhealthy_hints(workload: &WorkloadRef, can_roll_back: bool) -> Vec<String> {
     let undo = if can_roll_back {
         format!("to restore the old values: {}", command("rollback", workload))
     } else {
-        format!("roll out higher values; the earlier ones are in: {}", command("history", workload))
+        format!("roll out higher values; to see the values of earlier runs: {}", command("history", workload))
     };
     vec![undo, "if the values are not the cause, pass --allow-unhealthy".to_owned()]
 }

@@ -37,24 +37,27 @@ pub struct Runner<'a, C, S> {
     pub context: Option<String>,
 }
 
-/// Returns the first entries to write, or declines. Called with `None` once the lease is held. Before a supersede
-/// request it is also called with the current holder's name, so that no run is stopped needlessly.
+/// Returns the record entries that start or resume the run, or an error that declines it.
+///
+/// The second argument is `None` once this process holds the lease. It is the holder's name in an earlier call, made
+/// before asking that holder to stop, so that a declined request does not stop another run.
 pub type FirstEntriesFn<'a, E> = Box<dyn Fn(&Record, Option<&str>) -> Result<Vec<Entry>, E> + Send + Sync + 'a>;
 
 /// A request to start or continue a run.
 pub struct RunRequest<'a, E> {
     pub workload: WorkloadView,
-    /// When the workload was read; `None` if it may be stale.
+    /// When `workload` was read. With `None`, the reconcile loop reads it again at once.
     pub read_at: Option<Instant>,
     /// An earlier read of the record, if any. Compare-and-swap protects against a stale one.
     pub cached_record: Option<StoredRecord>,
     pub decide: FirstEntriesFn<'a, E>,
-    /// The initial command: roll back or abort.
+    /// Set by `rollback` and `abort`; `None` to start or resume a run.
     pub initial_command: Option<Command>,
     /// Signals and other commands for the running process.
     pub commands: mpsc::UnboundedReceiver<Command>,
+    /// When `--timeout` expires.
     pub deadline: Option<Instant>,
-    /// Supersede an active run with this revision.
+    /// The revision of this run, if it may stop an active run and take over (`--supersede`).
     pub supersede: Option<Revision>,
 }
 

@@ -12,14 +12,20 @@ fn recommendation(values: &[&str]) -> Recommendation {
     Recommendation::new(web, set::parse_all(&values).unwrap()).unwrap()
 }
 
-const LIVE: &str = r#"{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"}, "spec": {"template": {"spec":
+/// The sidecar is named `1` to check that a name that looks like a number stays a string.
+const MANIFEST: &str = r#"{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "shop"}, "spec": {"template": {"spec":
   {"initContainers": [{"name": "setup"}, {"name": "1", "restartPolicy": "Always"}],
    "containers": [{"name": "log", "resources": {}}, {"name": "app", "resources": {"requests": {"cpu": "1"}}}]}}}}"#;
 
+fn find_layout(recommendation: &Recommendation) -> Option<TemplateLayout> {
+    let any_namespace = false;
+    TemplateLayout::find(MANIFEST, recommendation, any_namespace).unwrap()
+}
+
 #[test]
-fn a_component_for_kustomize() {
+fn a_component_names_the_preceding_containers() {
     let recommendation = recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "1=requests.cpu=1"]);
-    let template = TemplateLayout::find(LIVE, &recommendation, false).unwrap();
+    let template = find_layout(&recommendation);
     let export = Export { recommendation: &recommendation, template: template.as_ref(), header_lines: &[] };
     assert_snapshot!(yaml(&component(&[export])), @r#"
     apiVersion: kustomize.config.k8s.io/v1alpha1
@@ -56,10 +62,10 @@ fn a_component_for_kustomize() {
 }
 
 #[test]
-fn operations_of_a_json_patch() {
+fn a_json_patch_tests_names_and_adds_missing_maps() {
     let recommendation =
         recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "log=requests.cpu=1", "1=requests.cpu=1"]);
-    let template = TemplateLayout::find(LIVE, &recommendation, false).unwrap().unwrap();
+    let template = find_layout(&recommendation).unwrap();
     let export = Export { recommendation: &recommendation, template: Some(&template), header_lines: &[] };
     let operations = export.operations(&template);
     let lines = operations.as_array().unwrap().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
@@ -75,7 +81,7 @@ fn operations_of_a_json_patch() {
 }
 
 #[test]
-fn values_for_a_chart() {
+fn helm_values_use_default_or_given_paths() {
     let single = recommendation(&["app=requests.cpu=2,limits.memory=96Mi"]);
     let two = recommendation(&["app=requests.cpu=2", "log=requests.cpu=1"]);
     let paths = BTreeMap::from([("log".to_owned(), "app.sidecars.log.resources".to_owned())]);

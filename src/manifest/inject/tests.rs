@@ -13,7 +13,7 @@ fn recommendation(values: &[&str]) -> Recommendation {
     Recommendation::new(web, set::parse_all(&values).unwrap()).unwrap()
 }
 
-/// The resulting text, or the error.
+/// The resulting text, or the error in a file named `in`. If every container is skipped, the first reason is the error.
 fn injected(text: &str, values: &[&str]) -> String {
     let recommendation = recommendation(values);
     let injections = [Injection { recommendation: &recommendation, any_namespace: true, recommender_options: None }];
@@ -141,7 +141,7 @@ fn only_the_matching_workload_changes() {
 }
 
 #[test]
-fn sidecars_and_lists() {
+fn a_sidecar_in_a_list_is_updated_if_the_namespace_matches() {
     let text = "apiVersion: v1\nkind: List\nitems:\n- apiVersion: apps/v1\n  kind: Deployment\n  metadata: {name: web, namespace: other}\n  spec:\n    template:\n      spec:\n        initContainers:\n        - {name: setup}\n        - {name: proxy, restartPolicy: Always}\n";
     assert!(
         injected(text, &["proxy=requests.cpu=1"])
@@ -245,18 +245,18 @@ fn a_json_stream_stays_json() {
     assert_eq!(out, format!("{}\n{}", manifest("api"), manifest("web").replace("\"cpu\": 1", "\"cpu\": \"250m\"")));
 }
 
-/// Container fields in many YAML styles.
-fn any_entries() -> impl Strategy<Value = String> {
+/// A Deployment whose container has its resources in one of many YAML styles.
+fn any_deployment() -> impl Strategy<Value = String> {
     let quantity = prop::sample::select(vec!["100m", "'0.25'", "\"250m\"", "1", "64Mi", "0.25 # why", "~", "", "&a 1"]);
     let amounts =
         (quantity.clone(), quantity, any::<[bool; 3]>()).prop_map(|(cpu, memory, [flow, has_cpu, has_memory])| {
-            let plain = |text: &str| text.split(" #").next().unwrap_or_default().to_owned();
+            let without_comment = |text: &str| text.split(" #").next().unwrap_or_default().to_owned();
             let entries = [("cpu", cpu, has_cpu), ("memory", memory, has_memory)]
                 .into_iter()
                 .filter(|(.., is_present)| *is_present);
             if flow {
-                let entries = entries.map(|(key, value, _)| format!("{key}: {}", plain(value))).collect::<Vec<_>>();
-                return format!(" {{{}}}\n", entries.join(", "));
+                let entries = entries.map(|(key, value, _)| format!("{key}: {}", without_comment(value)));
+                return format!(" {{{}}}\n", entries.collect::<Vec<_>>().join(", "));
             }
             entries.fold("\n".to_owned(), |text, (key, value, _)| text + &format!("    {key}: {value}\n"))
         });
@@ -284,7 +284,7 @@ fn a_tab_in_the_indentation_is_reported_at_the_tab() {
 
 proptest! {
     #[test]
-    fn injection_sets_the_values_and_is_idempotent(text in any_entries(), target in crate::core::testing::any_resources()) {
+    fn injection_sets_the_values_and_is_idempotent(text in any_deployment(), target in crate::core::testing::any_resources()) {
         prop_assume!(!target.is_empty() && target.request_above_limit().is_none());
         let web = recommendation(&["app=requests.cpu=1"]).workload;
         let recommendation = Recommendation::new(web, [("app".to_owned(), target)].into()).unwrap();

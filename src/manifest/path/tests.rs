@@ -1,4 +1,4 @@
-//! Edits at paths, in plain and templated YAML.
+//! Edits at paths in plain and templated YAML, and appending a patch to a kustomization.
 
 use rstest::rstest;
 
@@ -6,13 +6,13 @@ use super::*;
 use crate::core::testing::containers;
 use crate::manifest::{gotmpl, kustomization};
 
-const CPU: Shape = Shape::Quantity(ResourceKey::RequestsCpu);
+const CPU_QUANTITY: Shape = Shape::Quantity(ResourceKey::RequestsCpu);
 
-fn cpu() -> Resources {
+fn cpu_250m() -> Resources {
     containers(&[("app", "requests.cpu=250m")])["app"]
 }
 
-fn at(document: usize, path: &str) -> Vec<Segment> {
+fn in_document(document: usize, path: &str) -> Vec<Segment> {
     [vec![Segment::Document(document)], segments(path)].concat()
 }
 
@@ -24,8 +24,8 @@ fn at(document: usize, path: &str) -> Vec<Segment> {
 #[case::empty_parent("web: {}\n", "web: {resources: {requests: {cpu: 250m}}}\n")]
 #[case::crlf("web:\r\n  resources: {} # small\r\n", "web:\r\n  resources: {requests: {cpu: 250m}} # small\r\n")]
 #[case::json("{\"web\": {\"a\": 1}}", "{\"web\": {\"a\": 1, \"resources\": {\"requests\": {\"cpu\": \"250m\"}}}}")]
-fn a_block_is_created(#[case] text: &str, #[case] want: &str) {
-    assert_eq!(set(text, &at(0, "web.resources"), Shape::Block, &cpu()).unwrap(), want);
+fn missing_resources_are_created(#[case] text: &str, #[case] want: &str) {
+    assert_eq!(set(text, &in_document(0, "web.resources"), Shape::Block, &cpu_250m()).unwrap(), want);
 }
 
 #[rstest]
@@ -34,16 +34,16 @@ fn a_block_is_created(#[case] text: &str, #[case] want: &str) {
 #[case::missing("b: 1\n", "a.cpu", "b: 1\na:\n  cpu: 250m\n")]
 #[case::tagged_key("a:\n  !!merge <<: {b: 1}\n  c: 2\n", "a.cpu", "a:\n  !!merge <<: {b: 1}\n  c: 2\n  cpu: 250m\n")]
 #[case::list("a:\n- cpu: 1\n- cpu: 2\n", "a[1].cpu", "a:\n- cpu: 1\n- cpu: 250m\n")]
-fn a_flat_key_is_set(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
-    assert_eq!(set(text, &at(0, path), CPU, &cpu()).unwrap(), want);
-    assert_eq!(dotted(&at(0, path)), path);
+fn a_single_quantity_is_set(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
+    assert_eq!(set(text, &in_document(0, path), CPU_QUANTITY, &cpu_250m()).unwrap(), want);
+    assert_eq!(dotted(&in_document(0, path)), path);
 }
 
 #[test]
 fn a_path_enters_documents_and_block_scalars() {
-    let path = [at(1, "values"), at(0, "resources")].concat();
+    let path = [in_document(1, "values"), in_document(0, "resources")].concat();
     assert_eq!(
-        set("a: 1\n---\nvalues: |\n  b: 2\nc: 3\n", &path, Shape::Block, &cpu()).unwrap(),
+        set("a: 1\n---\nvalues: |\n  b: 2\nc: 3\n", &path, Shape::Block, &cpu_250m()).unwrap(),
         "a: 1\n---\nvalues: |\n  b: 2\n  resources:\n    requests:\n      cpu: 250m\nc: 3\n"
     );
 }
@@ -55,7 +55,7 @@ fn a_path_enters_documents_and_block_scalars() {
 #[case::anchor("resources: &x {requests: {cpu: 1}}\nb: *x\n", "resources", "alias")]
 #[case::scalar("resources: small\n", "resources", "not a map")]
 fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
-    let error = set(text, &at(0, path), Shape::Block, &cpu()).unwrap_err();
+    let error = set(text, &in_document(0, path), Shape::Block, &cpu_250m()).unwrap_err();
     assert!(error.text.contains(want), "{error:?}");
 }
 
@@ -65,7 +65,7 @@ fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &s
 #[case::conditional("{{ if .Values.big }}\ncpu: 1\n{{ end }}\n", false)]
 fn only_plain_lines_of_a_template_are_edited(#[case] text: &str, #[case] is_edited: bool) {
     let want = is_edited.then(|| text.replace("cpu: 1", "cpu: 250m"));
-    assert_eq!(gotmpl::set(text, &at(0, "cpu"), CPU, &cpu()).ok(), want);
+    assert_eq!(gotmpl::set(text, &in_document(0, "cpu"), CPU_QUANTITY, &cpu_250m()).ok(), want);
 }
 
 #[rstest]
@@ -86,6 +86,6 @@ fn a_patch_is_appended_to_a_kustomization(#[case] text: &str, #[case] want: &str
 #[test]
 fn a_container_with_aliased_resources_is_not_edited() {
     let text = "a: &x {limits: {memory: 1Gi}}\napp: {resources: *x}\n";
-    let error = set(text, &at(0, "app"), Shape::Container, &cpu()).unwrap_err();
+    let error = set(text, &in_document(0, "app"), Shape::Container, &cpu_250m()).unwrap_err();
     assert!(error.text.contains("alias"), "{error:?}");
 }

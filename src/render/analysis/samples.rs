@@ -18,8 +18,8 @@ pub(crate) fn lines(started: &RunStarted, steps: &[StepRecord]) -> Vec<String> {
     for step in steps.iter().filter(|step| !step.measurements.is_empty()) {
         let share = started.policy.steps.shares().get(step.step).map(ToString::to_string).unwrap_or_default();
         // One section per evaluator, headed by the settings of its first measurement.
-        let mut shown = BTreeSet::new();
-        for first in step.measurements.iter().filter(|measurement| shown.insert(&measurement.evaluator)) {
+        let mut seen = BTreeSet::new();
+        for first in step.measurements.iter().filter(|measurement| seen.insert(&measurement.evaluator)) {
             let Measurement { evaluator, query, .. } = first;
             let measurements = || step.measurements.iter().filter(|measurement| measurement.evaluator == *evaluator);
             // Use one scale per evaluator, so that bars are comparable over time.
@@ -51,14 +51,15 @@ fn measurement_lines(measurement: &Measurement, max_value: Decimal) -> Vec<Strin
     out
 }
 
-/// `████████┃···········`: filled up to the value, with a mark at the cutoff. `max_value` is at least 1.
+/// `████████┃···········`: filled up to the value, with a mark at the cutoff. A full bar is `max_value`, which
+/// must be positive.
 fn bar(pod: &PodMeasurement, max_value: Decimal) -> String {
-    let cell = |value: Decimal| {
+    let cells_for = |value: Decimal| {
         let cells = i128::from(value.get_millionths()) * BAR_WIDTH as i128 / i128::from(max_value.get_millionths());
         usize::try_from(cells.max(0)).unwrap_or(BAR_WIDTH).min(BAR_WIDTH)
     };
     let value = pod.sample.state.value();
-    let (filled, cutoff) = (value.map_or(0, cell), pod.cutoff.map(cell));
+    let (filled, cutoff) = (value.map_or(0, cells_for), pod.cutoff.map(cells_for));
     let glyph = |at: usize| match at {
         at if cutoff == Some(at) => '┃',
         at if at < filled => '█',
@@ -101,7 +102,8 @@ mod tests {
     }
 
     fn measured(percent: u32) -> SampleState {
-        SampleState::Measured(SampleValue::plain(Decimal::percent(percent), 20))
+        let samples = 20;
+        SampleState::Measured(SampleValue::plain(Decimal::percent(percent), samples))
     }
 
     #[test]

@@ -18,6 +18,7 @@ use crate::render::term::text;
 
 pub(crate) struct Plain {
     sink: Sink,
+    /// The last event of each pod.
     pods: BTreeMap<PodUid, PodEvent>,
     last_line_at: Option<Timestamp>,
 }
@@ -38,13 +39,13 @@ impl Plain {
         self.sink.write(&text::log_line(at, label, message));
     }
 
-    fn pod(&mut self, at: Timestamp, pod: &PodEvent) {
+    fn log_pod_change(&mut self, at: Timestamp, pod: &PodEvent) {
         let message = pod_message(pod);
-        let last = self.pods.insert(pod.uid.clone(), pod.clone());
-        // The first line already lists the queued pods.
-        let has_changed = match &last {
+        let previous = self.pods.insert(pod.uid.clone(), pod.clone());
+        // A pod's initial `Queued` state is not logged: the first line of the log already lists the pods.
+        let has_changed = match &previous {
             None => pod.state != PodState::Queued,
-            Some(last) => pod_message(last) != message,
+            Some(previous) => pod_message(previous) != message,
         };
         if has_changed {
             let retry = pod.blocked.as_ref().map(|blocked| format!(" ({})", wording::retry_status(blocked, at)));
@@ -56,6 +57,7 @@ impl Plain {
 /// The notice that a rollout shows when it evicts a pod, if the event needs one.
 pub(crate) fn notice(event: &Event) -> Option<String> {
     match event {
+        // A blocked eviction gets a notice only if a PDB is known to block it.
         Event::Pod(pod) if pod.state == PodState::Blocked && pod.blocked.as_ref()?.budgets.is_empty() => None,
         Event::Pod(pod) if matches!(pod.state, PodState::Responding | PodState::Blocked | PodState::Evicted) => {
             Some(format!("eviction of {}", pod_message(pod)))
@@ -96,11 +98,12 @@ impl Reporter<Event> for Plain {
                     started.context.as_deref().map_or(String::new(), |context| format!(", context {context}"));
                 let pods = text::plural(started.pods.len(), "pod");
                 let names = text::list(started.pods.iter().map(|name| &**name), MAX_NAMES);
-                let head = format!("{pods} in namespace {}{context}, ", started.namespace);
-                let (head, limit, mode) = (text::sanitize(&head), started.max_unavailable, wording::mode(started.mode));
-                self.line(at, "evict", &format!("{head}{limit} at a time: {names}; {mode}"));
+                let scope = format!("{pods} in namespace {}{context}, ", started.namespace);
+                let scope = text::sanitize(&scope);
+                let (max_unavailable, mode) = (started.max_unavailable, wording::mode(started.mode));
+                self.line(at, "evict", &format!("{scope}{max_unavailable} at a time: {names}; {mode}"));
             }
-            Event::Pod(pod) => self.pod(at, pod),
+            Event::Pod(pod) => self.log_pod_change(at, pod),
             Event::Mode { message, .. } => self.line(at, "mode", &text::sanitize(message)),
             Event::Notice { level: Level::Info, message } => self.line(at, "info", &text::sanitize(message)),
             Event::Notice { level: Level::Warning, message } => self.line(at, "warning", &text::sanitize(message)),
@@ -118,13 +121,13 @@ impl Reporter<Event> for Plain {
         }
         let is_waiting = |pod: &&PodEvent| !matches!(pod.state, PodState::Queued | PodState::Evicted | PodState::Stays);
         let Some(pod) = self.pods.values().find(is_waiting).cloned() else { return };
-        let since = text::age_at(pod.since, now);
+        let waited = text::age_at(pod.since, now);
         let detail = match &pod.blocked {
             Some(blocked) => wording::retry_status(blocked, now),
             None => active_responder_status(&pod, now),
         };
         let detail = if detail.is_empty() { String::new() } else { format!("; {detail}") };
-        self.line(now, "wait", &format!("{since} for {}{detail}", pod_message(&pod)));
+        self.line(now, "wait", &format!("{waited} for {}{detail}", pod_message(&pod)));
     }
 
     fn finish(&mut self) -> io::Result<()> {

@@ -32,6 +32,8 @@ pub(crate) struct Summary {
 
 /// Maximum number of pods listed.
 const MAX_PODS: usize = 20;
+/// Width of the label column, with its margins.
+const LABEL_WIDTH: usize = 13;
 
 impl Summary {
     pub(crate) const fn new(sink: Sink, colored: bool) -> Self {
@@ -74,7 +76,7 @@ impl Summary {
         lines.iter().map(|line| line.render(usize::MAX, self.colored) + "\n").collect()
     }
 
-    /// Tracks what the pod waits for. That is kept during a withdrawal, since it explains why the pod remains.
+    /// Tracks what the pod waits for. A withdrawal does not clear it, because it explains why the pod was not evicted.
     fn track_blocker(&mut self, pod: &PodEvent) {
         if matches!(pod.state, PodState::Withdrawing | PodState::Stays) {
             return;
@@ -94,11 +96,11 @@ impl Summary {
     /// Suggested commands for pods that were not evicted because a responder was unresponsive.
     fn next_commands(&self, result: &EvictResult) -> Vec<Line> {
         let not_evicted = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
-        let names = not_evicted.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
-        let names = names.collect::<BTreeSet<_>>();
+        let responders = not_evicted.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
+        let responders = responders.collect::<BTreeSet<_>>();
         let respond =
             |name: &&String| format!("kubectl kapr respond -n {} --name {name} --exec COMMAND", result.namespace);
-        let mut next = names.iter().map(respond).collect::<Vec<_>>();
+        let mut next = responders.iter().map(respond).collect::<Vec<_>>();
         if !next.is_empty() {
             next.push("or evict without responders: --mode api".to_owned());
         }
@@ -108,7 +110,7 @@ impl Summary {
 }
 
 fn field(label: &'static str, value: String) -> Line {
-    Line::new().with(TextStyle::Faint, text::pad(&format!("  {label}  "), 13)).with(TextStyle::Plain, value)
+    Line::new().with(TextStyle::Faint, text::pad(&format!("  {label}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
 }
 
 fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
@@ -123,7 +125,7 @@ fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>) -> L
         .with(TextStyle::Plain, format!(" {}  {state}{tail}", text::sanitize(&pod.name)))
 }
 
-/// The headline of the result.
+/// How many pods were evicted, and why the command stopped early. A terminating pod counts as evicted.
 pub(super) fn headline(result: &EvictResult) -> String {
     let total = result.pods.len();
     let terminating = result.pods.iter().filter(|pod| pod.outcome.is_terminating()).count();
@@ -136,15 +138,15 @@ pub(super) fn headline(result: &EvictResult) -> String {
     if terminating > 0 {
         let _ = write!(out, ", {terminating} still terminating");
     }
-    let action = match terminating {
+    let stop_effect = match terminating {
         0 => "withdrawn",
         _ if evicted == total => "stopped waiting",
         _ => "the rest withdrawn",
     };
     match &result.stopped {
         _ if result.outcome == Outcome::Evicted => out,
-        Some(EvictStopReason::Interrupted { signal }) => format!("{out}: {action} after {}", signal_name(*signal)),
-        Some(EvictStopReason::TimedOut) => format!("{out}: {action} after --timeout"),
+        Some(EvictStopReason::Interrupted { signal }) => format!("{out}: {stop_effect} after {}", signal_name(*signal)),
+        Some(EvictStopReason::TimedOut) => format!("{out}: {stop_effect} after --timeout"),
         Some(EvictStopReason::Refused { message }) => format!("{out}: {}", text::sanitize(message)),
         None => out,
     }

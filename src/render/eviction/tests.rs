@@ -42,6 +42,9 @@ fn pod(name: &str, state: PodState, since: i64, responders: Vec<ResponderView>) 
     }
 }
 
+const EVENTS_BEFORE_RESULT: usize = 5;
+
+/// An eviction that is interrupted while `db-0` has an active responder, a PDB blocks `web-1`, and `web-2` is queued.
 fn eviction_events() -> Vec<(Timestamp, Event)> {
     let started = Started {
         context: Some("prod".to_owned()),
@@ -54,8 +57,8 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
     let mut moving = responder("b.example.com/move", 1000, ResponderState::Active, "copied 3 of 10 shards");
     moving.expected_at = Some(at(600));
     let evictor = |state| responder(EVICTOR, EVICTOR_PRIORITY, state, "");
-    let first = responder("a.example.com/drain", 2000, ResponderState::Completed, "no more traffic");
-    let db = pod("db-0", PodState::Responding, 5, vec![first, moving, evictor(ResponderState::Inactive)]);
+    let drain = responder("a.example.com/drain", 2000, ResponderState::Completed, "no more traffic");
+    let db = pod("db-0", PodState::Responding, 5, vec![drain, moving, evictor(ResponderState::Inactive)]);
     let mut web = pod("web-1", PodState::Blocked, 10, vec![evictor(ResponderState::Active)]);
     web.blocked = Some(Blocked {
         attempts: 4,
@@ -100,7 +103,7 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
 #[test]
 fn the_tree_shows_active_responders_and_blockers() {
     let mut tree = Tree::default();
-    eviction_events().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
+    eviction_events().iter().take(EVENTS_BEFORE_RESULT).for_each(|(at, event)| tree.apply(*at, event));
     insta::assert_snapshot!("tree", tree.lines(140, 20, at(90), false).join("\n"));
     insta::assert_snapshot!("tree_80", tree.lines(80, 20, at(90), false).join("\n"));
     insta::assert_snapshot!("tree_small", tree.lines(60, 7, at(90), false).join("\n"));
@@ -109,7 +112,7 @@ fn the_tree_shows_active_responders_and_blockers() {
 #[test]
 fn rows_keep_their_order_when_states_change() {
     let mut tree = Tree::default();
-    eviction_events().iter().take(5).for_each(|(at, event)| tree.apply(*at, event));
+    eviction_events().iter().take(EVENTS_BEFORE_RESULT).for_each(|(at, event)| tree.apply(*at, event));
     let names = |tree: &Tree, height| {
         let lines = tree.lines(140, height, at(95), false);
         let name =
@@ -144,7 +147,7 @@ fn the_summary_shows_each_pods_outcome() {
     insta::assert_snapshot!("summary", buffer.text());
 }
 
-/// Two PDBs always block an eviction, whatever their status.
+/// The API server rejects the eviction of a pod with two PDBs, even if both allow disruptions.
 #[test]
 fn multiple_budgets_are_reported_as_the_blocker() {
     let budget = |name: &str| BudgetView {
@@ -180,7 +183,7 @@ fn an_unresponsive_responder_is_reported() {
     };
     let mut backup = responder("acme.io/backup", 1000, ResponderState::Active, "");
     backup.heartbeat_at = None;
-    let blocked = pod(
+    let responding = pod(
         "db-0",
         PodState::Responding,
         0,
@@ -195,7 +198,7 @@ fn an_unresponsive_responder_is_reported() {
         stopped: Some(EvictStopReason::TimedOut),
         pods: vec![PodResult { name: "db-0".into(), uid: PodUid::new("db-0"), node: None, outcome }],
     };
-    let events = [Event::Started(started), Event::Pod(Box::new(blocked)), Event::Result(Box::new(result))];
+    let events = [Event::Started(started), Event::Pod(Box::new(responding)), Event::Result(Box::new(result))];
     let (log_output, summary_output) = (SharedBuffer::default(), SharedBuffer::default());
     let mut plain = Plain::new(Sink::new(Box::new(log_output.clone())));
     let mut summary = Summary::new(Sink::new(Box::new(summary_output.clone())), false);

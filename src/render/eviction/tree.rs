@@ -27,6 +27,7 @@ pub(crate) struct Tree {
     pods: BTreeMap<(usize, PodUid), PodEvent>,
     /// The message of the last mode change.
     mode_message: Option<String>,
+    /// The last notice, shown in the footer.
     notice: Option<String>,
 }
 
@@ -71,16 +72,17 @@ impl Tree {
         }
         let mut lines = vec![line];
         if shows_responders(pod) {
-            let next = pod.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
-            let width = pod.responders.iter().map(|responder| text::width(&display_name(responder))).max();
-            let width = width.unwrap_or(0).min(MAX_RESPONDER_WIDTH);
-            let available = columns.saturating_sub(width + RESPONDER_LINE_OVERHEAD);
+            let next_index = pod.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
+            let widest = pod.responders.iter().map(|responder| text::width(&display_name(responder))).max();
+            let responder_width = widest.unwrap_or(0).min(MAX_RESPONDER_WIDTH);
+            let status_width = columns.saturating_sub(responder_width + RESPONDER_LINE_OVERHEAD);
             for (index, responder) in pod.responders.iter().enumerate() {
-                let (symbol, style, label) = wording::responder_style(responder.state, next == Some(index));
+                let (symbol, style, label) = wording::responder_style(responder.state, next_index == Some(index));
                 let branch = if index + 1 == pod.responders.len() { "└─ " } else { "├─ " };
-                let name = text::pad(&text::truncate_middle(&display_name(responder), width), width);
+                let full_name = display_name(responder);
+                let name = text::pad(&text::truncate_middle(&full_name, responder_width), responder_width);
                 let line = Line::new().with(TextStyle::Faint, format!("{trunk}{branch}")).with(style, symbol);
-                let status = wording::responder_status(responder, now, available);
+                let status = wording::responder_status(responder, now, status_width);
                 lines.push(line.with(TextStyle::Plain, format!(" {name}  {label:<11}  {status}")));
             }
         }
@@ -104,13 +106,13 @@ fn line_count(pod: &PodEvent) -> usize {
 }
 
 /// Indexes of the most important pods that fit. They keep their original order so that rows do not jump.
-fn visible_pods(pods: &[&PodEvent], available: usize) -> BTreeSet<usize> {
+fn visible_pods(pods: &[&PodEvent], max_lines: usize) -> BTreeSet<usize> {
     let mut by_rank = (0..pods.len()).collect::<Vec<_>>();
     by_rank.sort_by_key(|index| rank(pods[*index].state));
     let mut used = 0;
     let fits = |index: &usize| {
         used += line_count(pods[*index]);
-        used <= available
+        used <= max_lines
     };
     by_rank.into_iter().take_while(fits).collect()
 }
@@ -145,7 +147,7 @@ impl LiveView for Tree {
         }
     }
 
-    fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
+    fn lines(&self, columns: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let Some((started_at, started)) = &self.started else { return Vec::new() };
         let mut lines = self.header_lines(*started_at, started, now);
         let mut footer = Vec::new();
@@ -156,21 +158,21 @@ impl LiveView for Tree {
         let pods = self.pods.values().collect::<Vec<_>>();
         let name_width = pods.iter().map(|pod| text::width(&text::sanitize(&pod.name))).max().unwrap_or(0);
         // One line is reserved for the summary of hidden pods.
-        let available = height.saturating_sub(lines.len() + footer.len() + 1);
-        let visible = visible_pods(&pods, available);
+        let max_lines = height.saturating_sub(lines.len() + footer.len() + 1);
+        let visible = visible_pods(&pods, max_lines);
         for index in &visible {
             let is_last = index + 1 == pods.len() && visible.len() == pods.len();
-            lines.extend(Self::pod_lines(pods[*index], now, name_width, width, is_last));
+            lines.extend(Self::pod_lines(pods[*index], now, name_width, columns, is_last));
         }
         let hidden = (0..pods.len()).filter(|index| !visible.contains(index)).map(|index| pods[index].state);
         let hidden = hidden.collect::<Vec<_>>();
         if !hidden.is_empty() {
-            let summary = format!("└─ and {}: {}", text::plural(hidden.len(), "pod"), counts(&hidden));
+            let summary = format!("└─ and {}: {}", text::plural(hidden.len(), "pod"), state_counts(&hidden));
             lines.push(Line::new().with(TextStyle::Faint, summary));
         }
         lines.extend(footer);
         lines.truncate(height);
-        lines.iter().map(|line| line.render(width, colored)).collect()
+        lines.iter().map(|line| line.render(columns, colored)).collect()
     }
 
     fn ends_with(event: &Event) -> bool {
@@ -179,7 +181,7 @@ impl LiveView for Tree {
 }
 
 /// `2 Queued, 7 Evicted`.
-fn counts(states: &[PodState]) -> String {
+fn state_counts(states: &[PodState]) -> String {
     let mut counts = BTreeMap::<PodState, usize>::new();
     for state in states {
         *counts.entry(*state).or_default() += 1;

@@ -92,9 +92,9 @@ pub(super) fn short_blocker(blocked: &Blocked) -> String {
     })
 }
 
-/// Applies `describe` to the exhausted PDB. Without one, returns the API server's message.
+/// Applies `describe` to the pod's PDB if it allows no disruptions. Otherwise returns the API server's message.
 fn describe_budgets(blocked: &Blocked, describe: impl Fn(&BudgetView) -> String) -> String {
-    // Multiple PDBs block a pod however many pods are healthy.
+    // The API server rejects the eviction of a pod with several PDBs, even if they all allow disruptions.
     if blocked.budgets.len() > 1 {
         let names = blocked.budgets.iter().map(|budget| text::sanitize(&budget.name)).collect::<Vec<_>>().join(", ");
         return format!("cannot evict a pod with more than one PodDisruptionBudget: {names}");
@@ -119,8 +119,8 @@ pub(super) fn next_try(blocked: &Blocked, now: Timestamp) -> String {
     }
 }
 
-/// A running responder sends a heartbeat at once. After this long without one, it is probably not running.
-const UNRESPONSIVE_AFTER: SignedDuration = SignedDuration::from_secs(30);
+/// When a responder's status changes to "no response". A running responder sends its first heartbeat at once.
+const SHOW_NO_RESPONSE_AFTER: SignedDuration = SignedDuration::from_secs(30);
 
 /// The active responder's name and start time, if it has never reported.
 pub(super) fn unresponsive_responder(pod: &PodEvent) -> Option<(&str, Timestamp)> {
@@ -145,14 +145,14 @@ pub(super) fn responder_status(responder: &ResponderView, now: Timestamp, max_wi
         let separator = if progress.is_empty() { "" } else { ", " };
         let _ = write!(progress, "{separator}done in {}", text::age(end.duration_since(now)));
     }
-    let Some(last) = responder.last_heartbeat() else { return progress };
+    let Some(heartbeat_at) = responder.last_heartbeat() else { return progress };
     let liveness = match unresponsive_since(responder).map(|since| now.duration_since(since)) {
-        Some(silence) if silence >= UNRESPONSIVE_AFTER => {
+        Some(silence) if silence >= SHOW_NO_RESPONSE_AFTER => {
             progress = format!("no response for {}", text::age(silence));
-            format!("times out in {}", text::age(after(last, HEARTBEAT_DEADLINE).duration_since(now)))
+            format!("times out in {}", text::age(after(heartbeat_at, HEARTBEAT_DEADLINE).duration_since(now)))
         }
-        Some(_) => format!("started {} ago", text::age_at(last, now)),
-        None => format!("heartbeat {} ago", text::age_at(last, now)),
+        Some(_) => format!("started {} ago", text::age_at(heartbeat_at, now)),
+        None => format!("heartbeat {} ago", text::age_at(heartbeat_at, now)),
     };
     if progress.is_empty() {
         return liveness;

@@ -1,4 +1,5 @@
-//! The cache key of Helm renders. A failed render is cached and counted too, so these tests need no helm.
+//! The cache key of Helm renders. These tests need no helm: a failed render is cached too, and counts in
+//! `Renderer::runs`.
 
 use rstest::rstest;
 
@@ -19,7 +20,7 @@ const FILES: [(&str, &str); 8] = [
 /// The arguments of `Renderer::render`.
 struct RenderInput {
     helm: HelmBuild,
-    release: Value,
+    installed_release: Value,
     edits: Edits,
 }
 
@@ -36,7 +37,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
     let renderer = Renderer::new(tree.tools.clone()).unwrap();
     let render = |input: &RenderInput| {
         let snapshot = Snapshot { files: &files, edits: &input.edits };
-        renderer.render(snapshot, &Build::Helm(input.helm.clone()), Some(&input.release));
+        renderer.render(snapshot, &Build::Helm(input.helm.clone()), Some(&input.installed_release));
     };
     // Every field is listed, so that a new one is a compile error here and gets a case below.
     let helm = HelmBuild {
@@ -48,8 +49,9 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
         values: json!({"replicas": 1}),
         parameters: [("tag".to_owned(), json!("v1"))].into(),
     };
-    let release = json!({"config": {"replicas": 1}, "chart": {"values": {"replicas": 1}}});
-    let mut input = RenderInput { helm, release, edits: Edits::new() };
+    let installed_release = json!({"config": {"replicas": 1}, "chart": {"values": {"replicas": 1}}});
+    let mut input = RenderInput { helm, installed_release, edits: Edits::new() };
+    // Start with one edit, so that a case can check that its content is in the key, not only its file name.
     input.edit("env/eu.yaml");
     render(&input);
     assert_eq!(renderer.runs(), 1);
@@ -72,8 +74,8 @@ fn every_field_of_the_build_is_in_the_key() {
 
 #[test]
 fn the_installed_release_is_in_the_key() {
-    assert!(renders_again_after(|input| input.release["config"]["replicas"] = json!(2)));
-    assert!(renders_again_after(|input| input.release["chart"]["values"]["replicas"] = json!(2)));
+    assert!(renders_again_after(|input| input.installed_release["config"]["replicas"] = json!(2)));
+    assert!(renders_again_after(|input| input.installed_release["chart"]["values"]["replicas"] = json!(2)));
 }
 
 #[rstest]
