@@ -13,8 +13,8 @@ use crate::core::persist::{
     PolicyType, Probe, TemplateResources,
 };
 
-/// Timeout for a policy change to take effect. One API server needs 0.2 to 1.8 s (measured on 1.37), and replicas do
-/// not switch together.
+/// Timeout for a policy change to take effect. One API server needs 0.2 to 1.8 s (measured on 1.37), and several API
+/// servers do not switch at the same time.
 const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(200);
@@ -25,52 +25,52 @@ const REQUIRED_MATCHES: u32 = 3;
 /// Delay before retrying a request with an unknown outcome.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// How long such requests are retried. It counts from the first failure, because one hung request takes this long.
+/// How long such requests are retried. It starts at the first failure, or a single hung request would use it up.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Installs the policies for a persistence request.
-pub(crate) async fn install_policies(policies: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
+pub(crate) async fn install_policies(client: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
     let mut first_failure = None;
     loop {
-        let error = match try_install(policies, request).await {
+        let error = match try_install(client, request).await {
             Ok(outcome) => return outcome,
             Err(error) => error,
         };
         let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
         if !matches!(error, ClusterError::Unknown { .. }) || failing_for >= RETRY_TIMEOUT {
-            return fail(policies, request, error.to_string()).await;
+            return fail(client, request, error.to_string()).await;
         }
-        // Every write is idempotent.
+        // Retrying is safe, because every write is idempotent.
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
-async fn try_install(policies: &dyn PolicyClient, request: &PersistRequest) -> Result<PersistOutcome, ClusterError> {
+async fn try_install(client: &dyn PolicyClient, request: &PersistRequest) -> Result<PersistOutcome, ClusterError> {
     let workload = &request.workload;
-    let (template, installed) = futures::try_join!(policies.template(workload), policies.installed(Some(workload)))?;
+    let (template, installed) = futures::try_join!(client.template(workload), client.installed(Some(workload)))?;
     let Some(template) = template.filter(|template| template.uid == request.uid) else {
         return Ok(PersistOutcome::Failed { message: format!("{workload} is gone"), leftovers: false });
     };
     let new_pod = match (request.mode, request.owners.first()) {
-        (persist::Persist::Pods, Some(owner)) => match policies.dry_run_create_pod(workload, owner, None).await? {
+        (persist::Persist::Pods, Some(owner)) => match client.dry_run_create_pod(workload, owner, None).await? {
             Ok(pod) => Some(pod),
-            Err(AdmissionRejection(message)) => return Ok(fail(policies, request, message).await),
+            Err(AdmissionRejection(message)) => return Ok(fail(client, request, message).await),
         },
         _ => None,
     };
     let manifests = match persist::decide(request, &template, new_pod.as_ref(), &installed) {
         PersistDecision::InTemplate => return Ok(PersistOutcome::InTemplate),
-        PersistDecision::Refused(message) => return Ok(fail(policies, request, message).await),
+        PersistDecision::Refused(message) => return Ok(fail(client, request, message).await),
         PersistDecision::Write { drafts } => drafts,
     };
     for manifest in &manifests {
-        if let Err(AdmissionRejection(message)) = policies.put(manifest).await? {
-            return Ok(fail(policies, request, message).await);
+        if let Err(AdmissionRejection(message)) = client.put(manifest).await? {
+            return Ok(fail(client, request, message).await);
         }
     }
     for manifest in &manifests {
-        if let Err(AdmissionRejection(message)) = verify_active(policies, workload, manifest).await? {
-            return Ok(fail(policies, request, message).await);
+        if let Err(AdmissionRejection(message)) = verify_active(client, workload, manifest).await? {
+            return Ok(fail(client, request, message).await);
         }
     }
     let is_in_template = manifests
@@ -80,8 +80,8 @@ async fn try_install(policies: &dyn PolicyClient, request: &PersistRequest) -> R
 }
 
 /// Returns a failed outcome after removing the pending policy, because an unverified policy might become active later.
-async fn fail(policies: &dyn PolicyClient, request: &PersistRequest, message: String) -> PersistOutcome {
-    match remove_pending_policy(policies, &request.workload, None).await {
+async fn fail(client: &dyn PolicyClient, request: &PersistRequest, message: String) -> PersistOutcome {
+    match remove_pending_policy(client, &request.workload, None).await {
         Ok(_) => PersistOutcome::Failed { message, leftovers: false },
         Err(error) => {
             PersistOutcome::Failed { message: format!("{message}; cleanup also failed: {error}"), leftovers: true }
@@ -91,7 +91,7 @@ async fn fail(policies: &dyn PolicyClient, request: &PersistRequest, message: St
 
 /// Waits until dry runs show the policy's effect.
 async fn verify_active(
-    policies: &dyn PolicyClient,
+    client: &dyn PolicyClient,
     workload: &WorkloadRef,
     manifest: &PolicyManifest,
 ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
@@ -99,27 +99,26 @@ async fn verify_active(
     match (manifest.policy_type, manifest.owners.first()) {
         (PolicyType::Warning, _) | (PolicyType::Pods, None) => Ok(Ok(())),
         (PolicyType::Template, _) => {
-            let send_probe = || probe(policies, workload, &manifest.blocks);
+            let send_probe = || probe(client, workload, &manifest.blocks);
             let revision = Some(manifest.revision.as_str());
             probe_until(send_probe, |response| response.revision.as_deref() == revision && response.has_blocks(want))
                 .await
         }
         (PolicyType::Pods, Some(owner)) => {
-            probe_until(|| policies.dry_run_create_pod(workload, owner, None), |response| response.has_blocks(want))
-                .await
+            probe_until(|| client.dry_run_create_pod(workload, owner, None), |response| response.has_blocks(want)).await
         }
     }
 }
 
 type ProbeFuture<'a> = AdmissionFuture<'a, TemplateResources>;
 
-/// Dry-runs a template update with the base values of `blocks`, to see whether a policy mutates it.
-fn probe<'a>(policies: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: &'a PolicyBlocks) -> ProbeFuture<'a> {
+/// Dry-runs a template update with the original values in `blocks`, to see whether a policy mutates it.
+fn probe<'a>(client: &'a dyn PolicyClient, workload: &'a WorkloadRef, blocks: &'a PolicyBlocks) -> ProbeFuture<'a> {
     Box::pin(async move {
-        let Some(template) = policies.template(workload).await? else {
+        let Some(template) = client.template(workload).await? else {
             return Ok(Err(AdmissionRejection(format!("{workload} is gone"))));
         };
-        policies.probe(workload, &Probe::new(&template, &blocks.base())).await
+        client.probe(workload, &Probe::new(&template, &blocks.originals())).await
     })
 }
 
@@ -128,7 +127,7 @@ async fn probe_until<'a>(
     send_probe: impl Fn() -> ProbeFuture<'a>,
     is_expected: impl Fn(&TemplateResources) -> bool,
 ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
-    let until = Instant::now() + ACTIVATION_TIMEOUT;
+    let deadline = Instant::now() + ACTIVATION_TIMEOUT;
     let mut consecutive_matches = 0;
     loop {
         match send_probe().await? {
@@ -139,7 +138,7 @@ async fn probe_until<'a>(
         if consecutive_matches >= REQUIRED_MATCHES {
             return Ok(Ok(()));
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             let message = format!("dry runs did not show the change within {}s", ACTIVATION_TIMEOUT.as_secs());
             return Ok(Err(AdmissionRejection(message)));
         }
@@ -150,20 +149,19 @@ async fn probe_until<'a>(
 }
 
 /// A workload's policies. Without read permission, assumes there are none, but fails if a dry run shows a pending one.
-/// `recorded` is the pending revision according to the record.
+/// If the dry run fails too, `recorded` is used: the pending revision according to the record.
 pub(crate) async fn read_policies(
-    policies: &dyn PolicyClient,
+    client: &dyn PolicyClient,
     workload: &WorkloadRef,
     recorded: Option<&str>,
 ) -> Result<Vec<InstalledPolicy>, ClusterError> {
-    match policies.installed(Some(workload)).await {
+    match client.installed(Some(workload)).await {
         Err(ClusterError::Forbidden { .. }) => {}
         response => return response,
     }
-    let Some(template) = policies.template(workload).await? else { return Ok(Vec::new()) };
-    let revision = match probe_pending_revision(policies, workload, &template).await {
+    let Some(template) = client.template(workload).await? else { return Ok(Vec::new()) };
+    let revision = match probe_pending_revision(client, workload, &template).await {
         Ok(Ok(revision)) => revision,
-        // The dry run failed, so trust the record.
         Ok(Err(_)) | Err(_) => recorded.map(str::to_owned),
     };
     let Some(revision) = revision else { return Ok(Vec::new()) };
@@ -177,15 +175,15 @@ pub(crate) async fn read_policies(
 /// Removes the policy of a pending revision and returns that revision. Values that are already in the template stay
 /// enforced. `recorded` is the pending revision according to the record.
 pub(crate) async fn remove_pending_policy(
-    policies: &dyn PolicyClient,
+    client: &dyn PolicyClient,
     workload: &WorkloadRef,
     recorded: Option<&str>,
 ) -> Result<Option<String>, ClusterError> {
-    let installed = read_policies(policies, workload, recorded).await?;
+    let installed = read_policies(client, workload, recorded).await?;
     if installed.is_empty() {
         return Ok(None);
     }
-    let template = policies.template(workload).await?;
+    let template = client.template(workload).await?;
     // `OptedOut` counts as pending: a `kubectl rollout undo` would drop the opt-out and reactivate the policy.
     let is_pending = |policy: &&InstalledPolicy| {
         matches!(
@@ -196,24 +194,24 @@ pub(crate) async fn remove_pending_policy(
     let Some(pending) = installed.iter().find(is_pending) else { return Ok(None) };
     if pending.policy_type == PolicyType::Pods {
         // `find` would have returned a pending template policy first, so only the pod policy is pending.
-        policies.remove(PolicyType::Pods, &pending.name).await?;
+        client.remove(PolicyType::Pods, &pending.name).await?;
         return Ok(Some(pending.revision.clone()));
     }
     let opted_in = template.as_ref().filter(|template| !template.opted_out);
     let earlier = opted_in.and_then(|template| persist::earlier_revision_policy(pending, template));
     let Some(earlier) = earlier else {
-        remove_policies(policies, workload).await?;
+        remove_policies(client, workload).await?;
         return Ok(Some(pending.revision.clone()));
     };
     // Keep enforcing the earlier revision, or the old manifest would revert it.
     for policy in installed.iter().filter(|policy| policy.policy_type != PolicyType::Template) {
-        policies.remove(policy.policy_type, &policy.name).await?;
+        client.remove(policy.policy_type, &policy.name).await?;
     }
-    let written = match policies.put(&earlier).await? {
-        Ok(()) => verify_active(policies, workload, &earlier).await?,
+    let restored = match client.put(&earlier).await? {
+        Ok(()) => verify_active(client, workload, &earlier).await?,
         refused => refused,
     };
-    match written {
+    match restored {
         Ok(()) => Ok(Some(pending.revision.clone())),
         Err(AdmissionRejection(reason)) => {
             let operation = format!("cannot restore the previous admission policy of {workload}");
@@ -225,43 +223,42 @@ pub(crate) async fn remove_pending_policy(
 /// The revision that a template update would write now, according to a dry run. `None` if there is none or the dry run
 /// failed.
 pub(crate) async fn pending_revision(
-    policies: &dyn PolicyClient,
+    client: &dyn PolicyClient,
     workload: &WorkloadRef,
     template: &TemplateResources,
 ) -> Option<String> {
-    probe_pending_revision(policies, workload, template).await.ok()?.ok()?
+    probe_pending_revision(client, workload, template).await.ok()?.ok()?
 }
 
 /// Dry-runs a template update and returns the revision that admission sets, unless the template already has it.
 async fn probe_pending_revision(
-    policies: &dyn PolicyClient,
+    client: &dyn PolicyClient,
     workload: &WorkloadRef,
     template: &TemplateResources,
 ) -> Result<Result<Option<String>, AdmissionRejection>, ClusterError> {
-    let response = policies.probe(workload, &Probe::new(template, &BTreeMap::new())).await?;
+    let response = client.probe(workload, &Probe::new(template, &BTreeMap::new())).await?;
     Ok(response.map(|mutated| mutated.revision.filter(|revision| template.revision.as_ref() != Some(revision))))
 }
 
 /// Removes all of a workload's policies, verifies with a dry run that none is active, and returns them.
 pub(crate) async fn remove_policies(
-    policies: &dyn PolicyClient,
+    client: &dyn PolicyClient,
     workload: &WorkloadRef,
 ) -> Result<Vec<InstalledPolicy>, ClusterError> {
-    let installed = policies.installed(Some(workload)).await?;
+    let installed = client.installed(Some(workload)).await?;
     for policy in &installed {
-        policies.remove(policy.policy_type, &policy.name).await?;
+        client.remove(policy.policy_type, &policy.name).await?;
     }
-    let applied = installed.iter().find(|policy| policy.policy_type == PolicyType::Template && policy.bound);
-    if let Some(blocks) = applied.and_then(|policy| policy.blocks.as_ref())
-        && policies.template(workload).await?.is_some()
+    let enforced = installed.iter().find(|policy| policy.policy_type == PolicyType::Template && policy.bound);
+    if let Some(blocks) = enforced.and_then(|policy| policy.blocks.as_ref())
+        && client.template(workload).await?.is_some()
     {
-        let base = blocks.base();
+        let originals = blocks.originals();
         // Containers that are no longer in the template are ignored.
         let is_unmutated = |response: &TemplateResources| {
-            base.iter().all(|(name, block)| response.get(name).is_none_or(|current| current == block))
+            originals.iter().all(|(name, block)| response.get(name).is_none_or(|current| current == block))
         };
-        if let Err(AdmissionRejection(reason)) = probe_until(|| probe(policies, workload, blocks), is_unmutated).await?
-        {
+        if let Err(AdmissionRejection(reason)) = probe_until(|| probe(client, workload, blocks), is_unmutated).await? {
             let operation = format!("cannot verify removal of the admission policy of {workload}");
             return Err(ClusterError::Unknown { operation, reason });
         }

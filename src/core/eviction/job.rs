@@ -18,8 +18,8 @@ pub(crate) struct JobView {
 impl JobView {
     /// Whether evicting this many pods fails the Job. Each evicted pod counts as a failure.
     pub(crate) const fn fails_if_evicting(&self, pods: i64) -> bool {
-        let pods = if self.per_index && pods > 1 { 1 } else { pods };
-        self.fails_on_disruption || (!self.ignores_disruptions && self.failed + pods > self.backoff_limit)
+        let new_failures = if self.per_index && pods > 1 { 1 } else { pods };
+        self.fails_on_disruption || (!self.ignores_disruptions && self.failed + new_failures > self.backoff_limit)
     }
 }
 

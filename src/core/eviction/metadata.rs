@@ -8,9 +8,10 @@ use super::order::in_order;
 use super::write::EvictionMetadata;
 use crate::core::digest::MAX_NAME_LEN;
 
-const REQUESTER: &str = "requester";
-const RESPONDER: &str = "responder";
-const BOTH: &str = "requester-responder";
+// A label's key is the name of a requester or responder, and its value is one of these roles.
+const REQUESTER_ROLE: &str = "requester";
+const RESPONDER_ROLE: &str = "responder";
+const BOTH_ROLES: &str = "requester-responder";
 
 /// The metadata of a new `Eviction` for this pod.
 pub(crate) fn new_metadata(target: &Target, observation: &EvictionObservation<'_>) -> EvictionMetadata {
@@ -29,11 +30,12 @@ pub(crate) fn updated_metadata(
 ) -> Option<EvictionMetadata> {
     let labels = labels(observation, Some(eviction));
     let owners = owners(observation.requests, &eviction.owners);
-    let is_requester = |value: &String| [REQUESTER, BOTH].contains(&value.as_str());
-    let stale = eviction.labels.iter().any(|(key, value)| is_requester(value) && labels.get(key) != Some(value));
-    let missing = labels.iter().any(|(key, value)| eviction.labels.get(key) != Some(value));
-    // `owners` only adds, so an equal length means no change.
-    if !stale && !missing && owners.len() == eviction.owners.len() {
+    let is_requester = |value: &String| [REQUESTER_ROLE, BOTH_ROLES].contains(&value.as_str());
+    let has_stale_label =
+        eviction.labels.iter().any(|(key, value)| is_requester(value) && labels.get(key) != Some(value));
+    let lacks_label = labels.iter().any(|(key, value)| eviction.labels.get(key) != Some(value));
+    // Owners are only ever added, so comparing the lengths is enough.
+    if !has_stale_label && !lacks_label && owners.len() == eviction.owners.len() {
         return None;
     }
     Some(EvictionMetadata { name: eviction.name.clone(), target: eviction.target.clone(), labels, owners })
@@ -45,15 +47,16 @@ fn labels(observation: &EvictionObservation<'_>, eviction: Option<&EvictionView>
         (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
         (None, Some(eviction)) => {
             let responder_labels =
-                eviction.labels.iter().filter(|(_, value)| [RESPONDER, BOTH].contains(&value.as_str()));
+                eviction.labels.iter().filter(|(_, value)| [RESPONDER_ROLE, BOTH_ROLES].contains(&value.as_str()));
             responder_labels.map(|(name, _)| name.clone()).collect::<Vec<String>>()
         }
         (None, None) => Vec::new(),
     };
     let mut labels: BTreeMap<String, String> =
-        observation.requests.iter().map(|request| (request.requester.to_string(), REQUESTER.to_owned())).collect();
+        observation.requests.iter().map(|request| (request.requester.to_string(), REQUESTER_ROLE.to_owned())).collect();
     for name in responders {
-        labels.entry(name).and_modify(|value| BOTH.clone_into(value)).or_insert_with(|| RESPONDER.to_owned());
+        let label = labels.entry(name).and_modify(|role| BOTH_ROLES.clone_into(role));
+        label.or_insert_with(|| RESPONDER_ROLE.to_owned());
     }
     labels
 }
@@ -79,6 +82,6 @@ fn next_name(pod: &str, cache: &EvictionCache) -> Box<str> {
         let number = existing.strip_prefix("pod-")?.split('-').next()?.parse::<u64>().ok()?;
         (name(number) == existing).then_some(number)
     };
-    let last = cache.evictions().filter_map(|eviction| number_in(&eviction.name)).max().unwrap_or(0);
-    name(last + 1).into()
+    let highest = cache.evictions().filter_map(|eviction| number_in(&eviction.name)).max().unwrap_or(0);
+    name(highest + 1).into()
 }

@@ -34,10 +34,11 @@ impl Mode {
     }
 }
 
-/// The initial mode. `fallback` is `Ok` if drive mode is available as a fallback, and otherwise says why it is not.
+/// The mode in which the evictions start.
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct ResolvedMode {
     pub mode: Mode,
+    /// `Err` says why request mode may not switch to drive mode if no controller responds. Other modes ignore it.
     pub fallback: Result<(), String>,
 }
 
@@ -51,8 +52,8 @@ impl ResolvedMode {
         Self { mode, fallback }
     }
 
-    /// Chooses between request and drive mode on a cluster with the lifecycle API. Kubernetes 1.37 has the API but no
-    /// controllers; if any are installed, kapr yields to them.
+    /// Chooses between request and drive mode on a cluster with the lifecycle API. Kubernetes 1.37 has no built-in
+    /// controllers, so kapr starts in drive mode there and yields if separately installed ones respond.
     pub(crate) fn automatic(server_minor: u32, missing_drive_permissions: &[String]) -> Self {
         if missing_drive_permissions.is_empty() {
             let mode = if server_minor < CONTROLLERS_SINCE_MINOR { Mode::Drive } else { Mode::Request };

@@ -26,9 +26,9 @@ pub struct TargetPod {
     /// The resourceVersion.
     pub version: Box<str>,
     pub node: Option<Arc<str>>,
-    /// UID of its controller.
+    /// UID of its direct controller, such as a ReplicaSet.
     pub owner_uid: Option<Arc<str>>,
-    /// `None` for bare pods and Job pods, since a Job stops replacing pods when it finishes.
+    /// The controller that replaces it. `None` for a bare pod, and for a Job's pod: a finished Job replaces none.
     pub controller: Option<ControllerRef>,
     /// Name of the owning Job.
     pub job: Option<Box<str>>,
@@ -89,9 +89,11 @@ pub enum Intent {
 pub struct RequestView {
     pub name: Box<str>,
     pub uid: Box<str>,
+    /// The resourceVersion.
     pub version: Box<str>,
     pub generation: i64,
     pub created_at: Timestamp,
+    /// Whether `metadata.deletionTimestamp` is set.
     pub deleting: bool,
     pub target: Target,
     pub requester: Box<str>,
@@ -111,6 +113,7 @@ impl RequestView {
 pub struct EvictionView {
     pub name: Box<str>,
     pub uid: Box<str>,
+    /// The resourceVersion.
     pub version: Box<str>,
     pub created_at: Timestamp,
     pub target: Target,
@@ -142,6 +145,7 @@ pub struct Owner {
     pub uid: Box<str>,
 }
 
+/// An entry of `status.requesters`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Requester {
     pub name: Box<str>,

@@ -4,10 +4,10 @@ use std::cmp::Ordering;
 
 use serde::Serialize;
 
-/// Every pod's default responder. It uses the eviction subresource, which respects PDBs.
+/// The imperative evictor, every pod's default responder. It uses the eviction subresource, which respects PDBs.
 pub(crate) const EVICTOR: &str = "imperative-eviction.k8s.io/evictor";
 
-/// Below the minimum of 1000 for a pod's own responders, so the evictor is always last.
+/// A pod's own responders have a priority of at least 1000, so the evictor is always last.
 pub(crate) const EVICTOR_PRIORITY: i32 = 100;
 
 /// An entry of `spec.evictionResponders`.

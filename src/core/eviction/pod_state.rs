@@ -19,7 +19,7 @@ pub enum PodState {
     Terminating,
     /// Withdrawn; waiting for the active responder to be canceled.
     Withdrawing,
-    /// The pod has terminated.
+    /// The pod has terminated or is gone.
     Evicted,
     /// The eviction was withdrawn or refused.
     Stays,

@@ -53,8 +53,8 @@ fn effective_run(record: &Record) -> Option<&RunStarted> {
     unfinished.map(|run| &run.started).or_else(|| record.validated().map(|run| run.started))
 }
 
-/// Describes the values that replacement pods get instead of the target, such as `app: requests.memory 32Mi, no
-/// limits.cpu`. `None` if they get the target.
+/// Describes the values that replacement pods get instead of `target`, such as
+/// `app: requests.memory 32Mi, no limits.cpu`. `None` if they get `target`.
 fn replacement_differences(workload: &WorkloadView, record: &Record, target: &ContainerResources) -> Option<String> {
     let mut new_pod = workload.template.clone();
     for (name, overrides) in record.new_pod_overrides().into_iter().flatten() {
@@ -65,21 +65,22 @@ fn replacement_differences(workload: &WorkloadView, record: &Record, target: &Co
     }
     let mut containers = Vec::new();
     for (name, desired) in target {
-        let current = new_pod.get(name).copied().unwrap_or_default();
-        let changes = desired.changes_from(&current);
-        if !changes.is_empty() {
-            containers.push(format!("{name}: {}", describe_differences(&changes, &current)));
+        let actual = new_pod.get(name).copied().unwrap_or_default();
+        let unmet = desired.changes_from(&actual);
+        if !unmet.is_empty() {
+            containers.push(format!("{name}: {}", describe_actual_values(&unmet, &actual)));
         }
     }
     Some(containers.join("; "))
 }
 
-fn describe_differences(changes: &Resources, current: &Resources) -> String {
-    let describe = |(key, _)| match current.get(key) {
+/// The `actual` value of each key that `unmet` sets.
+fn describe_actual_values(unmet: &Resources, actual: &Resources) -> String {
+    let describe = |(key, _)| match actual.get(key) {
         Some(value) => format!("{key} {}", key.display(value)),
         None => format!("no {key}"),
     };
-    changes.present().map(describe).collect::<Vec<_>>().join(", ")
+    unmet.present().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 /// The warnings to show before evicting these pods.
@@ -99,8 +100,8 @@ pub(crate) fn warnings(
         ));
     }
     // Pods that were replaced or changed since the run have no values to lose.
-    let has_values = |started: &&RunStarted| pods.iter().any(|pod| !is_off_target(pod, &started.target));
-    let Some(started) = effective_run(record).filter(has_values) else { return out };
+    let is_on_any_pod = |started: &&RunStarted| pods.iter().any(|pod| !is_off_target(pod, &started.target));
+    let Some(started) = effective_run(record).filter(is_on_any_pod) else { return out };
     let Some(differences) = replacement_differences(workload, record, &started.target) else { return out };
     let consequence = match (record.active(), lease_holder.is_alive()) {
         (Some(_), true) => "replacement pods get the values only when the run resizes them.".to_owned(),

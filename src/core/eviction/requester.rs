@@ -55,9 +55,11 @@ pub(crate) struct PodEviction {
     /// Name of our `EvictionRequest`. It depends only on the pod and the operator, so a restarted process finds it.
     pub request_name: Box<str>,
     pub desired: DesiredEviction,
+    /// `Some` while the API server rejects the evictor's attempts.
     pub attempts: Option<EvictionAttempts>,
     evictor: Evictor,
-    /// `Some` in drive mode: other drivers' writes from before kapr began to drive. kapr yields on any later write.
+    /// The writes that other drivers made before kapr began to drive; `None` unless kapr is driving. kapr stops driving
+    /// when it sees any other write of theirs.
     prior_drivers: Option<BTreeSet<Driver>>,
     /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
     request_uid: Option<Box<str>>,
@@ -143,11 +145,11 @@ impl PodEviction {
 
     /// Reconciles the observed state and returns the next action.
     pub(crate) fn reconcile(&mut self, observation: &EvictionObservation<'_>) -> EvictionStep {
-        self.attempts = EvictionAttempts::of(self.attempts.take(), observation);
+        self.attempts = EvictionAttempts::updated(self.attempts.take(), observation);
         self.evictor.observe(observation);
         let mut yielded_to = None;
-        if let Some(known) = &self.prior_drivers
-            && let Some(other) = other_drivers(observation).into_iter().find(|driver| !known.contains(driver))
+        if let Some(prior) = &self.prior_drivers
+            && let Some(other) = other_drivers(observation).into_iter().find(|driver| !prior.contains(driver))
         {
             self.prior_drivers = None;
             yielded_to = Some(other.manager);
@@ -193,11 +195,11 @@ impl PodEviction {
             self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
             return self.delete_own_request(request);
         }
-        self.next_driver_write(observation)
+        self.next_evictor_or_controller_write(observation)
     }
 
-    /// Whether our request was deleted or withdrawn externally. That is how users stop an eviction, so it is not
-    /// recreated.
+    /// Whether our request was deleted or withdrawn externally. That is how users stop an eviction, so the request is
+    /// not recreated.
     fn is_withdrawn_externally(&self, request: Option<&RequestView>, observation: &EvictionObservation<'_>) -> bool {
         let Some(request_uid) = &self.request_uid else { return false };
         match request {
@@ -216,7 +218,7 @@ impl PodEviction {
         let waited = elapsed(terminated_at, observation.now);
         let is_reported =
             controller::relevant(observation.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
-        let next = self.next_driver_write(observation);
+        let next = self.next_evictor_or_controller_write(observation);
         if next.write.is_some() {
             return next;
         }
@@ -295,10 +297,9 @@ impl PodEviction {
         EvictionAction::write(Write::delete_request(request))
     }
 
-    /// In drive mode, updates labels and the other requesters' status after our request is gone. Activating the next
-    /// responder is left to the remaining requesters.
+    /// Retries a failed deletion of our request. Once it is gone, drive mode still updates the labels and the other
+    /// requests' status, but leaves activating the next responder to the remaining requesters.
     fn clean_up(&self, request: Option<&RequestView>, observation: &EvictionObservation<'_>) -> EvictionAction {
-        // Retry a failed deletion.
         if let Some(request) =
             request.filter(|request| !request.deleting && self.deleted_request_uid.as_ref() == Some(&request.uid))
         {
@@ -319,9 +320,9 @@ impl PodEviction {
         if self.is_driving() { controller::next(&self.target, observation) } else { EvictionAction::nothing() }
     }
 
-    /// The next write of either controller in drive mode. The evictor goes first, because its final report saves the
+    /// The next write in drive mode. The evictor goes first, because its final report saves the
     /// evictionrequest-controller an interim status update.
-    fn next_driver_write(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
+    fn next_evictor_or_controller_write(&self, observation: &EvictionObservation<'_>) -> EvictionAction {
         if !self.is_driving() {
             return EvictionAction::nothing();
         }
@@ -329,7 +330,8 @@ impl PodEviction {
     }
 }
 
-/// The reason the controllers will never evict this pod. After any other `Failed` reason they create a new `Eviction`.
+/// The message of an `EvictionInvalid` failure, which means that the controllers will never evict this pod. After any
+/// other failure they create a new `Eviction`.
 fn invalid_reason(request: &RequestView, observation: &EvictionObservation<'_>) -> Option<String> {
     let failed =
         request.conditions.failed.as_ref().filter(|failed| failed.is_true && &*failed.reason == "EvictionInvalid")?;

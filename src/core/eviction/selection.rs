@@ -10,7 +10,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::time::elapsed;
 
-/// Requests left by earlier processes of this operator whose target is not in `pods`.
+/// The requests that earlier processes of `operator` (`user@host`) left for pods that are not in `pods`.
 pub(crate) fn orphaned_requests<'a>(
     requests: &'a [RequestView],
     pods: &'a [TargetPod],
@@ -22,7 +22,7 @@ pub(crate) fn orphaned_requests<'a>(
     })
 }
 
-/// Maximum age at which an orphaned request takes precedence over a new pod with the same name.
+/// While an orphaned request is younger than this, its pod's name resolves to that pod, not to a new one of that name.
 const RESUME_WINDOW: Duration = Duration::from_hours(1);
 
 /// Pod names resolved to targets.
@@ -46,10 +46,10 @@ pub(crate) fn by_name(
     let (mut missing, mut resolved) = (Vec::new(), ResolvedPodNames::default());
     for name in names {
         let existing = pods.iter().map(|pod| &pod.target).find(|target| *target.name == **name);
-        let orphaned = orphaned_requests(requests, pods, operator)
+        let resumable = orphaned_requests(requests, pods, operator)
             .filter(|request| existing.is_none() || elapsed(request.created_at, now) < RESUME_WINDOW);
-        let orphaned = orphaned.map(|request| &request.target).find(|target| *target.name == **name);
-        let (list, target) = match (orphaned, existing) {
+        let interrupted = resumable.map(|request| &request.target).find(|target| *target.name == **name);
+        let (list, target) = match (interrupted, existing) {
             (Some(target), Some(_)) => (&mut resolved.replaced, target),
             (Some(target), None) | (None, Some(target)) => (&mut resolved.targets, target),
             (None, None) => {
@@ -85,11 +85,11 @@ mod tests {
     use crate::core::model::pod::PodUid;
     use crate::core::time::after;
 
-    /// A new pod has the name of the evicted one.
     #[test]
-    fn a_name_resolves_to_an_interrupted_eviction_for_an_hour() {
+    fn a_reused_name_resolves_to_an_interrupted_eviction_for_an_hour() {
         let harness = EvictionHarness::begin(&[]);
         let requests = harness.cache.requests().cloned().collect::<Vec<_>>();
+        // The same name as the evicted pod, but another UID.
         let mut successor = pod(&[]);
         successor.target.uid = PodUid::new("successor");
         let resolve = |pods: &[TargetPod], hours: u64| {

@@ -26,24 +26,23 @@ pub(crate) struct EvictionAttempts {
 
 impl EvictionAttempts {
     /// Updates the count from the observed state. A briefly empty evictor message does not reset it.
-    pub(crate) fn of(before: Option<Self>, observation: &EvictionObservation<'_>) -> Option<Self> {
-        let entry = evictor(observation)?;
-        let Some(count) = attempts(&entry.message) else { return before.filter(|_| entry.message.is_empty()) };
-        if let Some(before) = before.as_ref().filter(|before| before.count == count) {
-            return Some(before.clone());
+    pub(crate) fn updated(previous: Option<Self>, observation: &EvictionObservation<'_>) -> Option<Self> {
+        let evictor = active_evictor(observation)?;
+        let Some(count) = attempts(&evictor.message) else { return previous.filter(|_| evictor.message.is_empty()) };
+        if let Some(unchanged) = previous.as_ref().filter(|previous| previous.count == count) {
+            return Some(unchanged.clone());
         }
-        let since = before.map_or(observation.now, |before| before.since);
-        let changed_at = entry.heartbeat_at.unwrap_or(observation.now);
-        Some(Self { count, message: entry.message.clone(), since, changed_at })
+        let since = previous.map_or(observation.now, |previous| previous.since);
+        let changed_at = evictor.heartbeat_at.unwrap_or(observation.now);
+        Some(Self { count, message: evictor.message.clone(), since, changed_at })
     }
 }
 
-/// The evictor's status entry while it is active.
-fn evictor<'a>(observation: &EvictionObservation<'a>) -> Option<&'a ResponderView> {
+fn active_evictor<'a>(observation: &EvictionObservation<'a>) -> Option<&'a ResponderView> {
     observation.open_evictions().filter_map(EvictionView::active).find(|responder| &*responder.name == EVICTOR)
 }
 
-/// The pod's status event. `since` is carried over from `last` while the state is unchanged.
+/// The pod's status event. Its `since` is carried over from `last`, the previous event, while the state is unchanged.
 pub(crate) fn pod_event(
     pod_eviction: &PodEviction,
     observation: &EvictionObservation<'_>,

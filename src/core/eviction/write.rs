@@ -59,7 +59,7 @@ impl Write {
 pub struct EvictionObjectRef {
     pub name: Box<str>,
     pub uid: Box<str>,
-    /// The resourceVersion precondition. Only a write that has one may force field ownership conflicts.
+    /// The resourceVersion precondition. Only with one does a server-side apply take over other managers' fields.
     pub version: Option<Box<str>>,
 }
 
@@ -130,7 +130,7 @@ impl EvictionAction {
         Self { write: None, requeue_at: None }
     }
 
-    /// This action if it has a write, otherwise `other` with the earlier requeue time.
+    /// This action if it has a write. Otherwise `other`'s write, with the earlier of the two requeue times.
     pub fn or(self, other: impl FnOnce() -> Self) -> Self {
         if self.write.is_some() {
             return self;

@@ -1,5 +1,5 @@
-//! A container's complete `resources` block as the API server serializes it. Policies compare blocks as strings, so
-//! every key and the form of every quantity matter.
+//! A container's complete `resources` block as the API server serializes it. Admission policies compare quantities
+//! as strings and blocks as a whole, so every key and the form of every quantity matter.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ impl ResourceBlock {
         out
     }
 
-    /// The result of applying this block over `live`: keys that only `live` has are kept.
+    /// The result of `kubectl apply` of this block over `live`: keys that only `live` has are kept.
     #[must_use]
     pub(crate) fn applied_over(&self, live: &Self) -> Self {
         let merged = |live: &BTreeMap<String, String>, overrides: &BTreeMap<String, String>| {
@@ -109,16 +109,16 @@ impl ResourceBlock {
 /// The canonical quantity: a binary suffix if one divides the value, otherwise the largest decimal one.
 fn canonical_quantity(key: ResourceKey, value: u64) -> String {
     if key.is_cpu() {
-        return decimal(value, &["m", "", "k", "M", "G", "T", "P"]);
+        return with_decimal_suffix(value, &["m", "", "k", "M", "G", "T", "P"]);
     }
     if value > 0 && value.is_multiple_of(1024) {
         return Bytes::new(value).to_string();
     }
-    decimal(value, &["", "k", "M", "G", "T", "P", "E"])
+    with_decimal_suffix(value, &["", "k", "M", "G", "T", "P", "E"])
 }
 
-/// Consecutive `units` differ by a factor of 1000.
-fn decimal(value: u64, units: &[&str]) -> String {
+/// Formats `value`, given in `units[0]`, in the largest unit that divides it. Each unit is 1000 times the previous one.
+fn with_decimal_suffix(value: u64, units: &[&str]) -> String {
     let (mut value, mut unit) = (value, 0);
     while value > 0 && value.is_multiple_of(1000) && unit + 1 < units.len() {
         (value, unit) = (value / 1000, unit + 1);
@@ -149,24 +149,24 @@ mod tests {
         assert_eq!(canonical_quantity(key, value), want);
     }
 
-    fn read(text: &str) -> ResourceBlock {
+    fn parse_block(text: &str) -> ResourceBlock {
         serde_json::from_str(text).unwrap()
     }
 
     #[test]
     fn other_keys_and_quantity_forms_are_preserved() {
-        let base = read(r#"{"requests":{"cpu":"100m","memory":"67108864","ephemeral-storage":"1Gi"}}"#);
+        let base = parse_block(r#"{"requests":{"cpu":"100m","memory":"67108864","ephemeral-storage":"1Gi"}}"#);
         let got = base.with(&values("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
         let want =
             r#"{"requests":{"cpu":"250m","memory":"67108864","ephemeral-storage":"1Gi"},"limits":{"memory":"128Mi"}}"#;
-        assert_eq!(got, read(want));
+        assert_eq!(got, parse_block(want));
         assert!(got.has(&values("requests.memory=64Mi")) && !base.has(&values("limits.memory=128Mi")));
     }
 
     #[test]
     fn applying_a_stale_manifest_keeps_extra_live_keys() {
-        let (base, live) =
-            (read(r#"{"requests":{"cpu":"50m"}}"#), read(r#"{"limits":{"cpu":"1"},"requests":{"cpu":"1"}}"#));
-        assert_eq!(base.applied_over(&live), read(r#"{"requests":{"cpu":"50m"},"limits":{"cpu":"1"}}"#));
+        let stale = parse_block(r#"{"requests":{"cpu":"50m"}}"#);
+        let live = parse_block(r#"{"limits":{"cpu":"1"},"requests":{"cpu":"1"}}"#);
+        assert_eq!(stale.applied_over(&live), parse_block(r#"{"requests":{"cpu":"50m"},"limits":{"cpu":"1"}}"#));
     }
 }

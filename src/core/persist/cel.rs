@@ -1,5 +1,5 @@
 //! CEL literals for resource blocks. Strings use single quotes, and each block is wrapped in `dyn(…)` because blocks
-//! differ in shape. The literals can be parsed back, so an installed policy describes itself.
+//! differ in shape. The literals can be parsed back, so the blocks can be read from an installed policy.
 
 use std::collections::BTreeMap;
 
@@ -9,21 +9,21 @@ use super::block::ResourceBlock;
 
 /// A map literal with one block per container.
 pub(super) fn blocks(by_container: &BTreeMap<String, ResourceBlock>) -> String {
-    map(by_container, block_literal)
+    map_literal(by_container, block_literal)
 }
 
 /// A map literal with a list of blocks per container.
-pub(super) fn lists(by_container: &BTreeMap<String, Vec<ResourceBlock>>) -> String {
-    map(by_container, |blocks| format!("[{}]", blocks.iter().map(block_literal).collect::<Vec<_>>().join(", ")))
+pub(super) fn block_lists(by_container: &BTreeMap<String, Vec<ResourceBlock>>) -> String {
+    map_literal(by_container, |list| format!("[{}]", list.iter().map(block_literal).collect::<Vec<_>>().join(", ")))
 }
 
-fn map<T>(items: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
-    let entries = items.iter().map(|(name, item)| format!("{}: {}", text(name), value(item)));
+fn map_literal<T>(items: &BTreeMap<String, T>, value: impl Fn(&T) -> String) -> String {
+    let entries = items.iter().map(|(name, item)| format!("{}: {}", string_literal(name), value(item)));
     format!("{{{}}}", entries.collect::<Vec<_>>().join(", "))
 }
 
 fn block_literal(block: &ResourceBlock) -> String {
-    let string_map = |entries: &BTreeMap<String, String>| map(entries, |value| text(value));
+    let string_map = |entries: &BTreeMap<String, String>| map_literal(entries, |value| string_literal(value));
     let mut fields = Vec::new();
     if !block.requests.is_empty() {
         fields.push(format!("'requests': {}", string_map(&block.requests)));
@@ -38,8 +38,8 @@ fn block_literal(block: &ResourceBlock) -> String {
     format!("dyn({{{}}})", fields.join(", "))
 }
 
-/// A CEL string literal. Quotes and backslashes are escaped, and control characters become spaces.
-pub(super) fn text(text: &str) -> String {
+/// Quotes and backslashes are escaped, and control characters become spaces.
+pub(super) fn string_literal(text: &str) -> String {
     let mut out = String::from("'");
     for character in text.chars() {
         match character {
@@ -53,7 +53,7 @@ pub(super) fn text(text: &str) -> String {
 }
 
 /// Parses a literal written by this module; `None` for anything else.
-pub(super) fn read(literal: &str) -> Option<Value> {
+pub(super) fn parse(literal: &str) -> Option<Value> {
     let mut reader = Reader { rest: literal };
     let value = reader.value()?;
     reader.skip_whitespace().is_empty().then_some(value)
@@ -150,20 +150,20 @@ mod tests {
     proptest! {
         #[test]
         fn literals_round_trip(all in prop::collection::btree_map("[a-z-]{1,9}", prop::collection::vec(any_block(), 0..3), 0..3)) {
-            let value = read(&lists(&all)).unwrap();
+            let value = parse(&block_lists(&all)).unwrap();
             prop_assert_eq!(serde_json::from_value::<BTreeMap<String, Vec<ResourceBlock>>>(value).unwrap(), all);
         }
 
         #[test]
         fn trailing_text_is_rejected(block in any_block(), text in "[!-~]\\PC{0,20}") {
             let literal = blocks(&BTreeMap::from([("app".to_owned(), block)]));
-            prop_assert!(read(&literal).is_some());
-            prop_assert_eq!(read(&(literal + &text)), None);
+            prop_assert!(parse(&literal).is_some());
+            prop_assert_eq!(parse(&(literal + &text)), None);
         }
 
         #[test]
         fn an_unterminated_map_is_rejected(text in "\\{[^}]{0,20}") {
-            prop_assert_eq!(read(&text), None);
+            prop_assert_eq!(parse(&text), None);
         }
     }
 
@@ -173,7 +173,11 @@ mod tests {
         let all = BTreeMap::from([("app".to_owned(), block.unwrap()), ("side".to_owned(), ResourceBlock::default())]);
         let want = "{'app': dyn({'requests': {'cpu': '50m', 'memory': '32Mi'}, 'limits': {'memory': '32Mi'}}), 'side': dyn({})}";
         assert_eq!(blocks(&all), want);
-        assert_eq!(read("{'a': 1}"), None);
-        assert_eq!(read("{'a': 'b'} x"), None);
+    }
+
+    #[test]
+    fn numbers_and_trailing_text_are_rejected() {
+        assert_eq!(parse("{'a': 1}"), None);
+        assert_eq!(parse("{'a': 'b'} x"), None);
     }
 }

@@ -1,5 +1,5 @@
-//! Detection of the tool that manages a workload's manifest. Out-of-band changes last only until its next sync or
-//! upgrade.
+//! Detection of the tool that manages a workload's manifest. A change made directly in the cluster lasts only until
+//! that tool's next sync or upgrade.
 
 use std::fmt;
 
@@ -15,18 +15,18 @@ pub enum ManagedBy {
 impl ManagedBy {
     /// Detects the tool from the `metadata` of a workload.
     pub fn of(meta: &Value) -> Option<Self> {
-        let has = |field: &str, keys: &[&str]| keys.iter().any(|key| meta[field][key].is_string());
+        let has_key = |field: &str, keys: &[&str]| keys.iter().any(|key| meta[field][key].is_string());
         let has_manager = |names: &[&str]| {
             let mut entries = meta["managedFields"].as_array().into_iter().flatten();
             entries.any(|entry| names.iter().any(|name| entry["manager"] == *name))
         };
-        let is_flux = has("labels", &["kustomize.toolkit.fluxcd.io/name", "helm.toolkit.fluxcd.io/name"])
+        let is_flux = has_key("labels", &["kustomize.toolkit.fluxcd.io/name", "helm.toolkit.fluxcd.io/name"])
             || has_manager(&["kustomize-controller", "helm-controller"]);
-        let is_argo_cd = has("labels", &["argocd.argoproj.io/instance"])
-            || has("annotations", &["argocd.argoproj.io/tracking-id"])
+        let is_argo_cd = has_key("labels", &["argocd.argoproj.io/instance"])
+            || has_key("annotations", &["argocd.argoproj.io/tracking-id"])
             || has_manager(&["argocd-controller", "argocd-application-controller"]);
         let is_helm = meta["labels"]["app.kubernetes.io/managed-by"] == "Helm"
-            || has("annotations", &["meta.helm.sh/release-name"])
+            || has_key("annotations", &["meta.helm.sh/release-name"])
             || has_manager(&["helm"]);
         // Helm comes last, because Flux and Argo CD also deploy Helm charts.
         is_flux.then_some(Self::Flux).or(is_argo_cd.then_some(Self::ArgoCd)).or(is_helm.then_some(Self::Helm))

@@ -60,7 +60,7 @@ pub struct PolicyManifest {
     pub blocks: PolicyBlocks,
     /// The short revision.
     pub revision: String,
-    /// UIDs of the owners whose pods the policy mutates.
+    /// UIDs of the controllers, such as ReplicaSets, whose new pods the pod policy mutates.
     pub owners: BTreeSet<String>,
 }
 
@@ -75,8 +75,8 @@ pub(crate) fn policy_name(policy_type: PolicyType, workload: &WorkloadRef) -> St
 impl PolicyManifest {
     pub(super) fn new(policy_type: PolicyType, request: &PersistRequest, blocks: &PolicyBlocks) -> Self {
         let name = policy_name(policy_type, &request.workload);
-        let owners = request.owners.iter().map(|uid| cel::text(uid)).collect::<Vec<_>>();
-        let values = [
+        let owners = request.owners.iter().map(|uid| cel::string_literal(uid)).collect::<Vec<_>>();
+        let substitutions = [
             ("name", name.clone()),
             ("namespace", request.workload.namespace.clone()),
             ("kind", request.workload.kind.name().to_owned()),
@@ -88,26 +88,26 @@ impl PolicyManifest {
             ("by", escape_yaml(&request.by)),
             ("owners", owners.join(", ")),
             ("want", cel::blocks(&blocks.want)),
-            ("from", cel::lists(&blocks.from)),
-            ("kept", cel::lists(&blocks.kept)),
-            ("change", summary(blocks, &request.target, |before, after| format!("{before} -> {after}"))),
-            ("values", summary(blocks, &request.target, |_, after| after.to_owned())),
-            ("replaced", summary(blocks, &request.target, |before, _| before.to_owned())),
+            ("from", cel::block_lists(&blocks.from)),
+            ("kept", cel::block_lists(&blocks.kept)),
+            ("change", summary(blocks, &request.target, |old, new| format!("{old} -> {new}"))),
+            ("values", summary(blocks, &request.target, |_, new| new.to_owned())),
+            ("replaced", summary(blocks, &request.target, |old, _| old.to_owned())),
         ];
-        let text = fill(policy_type.manifest_template(), &BTreeMap::from(values));
+        let text = fill(policy_type.manifest_template(), &BTreeMap::from(substitutions));
         let (revision, owners) = (request.revision.clone(), request.owners.clone());
         Self { policy_type, name, text, blocks: blocks.clone(), revision, owners }
     }
 }
 
 /// Substitutes `{{name}}` placeholders in one pass, so that values are never expanded again.
-fn fill(text: &str, values: &BTreeMap<&str, String>) -> String {
+fn fill(text: &str, substitutions: &BTreeMap<&str, String>) -> String {
     let mut out = String::with_capacity(text.len() * 2);
     let mut rest = text;
     while let Some((before, after)) = rest.split_once("{{") {
         let (name, after) = after.split_once("}}").unwrap_or((after, ""));
         out.push_str(before);
-        out.push_str(values.get(name).map_or("", String::as_str));
+        out.push_str(substitutions.get(name).map_or("", String::as_str));
         rest = after;
     }
     out.push_str(rest);
@@ -123,15 +123,15 @@ fn escape_yaml(text: &str) -> String {
 /// Maximum containers listed in a warning.
 const MAX_CONTAINERS: usize = 3;
 
-/// `app: requests.cpu 100m -> 250m`, for a warning. `show` formats the old and new value. Names and quantities need no
-/// escaping.
+/// Describes `target` for the warning policy, such as `app: requests.cpu 100m -> 250m`. `show` formats the old and new
+/// value. The result goes into a CEL string unescaped, which is safe for container names and quantities.
 fn summary(blocks: &PolicyBlocks, target: &ContainerResources, show: impl Fn(&str, &str) -> String) -> String {
-    let base = blocks.base();
+    let originals = blocks.originals();
     let format_container = |(name, values): (&String, &Resources)| {
         let display = |key: ResourceKey, value: Option<u64>| value.map_or("none".to_owned(), |value| key.exact(value));
-        let before = |key: ResourceKey| display(key, base.get(name).and_then(|block| block.value(key)));
-        let values = values.present().map(|(key, after)| format!("{key} {}", show(&before(key), &key.exact(after))));
-        format!("{name}: {}", values.collect::<Vec<_>>().join(", "))
+        let old = |key: ResourceKey| display(key, originals.get(name).and_then(|block| block.value(key)));
+        let entries = values.present().map(|(key, new)| format!("{key} {}", show(&old(key), &key.exact(new))));
+        format!("{name}: {}", entries.collect::<Vec<_>>().join(", "))
     };
     let mut text = target.iter().take(MAX_CONTAINERS).map(format_container).collect::<Vec<_>>().join("; ");
     if target.len() > MAX_CONTAINERS {
@@ -160,7 +160,7 @@ pub struct InstalledPolicy {
 }
 
 impl InstalledPolicy {
-    /// Parses a policy object; `None` if kapr did not create it.
+    /// Parses a policy object; `None` if kapr did not create it. `bound` is whether it has a binding.
     pub fn of(policy: &Value, bound: bool) -> Option<Self> {
         let meta = &policy["metadata"];
         let name = meta["name"].as_str()?;
@@ -191,7 +191,7 @@ fn read_blocks(policy: &Value) -> Option<PolicyBlocks> {
     let variables = policy["spec"]["variables"].as_array()?;
     let variable = |name: &str| {
         let matching = variables.iter().find(|variable| variable["name"] == name)?;
-        cel::read(matching["expression"].as_str()?)
+        cel::parse(matching["expression"].as_str()?)
     };
     let kept = variable("kept").unwrap_or_else(|| json!({}));
     serde_json::from_value(json!({"want": variable("want")?, "from": variable("from")?, "kept": kept})).ok()

@@ -1,8 +1,11 @@
-//! Persistence through admission policies, which write a validated recommendation into the pod template at its next
-//! update, without an in-cluster component. Renders the policies and interprets their state.
+//! Persistence of validated values, by adoption or with admission policies.
 //!
-//! The policy text is constant and tested on real API servers (docs/guides/persistence.md). Only names, the workload
-//! UID, the revision and the resource blocks are substituted.
+//! Both use the modes and outcomes defined here, the template's resource blocks, and the detection of the tool or
+//! operator that manages a workload. Adoption itself is in `core::adopt`.
+//!
+//! The rest of this module renders the policies and interprets their state. They write the values into the pod template
+//! at its next update, without an in-cluster component. Their text is constant and tested on real API servers
+//! (docs/guides/persistence.md): only names, the workload UID, the revision and the resource blocks are substituted.
 
 mod block;
 mod cel;
@@ -36,7 +39,8 @@ use super::adopt;
 
 /// Template annotation, set by the policy: the revision whose values all managed containers have.
 pub(crate) const REVISION: &str = "kapr.dev/revision";
-/// Annotation on the workload or template: `off` disables kapr's policies for it.
+/// Annotation whose value `off` disables the template and warning policies if it is on the workload, and the pod policy
+/// if it is on the pod template.
 pub(crate) const OPT_OUT: &str = "kapr.dev/persist";
 
 /// Whether this minor version of Kubernetes enables `MutatingAdmissionPolicy` by default.

@@ -29,17 +29,17 @@ fn new_pods_note(
     let Persistence { run, revision, .. } = persistence;
     let from_template = template_differences(target, &workload.template);
     let values = if from_template.is_empty() { "the values".to_owned() } else { format_values(&from_template) };
-    let until = if persist.is_none() {
+    let how_long = if persist.is_none() {
         "even after this run (use --persist to keep this run's values)"
     } else {
         "until this run's values are persisted"
     };
-    let (state, remedy) = if persistence.is_pending() {
+    let (state, on_rollback) = if persistence.is_pending() {
         ("is still pending, so this run removes its policy", "; a rollback restores the policy")
     } else {
         ("is persisted in the template", "")
     };
-    format!("revision {revision} of run {run} {state}: new pods get {values} from the template {until}{remedy}")
+    format!("revision {revision} of run {run} {state}: new pods get {values} from the template {how_long}{on_rollback}")
 }
 
 /// Warns that a policy makes the template drift from the deployment tool's source.
@@ -65,7 +65,7 @@ mod tests {
     use crate::core::persist::ManagedBy;
     use crate::core::testing::{containers, run_started, workload};
 
-    const NEXT: Persist = Persist::AdmissionOnNextPodTemplateChange;
+    const ON_NEXT_CHANGE: Persist = Persist::AdmissionOnNextPodTemplateChange;
 
     #[rstest]
     #[case::waiting(
@@ -76,13 +76,14 @@ mod tests {
     )]
     #[case::in_the_template(
         true,
-        NEXT,
+        ON_NEXT_CHANGE,
         "revision aaaaaaaaaa of run 1 is persisted in the template: new pods get app: requests.cpu 100m from the template until this run's values are persisted"
     )]
     fn the_note_says_what_new_pods_get(#[case] is_in_template: bool, #[case] persist: Persist, #[case] want: &str) {
         let at = Timestamp::UNIX_EPOCH;
         let persisted = is_in_template.then_some(at);
-        let persistence = Persistence { run: 1, revision: run_started().revision, mode: NEXT, since: at, persisted };
+        let revision = run_started().revision;
+        let persistence = Persistence { run: 1, revision, mode: ON_NEXT_CHANGE, since: at, persisted };
         let mut record = Record::default();
         let target = containers(&[("app", "requests.cpu=250m")]);
         let reported = |record: &Record| notes(record, &workload("requests.cpu=100m"), &target, persist);

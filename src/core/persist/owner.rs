@@ -34,17 +34,19 @@ struct KnownOperator {
     group: &'static str,
     kinds: &'static [&'static str],
     field: &'static str,
-    /// The object that has the field; empty for the owner itself.
+    /// The object that has the field, or [`OWNER`].
     object: &'static str,
 }
 
 const KNATIVE: &str = "serving.knative.dev";
 const STRIMZI: &str = "kafka.strimzi.io";
 const TEMPLATE: &str = "spec.template.spec.containers[].resources";
+/// The field is on the owner itself.
+const OWNER: &str = "";
 
 const KNOWN_OPERATORS: [KnownOperator; 13] = [
-    known("OpenKruise", "apps.kruise.io", &["CloneSet", "StatefulSet", "DaemonSet", "BroadcastJob"], TEMPLATE, ""),
-    known("OpenKruise", "apps.kruise.io", &["UnitedDeployment"], "the containers' resources in spec.template", ""),
+    known("OpenKruise", "apps.kruise.io", &["CloneSet", "StatefulSet", "DaemonSet", "BroadcastJob"], TEMPLATE, OWNER),
+    known("OpenKruise", "apps.kruise.io", &["UnitedDeployment"], "the containers' resources in spec.template", OWNER),
     known(
         "Strimzi",
         "core.strimzi.io",
@@ -52,37 +54,37 @@ const KNOWN_OPERATORS: [KnownOperator; 13] = [
         "spec.resources",
         "its KafkaNodePool, KafkaConnect or KafkaMirrorMaker2",
     ),
-    known("Strimzi", STRIMZI, &["Kafka"], "spec.kafka.resources", ""),
+    known("Strimzi", STRIMZI, &["Kafka"], "spec.kafka.resources", OWNER),
     known(
         "Strimzi",
         STRIMZI,
         &["KafkaNodePool", "KafkaConnect", "KafkaMirrorMaker2", "KafkaBridge"],
         "spec.resources",
-        "",
+        OWNER,
     ),
-    known("CloudNativePG", "postgresql.cnpg.io", &["Cluster"], "spec.resources", ""),
-    known("CloudNativePG", "postgresql.cnpg.io", &["Pooler"], TEMPLATE, ""),
-    known("Knative", KNATIVE, &["Service", "Configuration"], TEMPLATE, ""),
+    known("CloudNativePG", "postgresql.cnpg.io", &["Cluster"], "spec.resources", OWNER),
+    known("CloudNativePG", "postgresql.cnpg.io", &["Pooler"], TEMPLATE, OWNER),
+    known("Knative", KNATIVE, &["Service", "Configuration"], TEMPLATE, OWNER),
     known("Knative", KNATIVE, &["Revision"], TEMPLATE, "its Service"),
-    known("Prometheus Operator", "monitoring.coreos.com", &["Prometheus", "PrometheusAgent"], "spec.resources", ""),
-    known("Prometheus Operator", "monitoring.coreos.com", &["Alertmanager", "ThanosRuler"], "spec.resources", ""),
+    known("Prometheus Operator", "monitoring.coreos.com", &["Prometheus", "PrometheusAgent"], "spec.resources", OWNER),
+    known("Prometheus Operator", "monitoring.coreos.com", &["Alertmanager", "ThanosRuler"], "spec.resources", OWNER),
     known(
         "Elastic Cloud on Kubernetes",
         "elasticsearch.k8s.elastic.co",
         &["Elasticsearch"],
         "the containers' resources in spec.nodeSets[].podTemplate",
-        "",
+        OWNER,
     ),
     known(
         "Elastic Cloud on Kubernetes",
         "kibana.k8s.elastic.co",
         &["Kibana"],
         "the containers' resources in spec.podTemplate",
-        "",
+        OWNER,
     ),
 ];
 
-/// Strimzi's auxiliary Deployments, by name suffix.
+/// Strimzi's auxiliary Deployments: the name suffix, and the field of the `Kafka` that sets their resources.
 const KAFKA_COMPONENTS: [(&str, &str); 3] = [
     ("-entity-operator", "spec.entityOperator.topicOperator.resources and userOperator.resources"),
     ("-kafka-exporter", "spec.kafkaExporter.resources"),
@@ -114,7 +116,7 @@ impl OperatorOwner {
         references.max_by_key(|(is_controller, owner)| (owner.writes.is_some(), *is_controller)).map(|(_, owner)| owner)
     }
 
-    /// Why the workload's pods must not be resized, worded to follow the workload's name.
+    /// Why the workload's pods must not be resized, as the rest of a sentence that starts with the workload's name.
     pub(crate) fn managed_reason(&self) -> Option<String> {
         let ResourceSource { by, field, of } = self.writes.as_ref()?;
         let (kind, name) = (&self.kind, &self.name);
@@ -126,7 +128,7 @@ fn resource_source(group: &str, kind: &str, name: &str, workload_meta: &Value) -
     let known = KNOWN_OPERATORS.iter().find(|known| known.group == group && known.kinds.contains(&kind))?;
     let service_label = workload_meta["labels"][format!("{KNATIVE}/service")].as_str();
     let knative_service = service_label.filter(|_| group == KNATIVE).map(|name| format!("Service {name}"));
-    let owner = if known.object.is_empty() { format!("{kind} {name}") } else { known.object.to_owned() };
+    let owner = if known.object == OWNER { format!("{kind} {name}") } else { known.object.to_owned() };
     let workload_name = workload_meta["name"].as_str().unwrap_or_default();
     let is_kafka = group == STRIMZI && kind == "Kafka";
     let component = KAFKA_COMPONENTS.iter().find(|(suffix, _)| is_kafka && workload_name.ends_with(suffix));
@@ -137,26 +139,27 @@ fn resource_source(group: &str, kind: &str, name: &str, workload_meta: &Value) -
     })
 }
 
-/// The kind of a command-line resource type whose pods an operator manages, and the field to change instead.
-pub(crate) fn managed_type(resource_type: &str) -> Option<(&'static str, ResourceSource)> {
+/// If a known operator manages the `TYPE` of a `TYPE/NAME` argument, returns its kind and the field to change instead.
+pub(crate) fn operator_managed_type(resource_type: &str) -> Option<(&'static str, ResourceSource)> {
     let lower = resource_type.to_ascii_lowercase();
     let lower = if lower == "ksvc" { format!("service.{KNATIVE}") } else { lower };
     let (resource, group) = lower.split_once('.').unwrap_or((&lower, ""));
     let matches_type = |known: &KnownOperator, kind: &str| {
         let kind = kind.to_ascii_lowercase();
         let is_named = resource == kind || resource == format!("{kind}s") || resource == format!("{kind}es");
-        // A bare `service` is the core Service.
-        is_named && if group.is_empty() { kind != "service" } else { group.ends_with(known.group) }
+        // A bare `service` is the core Service. `group` may start with a version, as in `v1.postgresql.cnpg.io`.
+        let is_in_group = if group.is_empty() { kind != "service" } else { group.ends_with(known.group) };
+        is_named && is_in_group
     };
     let (known, kind) = KNOWN_OPERATORS
         .iter()
         .find_map(|known| known.kinds.iter().find(|kind| matches_type(known, kind)).map(|kind| (known, kind)))?;
-    let of = if known.object.is_empty() { "this object" } else { known.object };
+    let of = if known.object == OWNER { "this object" } else { known.object };
     let source = ResourceSource { by: known.project.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
     Some((*kind, source))
 }
 
-/// The workload's owner, if any.
+/// The object that owns the workload, unless it is of a built-in kind.
 pub(crate) fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> {
     workload.conflicting_controllers.iter().find_map(|controller| match controller {
         ConflictingController::Owner(owner) => Some(owner),

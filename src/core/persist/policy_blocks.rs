@@ -11,15 +11,15 @@ use crate::core::model::resources::ContainerResources;
 /// Resource blocks by container name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PolicyBlocks {
-    /// The complete desired blocks.
+    /// The complete blocks that the policy writes.
     pub want: BTreeMap<String, ResourceBlock>,
     /// Blocks that `want` may replace. Any other incoming block is the user's choice and is left unchanged.
     pub from: BTreeMap<String, Vec<ResourceBlock>>,
-    /// Blocks that stay in the template when a stale manifest is applied: the current and earlier `want`.
+    /// Blocks that stay in the template when a stale manifest is applied: `want`, and that of earlier revisions.
     pub kept: BTreeMap<String, Vec<ResourceBlock>>,
 }
 
-/// Maximum blocks remembered per container. The first is the manifest's and is never dropped.
+/// Maximum blocks remembered per container. The first is never dropped, because in `from` it is the manifest's block.
 const MAX_BLOCKS: usize = 16;
 
 impl PolicyBlocks {
@@ -55,8 +55,8 @@ impl PolicyBlocks {
         Some(out)
     }
 
-    /// The blocks of a policy that keeps the template's current values instead of writing `want`. `None` unless every
-    /// container currently has the `want` of an earlier revision.
+    /// These blocks with `want` set back to the template's current blocks, to withdraw a pending revision. `None`
+    /// unless an earlier revision wrote the current block of every container.
     pub(crate) fn keeping_current(&self, template: &TemplateResources) -> Option<Self> {
         let mut out = self.clone();
         for (name, want) in &mut out.want {
@@ -78,13 +78,13 @@ impl PolicyBlocks {
         Some((self.want.get(name)?, self.from.get(name)?, self.kept.get(name)?))
     }
 
-    /// One replaceable block per container, which a probe sends to trigger the policy.
-    pub fn base(&self) -> BTreeMap<String, ResourceBlock> {
+    /// Each container's oldest replaceable block, normally the manifest's. A probe sends them to trigger the policy.
+    pub fn originals(&self) -> BTreeMap<String, ResourceBlock> {
         self.from.iter().filter_map(|(name, from)| Some((name.clone(), from.first()?.clone()))).collect()
     }
 }
 
-/// Deduplicates in order, drops `except`, and caps the length.
+/// Deduplicates in order and drops `except`. Beyond [`MAX_BLOCKS`], drops the oldest blocks other than the first.
 fn dedup_and_cap(blocks: Vec<ResourceBlock>, except: Option<&ResourceBlock>) -> Vec<ResourceBlock> {
     let mut out = Vec::<ResourceBlock>::new();
     for block in blocks {
@@ -154,13 +154,14 @@ mod tests {
         let updated = template(&json!({"requests": {"cpu": "3"}}));
         let third = PolicyBlocks::new(&updated, &app("requests.cpu=2"), Some(&second)).unwrap();
         assert_eq!((third.want["app"].clone(), &third.from["app"]), (block("2"), &vec![block("1"), block("3")]));
-        // The last revision is withdrawn before it reaches the template: the previous one is kept.
+        // `second` is withdrawn before it reaches the template, so the values of `first` are kept.
         let updated = template(&json!({"requests": {"cpu": "2"}}));
         let keeping = second.keeping_current(&updated).unwrap();
         assert_eq!(
             (&keeping.want["app"], &keeping.from["app"], &keeping.kept["app"]),
             (&block("2"), &vec![block("1")], &vec![block("2")])
         );
+        // No revision precedes `first`, so withdrawing it leaves nothing to keep.
         assert_eq!(first.keeping_current(&template(&json!({"requests": {"cpu": "1"}}))), None);
         // The user set other values in between, which resets the history.
         let overridden = template(&json!({"requests": {"cpu": "9"}}));

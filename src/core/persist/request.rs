@@ -14,11 +14,12 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 #[derive(Clone, PartialEq, Debug)]
 pub struct PersistRequest {
     pub workload: WorkloadRef,
+    /// The workload's UID.
     pub uid: String,
     /// The short revision, as in the template's annotation.
     pub revision: String,
     pub mode: Persist,
-    /// Also warn users who change the workload with kubectl.
+    /// Whether to install the policy that warns users who change the workload with kubectl.
     pub warn: bool,
     /// `user@host`.
     pub by: String,
@@ -26,7 +27,7 @@ pub struct PersistRequest {
     pub target: ContainerResources,
     /// The recommendation, plus the baseline values of its containers on which all validated pods agree.
     pub validated: ContainerResources,
-    /// UIDs of the owners of the validated pods.
+    /// UIDs of the validated pods' controllers, such as ReplicaSets.
     pub owners: BTreeSet<String>,
 }
 
@@ -127,8 +128,8 @@ pub(crate) fn validated_values(target: &ContainerResources, baselines: &[Contain
     out
 }
 
-/// The recommendation, plus the values that earlier runs left in the same containers of all pods. The run validated the
-/// recommendation together with those values.
+/// The recommendation, plus the values that earlier runs left in the same containers of all pods, because the run
+/// validated them together. `baselines` are the pods' values before the run; `earlier` has the values by run number.
 pub(crate) fn with_earlier_values(
     target: &ContainerResources,
     baselines: &[ContainerResources],
@@ -188,14 +189,14 @@ mod tests {
     use crate::core::testing::containers;
 
     #[test]
-    fn earlier_runs_count_where_all_pods_still_had_their_values() {
+    fn values_of_earlier_runs_are_added_only_if_all_pods_still_had_them() {
         let target = containers(&[("app", "requests.cpu=250m")]);
         let earlier = [(1, containers(&[("app", "requests.memory=300Mi"), ("log", "requests.cpu=5m")]))];
         let baseline =
             |memory| containers(&[("app", &format!("requests.cpu=100m,requests.memory={memory},limits.memory=1Gi"))]);
-        let with = |baselines: &[ContainerResources]| with_earlier_values(&target, baselines, &earlier);
-        assert_eq!(with(&[baseline("300Mi")]), containers(&[("app", "requests.cpu=250m,requests.memory=300Mi")]));
-        assert_eq!(with(&[baseline("300Mi"), baseline("200Mi")]), target);
-        assert_eq!(with(&[baseline("200Mi")]), target);
+        let values = |baselines: &[ContainerResources]| with_earlier_values(&target, baselines, &earlier);
+        assert_eq!(values(&[baseline("300Mi")]), containers(&[("app", "requests.cpu=250m,requests.memory=300Mi")]));
+        assert_eq!(values(&[baseline("300Mi"), baseline("200Mi")]), target);
+        assert_eq!(values(&[baseline("200Mi")]), target);
     }
 }

@@ -16,7 +16,7 @@ pub(crate) enum PolicyRole {
     Unreadable,
     /// The next template update writes the values.
     Waiting,
-    /// The template has the values but the manifest does not, so removing the policy would revert them.
+    /// The template has the values but the manifest does not, so without the policy the next apply would revert them.
     Keeping,
     /// Like `Keeping`, but the manifest is unknown because `kubectl apply` was never used.
     PerhapsKeeping,
@@ -73,10 +73,10 @@ impl PolicyRole {
                 None => Self::PerhapsKeeping,
             };
         }
-        let replaces = |(name, from): (&String, &Vec<super::ResourceBlock>)| {
+        let is_replaceable = |(name, from): (&String, &Vec<super::ResourceBlock>)| {
             template.get(name).is_some_and(|current| from.contains(current))
         };
-        if blocks.from.iter().any(replaces) { Self::Waiting } else { Self::Yielding }
+        if blocks.from.iter().any(is_replaceable) { Self::Waiting } else { Self::Yielding }
     }
 
     /// Whether removing the policy would change nothing.
@@ -113,7 +113,7 @@ impl PolicyRole {
         }
     }
 
-    /// The policy's effect, worded to follow its name.
+    /// The policy's effect, as the rest of a sentence that starts with the policy's name.
     pub(crate) const fn description(self) -> &'static str {
         match self {
             Self::Orphaned => "does nothing: its workload no longer exists",
@@ -157,9 +157,10 @@ mod tests {
         }
     }
 
-    fn template(cpu: &str, manifest: Option<&str>, revision: Option<&str>) -> TemplateResources {
+    /// A template with this CPU request. `manifest_cpu` is the request in the last applied manifest.
+    fn template(cpu: &str, manifest_cpu: Option<&str>, revision: Option<&str>) -> TemplateResources {
         let spec = |cpu: &str| json!({"containers": [{"name": "app", "resources": {"requests": {"cpu": cpu}}}]});
-        let annotations = manifest.map_or(json!({}), |cpu| {
+        let annotations = manifest_cpu.map_or(json!({}), |cpu| {
             let manifest = json!({"spec": {"template": {"spec": spec(cpu)}}}).to_string();
             json!({"kubectl.kubernetes.io/last-applied-configuration": manifest})
         });
@@ -171,7 +172,7 @@ mod tests {
         .unwrap()
     }
 
-    /// The request's policies as read back from a cluster.
+    /// The request's template, warning and pod policy, in that order, as read back from a cluster.
     fn installed() -> Vec<InstalledPolicy> {
         let base = template("100m", None, None);
         let PersistDecision::Write { drafts } = decide(&persist_request(), &base, Some(&base), &[]) else {
@@ -203,15 +204,15 @@ mod tests {
     #[case::user_set_values("300m", Some("300m"), None, PolicyRole::Yielding)]
     fn the_template_policy_role_follows_the_workload(
         #[case] cpu: &str,
-        #[case] manifest: Option<&str>,
+        #[case] manifest_cpu: Option<&str>,
         #[case] revision: Option<&str>,
         #[case] want: PolicyRole,
     ) {
-        assert_eq!(PolicyRole::of(&installed()[0], Some(&template(cpu, manifest, revision))), want);
+        assert_eq!(PolicyRole::of(&installed()[0], Some(&template(cpu, manifest_cpu, revision))), want);
     }
 
     #[test]
-    fn a_policy_without_its_workload_is_inert() {
+    fn a_policy_without_its_workload_or_binding_is_inert() {
         let mut policy = installed().remove(0);
         assert_eq!(PolicyRole::of(&policy, None), PolicyRole::Orphaned);
         let other = TemplateResources { uid: "another".into(), ..template("100m", None, None) };
@@ -225,6 +226,10 @@ mod tests {
         let pods = &installed()[2];
         assert_eq!(PolicyRole::of(pods, Some(&template("100m", None, None))), PolicyRole::Serving);
         assert_eq!(PolicyRole::of(pods, Some(&template("250m", None, Some("aaaaaaaaaa")))), PolicyRole::Served);
+    }
+
+    #[test]
+    fn the_warning_policy_follows_the_template_policy() {
         let roles = |template: Option<&TemplateResources>| PolicyRole::of_all(&installed(), template);
         assert_eq!(
             roles(Some(&template("100m", None, None))),

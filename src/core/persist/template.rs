@@ -20,7 +20,7 @@ pub struct ContainerBlock {
     pub block: ResourceBlock,
 }
 
-/// A live pod template, or one from a dry-run response.
+/// A workload's pod template, live or from a dry-run response, with the workload metadata that affects persistence.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct TemplateResources {
     /// The workload's UID.
@@ -29,7 +29,8 @@ pub struct TemplateResources {
     /// The value of the revision annotation.
     pub revision: Option<String>,
     /// Whether the template has an annotations map, which a JSON patch needs to know.
-    pub annotated: bool,
+    pub has_annotations: bool,
+    /// Whether the workload is annotated `kapr.dev/persist=off`.
     pub opted_out: bool,
     /// The blocks of the last applied manifest; `None` if `kubectl apply` was never used.
     pub manifest: Option<ResourceBlocks>,
@@ -46,17 +47,17 @@ impl TemplateResources {
         let template = &workload["spec"]["template"];
         let annotation = |object: &Value, key: &str| object["annotations"][key].as_str().map(str::to_owned);
         let manifest = annotation(meta, LAST_APPLIED).and_then(|text| serde_json::from_str::<Value>(&text).ok());
-        let blocks = |workload: &Value| {
-            let blocks = containers(&workload["spec"]["template"]["spec"])?;
-            Some(blocks.into_iter().map(|container| (container.name, container.block)).collect())
+        let blocks_of = |manifest: &Value| {
+            let parsed = containers(&manifest["spec"]["template"]["spec"])?;
+            Some(parsed.into_iter().map(|container| (container.name, container.block)).collect())
         };
         Some(Self {
             uid: meta["uid"].as_str()?.to_owned(),
             containers: containers(&template["spec"])?,
             revision: annotation(&template["metadata"], REVISION),
-            annotated: template["metadata"]["annotations"].is_object(),
+            has_annotations: template["metadata"]["annotations"].is_object(),
             opted_out: annotation(meta, OPT_OUT).as_deref() == Some("off"),
-            manifest: manifest.as_ref().and_then(blocks),
+            manifest: manifest.as_ref().and_then(blocks_of),
             managed_by: ManagedBy::of(meta),
             owner: OperatorOwner::of(meta),
         })

@@ -2,7 +2,7 @@
 
 use super::error::PreflightError;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::owner::{OperatorOwner, managed_type, operator_owner};
+use crate::core::persist::owner::{OperatorOwner, operator_managed_type, operator_owner};
 
 /// The error for a workload whose resources an operator manages.
 pub(crate) fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {
@@ -14,8 +14,8 @@ pub(crate) fn owner_error(owner: &OperatorOwner, workload: &WorkloadRef) -> Opti
     owner.managed_reason().map(|reason| PreflightError::OperatorManaged { workload: workload.clone(), reason })
 }
 
-/// The error for a command-line resource type whose pods an operator manages.
+/// The error for a `TYPE/NAME` argument whose type is an operator's custom resource.
 pub(crate) fn managed_type_error(resource_type: &str, name: &str) -> Option<PreflightError> {
-    let (kind, source) = managed_type(resource_type)?;
+    let (kind, source) = operator_managed_type(resource_type)?;
     Some(PreflightError::OperatorManagedType { kind, name: name.to_owned(), source })
 }

@@ -12,7 +12,9 @@ pub enum TrialBlocker {
     Job,
     ReplicaSet,
     RecreateStrategy,
+    /// A `PersistentVolumeClaim` whose access modes do not let a second pod share it.
     ExclusiveClaim(String),
+    /// A volume of the template that is a writable block device.
     ExclusiveDisk(String),
     /// A Service that sets `publishNotReadyAddresses`.
     RoutingService(String),

@@ -1,4 +1,4 @@
-//! Suggested `kubectl kapr` commands: which subcommand to run next on a workload, and its command line.
+//! Suggested `kubectl kapr` commands: which subcommand (verb) to run next on a workload, and its command line.
 
 use super::LeaseHolder;
 use crate::core::journal::{Run, Stage};
@@ -8,7 +8,7 @@ use crate::core::rollout::types::outcome::RunOutcome;
 
 /// The command line that runs `subcommand` on a workload. Flags in `subcommand` are moved to the end.
 pub fn command(subcommand: &str, workload: &WorkloadRef) -> String {
-    // The default patch format would replace the whole container list of a custom resource.
+    // The default format of `export` would replace the whole container list of a custom resource.
     let needs_json_patch = subcommand == "export" && !workload.kind.merges_containers();
     let subcommand = if needs_json_patch { "export --format json6902" } else { subcommand };
     let (name, flags) = subcommand.split_at(subcommand.find(" -").unwrap_or(subcommand.len()));

@@ -20,10 +20,10 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::EvictStopReason;
 
-/// Receives eviction events.
+/// Receives the events of one `evict` call.
 pub type EvictionEventSink<'a> = &'a mut (dyn FnMut(Timestamp, &Event) + Send);
 
-/// How long the controllers may leave work pending before they are assumed absent.
+/// How long the cluster's eviction controllers may leave work pending before they are assumed absent.
 pub(crate) const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long 403 responses must persist before the command stops. A freshly started API server rejects every request.
@@ -31,6 +31,7 @@ const FORBIDDEN_GRACE: Duration = Duration::from_secs(5);
 
 /// Runs evictions in one namespace.
 pub struct EvictionRunner<'a, L> {
+    /// The client for pods and `lifecycle.k8s.io` objects.
     pub lifecycle: &'a L,
     pub clock: &'a dyn Clock,
     pub namespace: String,
@@ -49,6 +50,7 @@ pub struct EvictionSpec {
     pub fallback: Result<(), String>,
     /// `None` if the caller limits unavailability itself.
     pub max_unavailable: Option<usize>,
+    /// When to withdraw the evictions that have not finished.
     pub deadline: Option<Instant>,
     /// Stop requests, such as signals.
     pub stops: mpsc::UnboundedReceiver<EvictStopReason>,

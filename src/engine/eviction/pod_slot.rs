@@ -16,6 +16,7 @@ use crate::core::time::after;
 /// Backoff after a failed write.
 const WRITE_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(200), max: Duration::from_secs(10) };
 
+/// Retries of a failed write after the eviction has finished, such as the deletion of its request.
 const MAX_CLEANUP_RETRIES: u32 = 5;
 
 /// Extra time for controllers that have already written to this pod's `Eviction`: they exist, but may be slow.
@@ -33,8 +34,10 @@ pub(super) struct PodSlot {
     failures: u32,
     /// When writes started failing with 403.
     pub forbidden_since: Option<Timestamp>,
-    /// When the controllers stopped making progress, plus any [`SLOW_CONTROLLER_GRACE`], so it may be in the future.
+    /// When the controllers stopped making progress. It may be in the future, because it includes any
+    /// [`SLOW_CONTROLLER_GRACE`].
     pub stalled_since: Option<Timestamp>,
+    /// The PDBs that cover the pod. They are polled only while it is blocked.
     pub budgets: Vec<BudgetView>,
     /// When the PDBs were last requested.
     pub budgets_polled_at: Option<Timestamp>,
@@ -69,12 +72,12 @@ impl PodSlot {
         !self.is_writing && !is_backing_off && (self.dirty || self.requeue_at.is_some_and(|at| at <= now))
     }
 
-    /// Whether no writes remain. Cleanup writes are retried a limited number of times.
+    /// Whether the eviction has finished and no write remains to be sent or retried.
     pub(super) fn is_finished(&self) -> bool {
         self.eviction.is_finished() && !self.is_writing && (!self.dirty || self.failures > MAX_CLEANUP_RETRIES)
     }
 
-    /// Whether the pod's eviction has completed.
+    /// Whether the eviction finished with the pod gone or terminated.
     pub(super) fn is_evicted(&self) -> bool {
         matches!(&self.eviction.desired, DesiredEviction::Finished(outcome) if outcome.is_evicted())
     }
@@ -111,7 +114,7 @@ impl PodSlot {
         let outcome = match &self.eviction.desired {
             DesiredEviction::Finished(outcome) => outcome.clone(),
             DesiredEviction::Queued | DesiredEviction::Evict => not_evicted("its eviction had not started"),
-            // No request was created.
+            // The pod was never reconciled, so no request was created.
             DesiredEviction::Withdraw { reason, .. } if self.last_event.is_none() => not_evicted(reason),
             DesiredEviction::Withdraw { .. } if mode == Mode::Api => not_evicted(unconfirmed),
             DesiredEviction::Withdraw { .. } => {

@@ -22,7 +22,10 @@ use crate::engine::rollout::request::PodEvictor;
 /// Retry interval for discovering the lifecycle API.
 const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
 
-/// Receives eviction events.
+/// The signal reported when a run withdraws its evictions.
+const SIGTERM: i32 = 15;
+
+/// Receives the events of all tasks.
 pub(crate) type EvictionEventCallback = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
 
 /// The eviction tasks of a run.
@@ -32,6 +35,7 @@ pub struct EvictionTasks<L> {
     pub namespace: String,
     pub operator: String,
     pub on_event: EvictionEventCallback,
+    /// Each task, with the sender that stops it.
     pub tasks: Mutex<Vec<(UnboundedSender<EvictStopReason>, JoinHandle<()>)>>,
 }
 
@@ -42,7 +46,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
             (self.lifecycle.clone(), Arc::clone(&self.clock), Arc::clone(&self.on_event));
         let (namespace, operator) = (self.namespace.clone(), self.operator.clone());
         let task = tokio::spawn(async move {
-            // Never assume that the API is absent: that would skip the pod's responders.
+            // Retry a failed discovery: assuming that the lifecycle API is absent would skip the pod's responders.
             let is_served = loop {
                 if let Ok(is_served) = lifecycle.is_served().await {
                     break is_served;
@@ -51,7 +55,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
             };
             let spec = EvictionSpec {
                 targets: vec![target],
-                // The permissions for drive mode are needed only if no controller responds.
+                // Do not start in drive mode: its permissions are needed only if no controller responds.
                 mode: Mode::detect(is_served),
                 fallback: Ok(()),
                 max_unavailable: None,
@@ -67,6 +71,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
     fn delete_orphaned_requests(&self, pods: Vec<PodUid>) {
         let (lifecycle, namespace) = (self.lifecycle.clone(), self.namespace.clone());
         let task = tokio::spawn(async move {
+            // Best effort: errors are ignored.
             for request in lifecycle.requests(&namespace).await.unwrap_or_default() {
                 if &*request.requester == REQUESTER && pods.contains(&request.target.uid) {
                     let _ = lifecycle.write(&namespace, &Write::delete_request(&request)).await;
@@ -80,7 +85,7 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
     fn cancel_all(&self) {
         for (stop, _) in &*self.tasks.lock().unwrap_or_else(PoisonError::into_inner) {
             // Fails if the task has finished.
-            let _ = stop.send(EvictStopReason::Interrupted { signal: 15 });
+            let _ = stop.send(EvictStopReason::Interrupted { signal: SIGTERM });
         }
     }
 }

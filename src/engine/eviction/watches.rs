@@ -11,13 +11,13 @@ use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
 
-/// A watch that recovers emits no event, but one that is still forbidden fails again within seconds. So a 403 after
-/// this long without one starts a new grace period.
+/// After this long without a 403, a watch counts as recovered, and the next 403 starts a new grace period. Recovery
+/// emits no event, but a watch that is still forbidden fails again within seconds.
 const RECOVERY_PERIOD: Duration = Duration::from_secs(15);
 
 pub(super) struct Watches {
-    /// All pods in the namespace, since replacements may have any labels. Only the target if availability is not
-    /// tracked.
+    /// All pods in the namespace, since replacements may have any labels. For a single target without
+    /// `max_unavailable`, only that pod.
     pub pods: Watch<TargetPod>,
     pub requests: Watch<RequestView>,
     pub evictions: Watch<EvictionView>,

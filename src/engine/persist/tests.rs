@@ -12,6 +12,9 @@ use crate::core::model::workload::WorkloadKind;
 use crate::core::persist::Persist;
 use crate::core::testing::containers;
 
+/// The number of admission requests after which a policy change takes effect.
+const ACTIVATION_LAG: u32 = 4;
+
 /// The fake cluster's state. Its only resource value is a CPU request.
 #[derive(Default)]
 struct FakePolicyState {
@@ -21,7 +24,7 @@ struct FakePolicyState {
     /// The policy in effect, which lags `policy` by a few requests.
     active: Option<PolicyManifest>,
     requests_until_active: u32,
-    refuses: bool,
+    refuses_policies: bool,
 }
 
 #[derive(Default)]
@@ -36,12 +39,8 @@ fn template(cpu: &str, revision: Option<&str>) -> TemplateResources {
 }
 
 impl FakePolicyClient {
-    fn with(cpu: &str, revision: Option<&str>) -> Self {
-        Self(Mutex::new(FakePolicyState {
-            cpu: cpu.into(),
-            revision: revision.map(Into::into),
-            ..FakePolicyState::default()
-        }))
+    fn with_cpu_request(cpu: &str) -> Self {
+        Self(Mutex::new(FakePolicyState { cpu: cpu.into(), ..FakePolicyState::default() }))
     }
 
     /// Applies a manifest that changes the template and has this CPU request.
@@ -90,7 +89,7 @@ impl PolicyClient for FakePolicyClient {
         _: &'a str,
         _: Option<&'a TemplateResources>,
     ) -> AdmissionFuture<'a, TemplateResources> {
-        unreachable!("no pods here")
+        unreachable!("no test uses a pod policy")
     }
 
     fn installed<'a>(
@@ -106,16 +105,16 @@ impl PolicyClient for FakePolicyClient {
 
     fn put<'a>(&'a self, manifest: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
         let mut state = self.0.lock().unwrap();
-        let response = if state.refuses { Err(AdmissionRejection("not here".into())) } else { Ok(()) };
+        let response = if state.refuses_policies { Err(AdmissionRejection("denied".into())) } else { Ok(()) };
         if response.is_ok() {
-            (state.policy, state.requests_until_active) = (Some(manifest.clone()), 4);
+            (state.policy, state.requests_until_active) = (Some(manifest.clone()), ACTIVATION_LAG);
         }
         async move { Ok(response) }.boxed()
     }
 
     fn remove<'a>(&'a self, _: PolicyType, _: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         let mut state = self.0.lock().unwrap();
-        (state.policy, state.requests_until_active) = (None, 4);
+        (state.policy, state.requests_until_active) = (None, ACTIVATION_LAG);
         async { Ok(()) }.boxed()
     }
 }
@@ -141,7 +140,7 @@ fn persist_request(cpu: &str, revision: &str) -> PersistRequest {
 
 #[tokio::test(start_paused = true)]
 async fn installation_waits_until_the_policy_is_active() {
-    let client = FakePolicyClient::with("100m", None);
+    let client = FakePolicyClient::with_cpu_request("100m");
     assert_eq!(install_policies(&client, &persist_request("250m", "aaaa")).await, PersistOutcome::Pending);
     assert!(client.0.lock().unwrap().active.is_some());
     client.apply_manifest("100m");
@@ -152,16 +151,16 @@ async fn installation_waits_until_the_policy_is_active() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_policy_leaves_nothing() {
-    let client = FakePolicyClient::with("100m", None);
-    client.0.lock().unwrap().refuses = true;
+    let client = FakePolicyClient::with_cpu_request("100m");
+    client.0.lock().unwrap().refuses_policies = true;
     let outcome = install_policies(&client, &persist_request("250m", "aaaa")).await;
-    assert_eq!(outcome, PersistOutcome::Failed { message: "not here".into(), leftovers: false });
+    assert_eq!(outcome, PersistOutcome::Failed { message: "denied".into(), leftovers: false });
     assert!(client.0.lock().unwrap().policy.is_none());
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pending_policy_is_removed_and_verified_gone() {
-    let client = FakePolicyClient::with("100m", None);
+    let client = FakePolicyClient::with_cpu_request("100m");
     install_policies(&client, &persist_request("250m", "aaaa")).await;
     assert_eq!(remove_pending_policy(&client, &web(), None).await.unwrap(), Some("aaaa".to_owned()));
     assert!(client.0.lock().unwrap().active.is_none());
@@ -170,7 +169,7 @@ async fn a_pending_policy_is_removed_and_verified_gone() {
 
 #[tokio::test(start_paused = true)]
 async fn removing_a_pending_revision_keeps_the_persisted_one() {
-    let client = FakePolicyClient::with("100m", None);
+    let client = FakePolicyClient::with_cpu_request("100m");
     install_policies(&client, &persist_request("250m", "aaaa")).await;
     client.apply_manifest("100m");
     // The revision is in the template, so nothing is pending.

@@ -33,7 +33,12 @@ fn record(entries: Vec<Entry>) -> Record {
     Record::replay(CompactedHistory::default(), [append]).unwrap()
 }
 
-fn held(expired_age: Option<Duration>) -> LeaseHolder {
+fn live_holder() -> LeaseHolder {
+    LeaseHolder::Held { identity: "ana@laptop:17:ab".into(), since: None, renewed: None, expired_age: None }
+}
+
+fn expired_holder() -> LeaseHolder {
+    let expired_age = Some(Duration::from_secs(99));
     LeaseHolder::Held { identity: "ana@laptop:17:ab".into(), since: None, renewed: None, expired_age }
 }
 
@@ -79,7 +84,7 @@ fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] expec
     "requests.memory=32Mi,limits.cpu=1",
     Persist::None,
     false,
-    held(Some(Duration::from_secs(99))),
+    expired_holder(),
     "The template of deployment/api \
     has app: requests.memory 32Mi: replacement pods lose the values of run 1, which was interrupted; `kubectl kapr resume \
     deployment/api -n shop` reapplies them."
@@ -88,12 +93,12 @@ fn selects_the_run_whose_values_apply(#[case] entries: Vec<Entry>, #[case] expec
     "requests.memory=32Mi,limits.cpu=1",
     Persist::None,
     false,
-    held(None),
+    live_holder(),
     "Run 1 by ana@laptop is active on \
     deployment/api and must wait for the replacement pods. The template of deployment/api has app: requests.memory 32Mi: replacement pods get the \
     values only when the run resizes them."
 )]
-fn warning_text(
+fn warns_if_replacement_pods_lack_the_values(
     #[case] template: &str,
     #[case] persist: Persist,
     #[case] has_ended: bool,

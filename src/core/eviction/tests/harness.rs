@@ -16,6 +16,7 @@ use crate::core::eviction::write::{ResponderReport, Write};
 use crate::core::model::pod::PodUid;
 use crate::core::time::after;
 
+// Responder names.
 pub(super) const A: &str = "a.example.com/x";
 pub(super) const B: &str = "b.example.com/x";
 
@@ -27,9 +28,9 @@ pub(in crate::core::eviction) struct EvictionHarness {
     pub now: Timestamp,
     /// Whether the eviction subresource rejects requests.
     pub blocked: bool,
-    /// Times of the eviction attempts.
-    pub tries: Vec<Timestamp>,
-    version: u64,
+    /// When the eviction subresource was called.
+    pub attempt_times: Vec<Timestamp>,
+    pod_resource_version: u64,
 }
 
 pub(in crate::core::eviction) fn target() -> Target {
@@ -61,7 +62,7 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
 }
 
 impl EvictionHarness {
-    /// Starts evicting a pod with these responders.
+    /// Starts evicting a pod with these responders (name and priority), and settles.
     pub(in crate::core::eviction) fn begin(responders: &[(&str, i32)]) -> Self {
         let now = "2026-12-01T10:00:00Z".parse().unwrap();
         let mut cache = EvictionCache::default();
@@ -72,12 +73,21 @@ impl EvictionHarness {
             other_driver: None,
             now,
             blocked: false,
-            tries: Vec::new(),
-            version: 1,
+            attempt_times: Vec::new(),
+            pod_resource_version: 1,
         };
         harness.restart();
         harness.settle();
         harness
+    }
+
+    /// Starts again with only `pod` in the cluster, and settles.
+    pub(super) fn start_over_with(&mut self, pod: TargetPod) {
+        self.cache = EvictionCache::default();
+        self.cache.update_pod(pod, self.now);
+        self.attempt_times.clear();
+        self.restart();
+        self.settle();
     }
 
     /// Simulates a crash and restart.
@@ -97,7 +107,7 @@ impl EvictionHarness {
         eviction
     }
 
-    /// Runs one step. Returns `false` if nothing was written.
+    /// Reconciles each driver once. Returns `false` if nothing was written.
     pub(super) fn step(&mut self) -> bool {
         let Some(other) = self.other_driver.take() else { return self.step_one() };
         let has_written = self.step_one();
@@ -107,6 +117,7 @@ impl EvictionHarness {
         has_written || has_other_written
     }
 
+    /// Reconciles `pod_eviction` once, and validates and applies its write. Asserts that it does not yield.
     fn step_one(&mut self) -> bool {
         let step = self.pod_eviction.reconcile(&self.cache.observe(&target(), self.now));
         assert_eq!(step.yielded_to, None);
@@ -119,7 +130,7 @@ impl EvictionHarness {
     }
 
     fn try_to_evict(&mut self) {
-        self.tries.push(self.now);
+        self.attempt_times.push(self.now);
         let response = if self.blocked {
             let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
             EvictResponse::Refused { message, retry_after: None }
@@ -159,14 +170,14 @@ impl EvictionHarness {
 
     pub(super) fn change_pod(&mut self, change: impl FnOnce(&mut TargetPod)) {
         let Some(mut pod) = self.cache.observe(&target(), self.now).pod.cloned() else { return };
-        self.version += 1;
-        pod.version = self.version.to_string().into();
+        self.pod_resource_version += 1;
+        pod.version = self.pod_resource_version.to_string().into();
         change(&mut pod);
         self.cache.update_pod(pod, self.now);
     }
 
-    /// Terminates all containers.
-    pub(super) fn end_pod(&mut self) {
+    /// Terminates all containers. The pod object stays.
+    pub(super) fn terminate_pod(&mut self) {
         let at = Some(self.now);
         self.change_pod(|pod| pod.terminated = Some(PodTermination { phase: "Failed", at }));
     }
@@ -175,13 +186,21 @@ impl EvictionHarness {
         self.cache.remove_pod(&target().uid, self.now);
     }
 
-    /// The relevant `Eviction`.
+    /// The `Eviction` that represents the pod.
     pub(super) fn eviction(&self) -> Option<&EvictionView> {
         relevant(self.cache.observe(&self.pod_eviction.target, self.now).evictions)
     }
 
+    pub(super) fn report_heartbeat(&mut self, name: &str) {
+        self.report(name, None);
+    }
+
+    pub(super) fn report_completion(&mut self, name: &str) {
+        self.report(name, Some(self.now));
+    }
+
     /// Reports as `name` if it is active; the API server rejects reports from other responders.
-    pub(super) fn report(&mut self, name: &str, completes: bool) {
+    fn report(&mut self, name: &str, completed_at: Option<Timestamp>) {
         let Some(eviction) = self.eviction().filter(|eviction| !eviction.is_final()) else { return };
         let Some(entry) = eviction.responder(name).filter(|entry| entry.state == ResponderState::Active) else {
             return;
@@ -194,15 +213,16 @@ impl EvictionHarness {
             started_at: None,
             heartbeat_at: Some(self.now),
             expected_at: None,
-            completed_at: completes.then_some(self.now),
+            completed_at,
             message: "at work".to_owned(),
         };
         let write = Write::Report { eviction: eviction.into(), report };
         in_memory::apply(&mut self.cache, &write, self.now);
     }
 
-    /// One letter per responder state, then the reason of the deciding condition: `DAI AwaitingEviction`.
-    pub(super) fn shape(&self) -> String {
+    /// One letter per responder state, then the reason of `conditions.failed` if the eviction has failed, or else of
+    /// `conditions.evicted`: `DAI AwaitingEviction`.
+    pub(super) fn summary(&self) -> String {
         let Some(eviction) = self.eviction() else { return "none".to_owned() };
         let letter = |state: ResponderState| match state {
             ResponderState::Inactive => 'I',

@@ -1,4 +1,5 @@
-//! The API server's validation of driver writes (`pkg/apis/lifecycle/validation` in 1.37). Panics where it returns 422.
+//! A model of the API server's validation of drive-mode writes (`pkg/apis/lifecycle/validation` in 1.37). It panics
+//! where the server would return 422.
 
 use std::time::Duration;
 
@@ -53,21 +54,18 @@ fn check_status(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
         assert!(new.responders.iter().enumerate().all(has_initial_state), "this responder is next in line");
         return;
     }
-    let keys = |name: &str, priority: i32| (name.to_owned(), priority);
-    let existing = old.responders.iter().map(|entry| keys(&entry.name, entry.priority)).collect::<Vec<_>>();
-    assert_eq!(
-        existing,
-        new.responders.iter().map(|responder| keys(&responder.name, responder.priority)).collect::<Vec<_>>()
-    );
-    for (entry, responder) in old.responders.iter().zip(&new.responders) {
-        check_responder_transition(entry, responder, is_final, now);
+    let names_and_priorities = |responders: &[ResponderView]| {
+        responders.iter().map(|responder| (responder.name.clone(), responder.priority)).collect::<Vec<_>>()
+    };
+    assert_eq!(names_and_priorities(&old.responders), names_and_priorities(&new.responders));
+    for (old_responder, new_responder) in old.responders.iter().zip(&new.responders) {
+        check_responder_transition(old_responder, new_responder, is_final, now);
     }
-    let next = old.responders.iter().position(|entry| entry.state == ResponderState::Inactive);
-    let is_handover = old.active().is_some()
-        && !old.active().is_some_and(|before| active.iter().any(|after| after.name == before.name));
+    let first_inactive = old.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
+    let is_handover = old.active().is_some_and(|previous| active.iter().all(|current| current.name != previous.name));
     if is_handover
         && !is_final
-        && let Some(next) = next
+        && let Some(next) = first_inactive
     {
         assert_eq!(new.responders[next].state, ResponderState::Active, "this responder is next in line");
     }

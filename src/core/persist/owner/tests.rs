@@ -8,11 +8,12 @@ use crate::core::model::workload::WorkloadKind;
 use crate::core::preflight::operator::{managed_type_error, operator_managed_error};
 use crate::core::testing;
 
-fn owner_of(name: &str, references: &[(&str, &str, &str, bool)]) -> Option<OperatorOwner> {
+/// Each reference is an API version, kind, name and `controller` flag.
+fn owner_of(workload_name: &str, references: &[(&str, &str, &str, bool)]) -> Option<OperatorOwner> {
     let reference = |(version, kind, name, controller): &(&str, &str, &str, bool)| json!({"apiVersion": version, "kind": kind, "name": name, "uid": "u", "controller": controller});
     let references = references.iter().map(reference).collect::<Vec<_>>();
     let labels = json!({"serving.knative.dev/service": "hello"});
-    OperatorOwner::of(&json!({"name": name, "labels": labels, "ownerReferences": references}))
+    OperatorOwner::of(&json!({"name": workload_name, "labels": labels, "ownerReferences": references}))
 }
 
 #[rstest]

@@ -33,16 +33,18 @@ use crate::core::rollout::types::event::Level;
 use crate::core::time::{after, elapsed};
 use crate::engine::until;
 
-/// Overall timeout for a withdrawal.
-const WITHDRAWAL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Timeout for withdrawing all evictions after the command begins to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct EvictionLoop<'a, L> {
     runner: &'a EvictionRunner<'a, L>,
     on_event: EvictionEventSink<'a>,
     spec: EvictionSpec,
     cache: EvictionCache,
+    /// The pods to evict.
     pods: BTreeMap<PodUid, PodSlot>,
     availability: Availability,
+    /// The API requests that await a response.
     in_flight: FuturesUnordered<BoxFuture<'a, ApiResponse>>,
     /// When to refresh PDBs next.
     budgets_due: Option<Timestamp>,
@@ -107,12 +109,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 Some(response) = self.in_flight.next() => self.on_response(response),
                 Some(change) = watches.pods.next() => self.on_pod_event(change),
                 Some(change) = watches.requests.next() => {
-                    let (list, update) = (EvictionCache::replace_requests, EvictionCache::update_request);
-                    self.on_object_event(change, list, update, |request| &request.target.uid);
+                    let (replace, update) = (EvictionCache::replace_requests, EvictionCache::update_request);
+                    self.on_object_event(change, replace, update, |request| &request.target.uid);
                 }
                 Some(change) = watches.evictions.next() => {
-                    let (list, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
-                    self.on_object_event(change, list, update, |eviction| &eviction.target.uid);
+                    let (replace, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
+                    self.on_object_event(change, replace, update, |eviction| &eviction.target.uid);
                 }
                 () = until(wake) => {}
             }
@@ -131,14 +133,14 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let all_finished = self.pods.values().all(PodSlot::is_finished);
         // Nothing is written before the caches sync, so there is nothing to withdraw.
         let stopped_before_sync = self.stopped.is_some() && !synced;
-        let has_timed_out = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= WITHDRAWAL_TIMEOUT);
+        let has_timed_out = self.stopped.as_ref().is_some_and(|(_, since)| elapsed(*since, now) >= STOP_TIMEOUT);
         (synced && all_finished) || stopped_before_sync || has_timed_out
     }
 
     /// The delay until the next timer fires.
     fn requeue_after(&self, now: Timestamp) -> Option<Duration> {
         let pod_requeues = self.pods.values().filter_map(PodSlot::next_reconcile);
-        let withdrawal_deadline = self.stopped.as_ref().map(|(_, since)| after(*since, WITHDRAWAL_TIMEOUT));
+        let withdrawal_deadline = self.stopped.as_ref().map(|(_, since)| after(*since, STOP_TIMEOUT));
         // After a stop, only the withdrawal's timers matter.
         let is_running = self.stopped.is_none();
         let stalled_since = self.pods.values().filter(|_| is_running).filter_map(|slot| slot.stalled_since);
@@ -167,7 +169,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.stopped = Some((stop, now));
     }
 
-    /// Reconciles every pod that is due.
+    /// Starts queued evictions, reconciles every pod that is due, and sends the polls that are due.
     fn reconcile(&mut self, now: Timestamp) {
         self.check_controllers(now);
         self.start_evictions();
@@ -180,13 +182,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.poll_desired_replicas(now);
     }
 
-    /// The pods in eviction order.
-    fn order(&self) -> impl Iterator<Item = &PodUid> {
+    fn eviction_order(&self) -> impl Iterator<Item = &PodUid> {
         self.spec.targets.iter().map(|target| &target.uid)
     }
 
     fn reconcile_due(&mut self, now: Timestamp) {
-        let due = self.order().filter(|uid| self.pods.get(uid).is_some_and(|slot| slot.is_due(now))).cloned();
+        let due = self.eviction_order().filter(|uid| self.pods.get(uid).is_some_and(|slot| slot.is_due(now))).cloned();
         for uid in due.collect::<Vec<_>>() {
             self.reconcile_pod(&uid, now);
         }
@@ -197,16 +198,17 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if self.stopped.is_some() || !self.knows_desired_replicas() {
             return false;
         }
-        // An evicted pod counts as unavailable even if the availability tracker has not seen that yet.
-        let is_unavailable = |uid: &PodUid, slot: &PodSlot| {
-            slot.eviction.is_in_flight() || (slot.is_evicted() && self.availability.is_ready(uid))
+        let counts_as_evicting = |uid: &PodUid, slot: &PodSlot| {
+            // Until the pod watch shows that an evicted pod is no longer ready, it is not counted as a missing replica.
+            let has_stale_readiness = slot.is_evicted() && self.availability.is_ready(uid);
+            slot.eviction.is_in_flight() || has_stale_readiness
         };
-        let evicting = self.pods.iter().filter(|(uid, slot)| is_unavailable(uid, slot)).map(|(uid, _)| uid);
+        let evicting = self.pods.iter().filter(|(uid, slot)| counts_as_evicting(uid, slot)).map(|(uid, _)| uid);
         let mut unavailable = self.availability.unavailable(evicting);
         let (mut has_started, now) = (false, self.runner.clock.now());
         let is_queued =
             |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
-        let queued = self.order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
+        let queued = self.eviction_order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
         let mut queued = queued.collect::<Vec<_>>();
         // Resume the evictions of an earlier process first.
         queued.sort_by_key(|(has_request, _)| !has_request);
@@ -222,6 +224,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 continue;
             }
             unavailable.add(reduces_availability);
+            // API mode also drives, on objects that exist only in the cache.
             if self.spec.mode != Mode::Request {
                 slot.eviction.drive(&observation);
             }
@@ -259,7 +262,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 return;
             }
             let Some(write) = step.next.write else { return };
-            // Without the lifecycle API, its objects exist only in the cache.
+            // In API mode, `EvictionRequest`s and `Eviction`s exist only in the cache.
             if self.spec.mode == Mode::Api && in_memory::apply(&mut self.cache, &write, now) {
                 continue;
             }
@@ -282,7 +285,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let Some(slot) = self.pods.get_mut(uid) else { return };
         (slot.is_writing, slot.dirty) = (false, true);
         let is_same_version =
-            |version: &str| write.object().is_some_and(|base| base.version.as_deref() == Some(version));
+            |version: &str| write.object().is_some_and(|object| object.version.as_deref() == Some(version));
         match written {
             // Back off after a no-op write, which would otherwise repeat at once.
             LifecycleWriteResult::Request(request) if is_same_version(&request.version) => slot.back_off(now),
@@ -367,17 +370,18 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         slot.dirty = true;
     }
 
+    /// Handles a watch event of an `EvictionRequest` or an `Eviction`.
     fn on_object_event<T>(
         &mut self,
         change: WatchEvent<T>,
-        list: fn(&mut EvictionCache, Vec<T>),
+        replace: fn(&mut EvictionCache, Vec<T>),
         update: fn(&mut EvictionCache, T),
         pod_of: fn(&T) -> &PodUid,
     ) {
         match change {
             WatchEvent::Listed(objects) => {
                 self.on_reconnected();
-                list(&mut self.cache, objects);
+                replace(&mut self.cache, objects);
                 self.pods.values_mut().for_each(|slot| slot.dirty = true);
             }
             WatchEvent::Applied(object) => {
@@ -451,7 +455,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn conclude(mut self) -> EvictResult {
-        let slots = self.order().filter_map(|uid| self.pods.get(uid));
+        let slots = self.eviction_order().filter_map(|uid| self.pods.get(uid));
         let pods = slots.map(|slot| slot.result(&self.runner.namespace, self.spec.mode)).collect::<Vec<_>>();
         let stopped = self.stopped.take().map(|(stop, _)| stop);
         let (outcome, exit) = conclude(&pods, stopped.as_ref());

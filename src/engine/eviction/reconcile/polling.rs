@@ -1,4 +1,5 @@
-//! Polled state of an eviction: the PDBs that block a pod, and the workloads' desired replicas.
+//! Polling of the PDBs that block a pod and of the workloads' desired replicas, the dispatch of API responses, and the
+//! notices about unready or unschedulable replacement pods.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Poll interval for values that rarely change.
 const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Postpones the next poll while one is in flight. Its response sets the actual time.
+/// Postpones the next PDB poll while one is in flight. Its response sets the actual time.
 const IN_FLIGHT_POSTPONEMENT: Duration = Duration::from_secs(50);
 
 /// How long to wait for a replacement pod to become ready before telling the user.
@@ -110,8 +111,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Polls the workloads' desired replicas while pods are queued.
     pub(super) fn poll_desired_replicas(&mut self, now: Timestamp) {
-        let is_queued = self.pods.values().any(|slot| slot.eviction.desired == DesiredEviction::Queued);
-        if !is_queued || self.stopped.is_some() || !self.tracks_availability() {
+        let has_queued = self.pods.values().any(|slot| slot.eviction.desired == DesiredEviction::Queued);
+        if !has_queued || self.stopped.is_some() || !self.tracks_availability() {
             (self.replica_poll.due, self.replica_poll.notify_at) = (None, None);
             return;
         }
@@ -173,14 +174,16 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             return;
         }
         if self.replica_poll.notify_at.is_none() {
-            // The workloads may have scaled down.
+            // Poll soon: the shortage may only mean that a workload has scaled down.
             self.replica_poll.due = self.replica_poll.due.map(|due| due.min(after(now, POLL_INTERVAL)));
         }
         // If nothing was evicted yet, the unready pods are not replacements: report at once.
-        let delay = match self.availability.unschedulable().next() {
-            _ if !self.pods.values().any(PodSlot::is_evicted) => Duration::ZERO,
-            Some(_) => POLL_INTERVAL,
-            None => REPLACEMENT_NOTICE_DELAY,
+        let delay = if !self.pods.values().any(PodSlot::is_evicted) {
+            Duration::ZERO
+        } else if self.availability.unschedulable().next().is_some() {
+            POLL_INTERVAL
+        } else {
+            REPLACEMENT_NOTICE_DELAY
         };
         let notify_at = after(now, delay);
         let notify_at = self.replica_poll.notify_at.map_or(notify_at, |at| at.min(notify_at));
