@@ -117,7 +117,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     }));
     let results = progress::during(first.mode(), "reading records", None, reads).await;
     for (session, result) in sessions.iter().zip(results) {
-        let context = session.connection.context.clone().filter(|_| sessions.len() > 1);
+        let context = session.connection.context.clone().filter(|_| args.clusters.contexts.len() > 1);
         match result {
             Ok(rows) => all_rows.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
             Err(error) if sessions.len() > 1 => {
