@@ -62,10 +62,9 @@ impl RequestError {
             Self::Timeout { .. } | Self::ConnectionLost { .. } => true,
             // A load balancer also answers with an error page after it has forwarded the request.
             Self::WebPage { status, .. } => *status >= 500,
-            Self::Unreachable { .. }
-            | Self::Restarting { .. }
-            | Self::Redirect { .. }
-            | Self::Credentials { .. } => false,
+            Self::Unreachable { .. } | Self::Restarting { .. } | Self::Redirect { .. } | Self::Credentials { .. } => {
+                false
+            }
         }
     }
 }

@@ -178,8 +178,8 @@ async fn layout_from_cluster(session: &Session, recommendation: &Recommendation)
     })?;
     let any_namespace = false;
     // Errors omit the line and column, which are meaningless in a single line of JSON.
-    let layout =
-        TemplateLayout::find(&text, recommendation, any_namespace).map_err(|error| CommandError::refused(error.text))?;
+    let layout = TemplateLayout::find(&text, recommendation, any_namespace)
+        .map_err(|error| CommandError::refused(error.text))?;
     layout.ok_or_else(|| {
         CommandError::from_message(Exit::Unexpected, format!("the API server did not return {workload}"))
     })

@@ -167,11 +167,7 @@ pub(crate) fn resized_pods(run: &Run) -> usize {
 }
 
 /// Refuses a rollback that would preempt other pods, unless the command or the run allows that.
-pub fn check_preemption(
-    capacity: &RollbackCapacity,
-    run: &Run,
-    allow_preemption: bool,
-) -> Result<(), ControlError> {
+pub fn check_preemption(capacity: &RollbackCapacity, run: &Run, allow_preemption: bool) -> Result<(), ControlError> {
     match &capacity.preemption {
         Some(message) if !allow_preemption && !run.started.policy.allow_preemption => {
             Err(ControlError::WouldPreempt { message: message.clone() })

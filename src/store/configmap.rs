@@ -296,7 +296,9 @@ pub(super) fn write_error(operation: &str, error: &kube::Error) -> StoreError {
         ApiErrorClass::TooLarge => StoreError::TooLarge { operation, reason },
         ApiErrorClass::NamespaceTerminating => StoreError::NamespaceTerminating { operation, reason },
         ApiErrorClass::WebhookUnavailable => StoreError::WebhookUnavailable { operation, reason },
-        ApiErrorClass::Conflict | ApiErrorClass::NotFound => StoreError::Conflict { reason: format!("{operation}: {reason}") },
+        ApiErrorClass::Conflict | ApiErrorClass::NotFound => {
+            StoreError::Conflict { reason: format!("{operation}: {reason}") }
+        }
         ApiErrorClass::Retryable | ApiErrorClass::UnknownOutcome => StoreError::Unknown { operation, reason },
     }
 }

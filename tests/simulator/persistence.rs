@@ -138,7 +138,7 @@ impl Checker {
     /// kapr is about to delete a pod of the workload. That is allowed only for a replacement that did not start.
     pub fn on_deletion(&mut self, name: &str) {
         let Some((uid, pod)) = self.pods.iter().find(|(_, pod)| pod.live && pod.name == name) else { return };
-        let is_replacement = 
+        let is_replacement =
             self.run.as_ref().is_some_and(|run| run.replaces_pod && run.rolls_back && run.baselines.contains_key(uid));
         let lag = self.scenario.blackout() + OBSERVATION_LAG;
         let is_known_to_be_ready = pod.ready && pod.ready_since.is_some_and(|since| since.elapsed() > lag);

@@ -76,22 +76,13 @@ pub enum LifecycleWriteResult {
     /// The object was deleted or not found.
     Gone,
     /// A resourceVersion conflict, or the object already exists.
-    Stale {
-        message: String,
-    },
+    Stale { message: String },
     /// A field manager conflict.
-    FieldConflict {
-        message: String,
-    },
+    FieldConflict { message: String },
     /// A permanent rejection by RBAC, admission or validation.
-    Refused {
-        message: String,
-        class: ApiErrorClass,
-    },
+    Refused { message: String, class: ApiErrorClass },
     /// The outcome is unknown, or the API server is busy.
-    Unknown {
-        message: String,
-    },
+    Unknown { message: String },
     /// The response to `Write::Evict`, which may be a rejection.
     Evicted(EvictResponse),
 }

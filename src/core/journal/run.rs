@@ -41,9 +41,7 @@ pub struct RecordedPod {
 pub enum PodDisposition {
     /// Selected by this step.
     #[serde(rename = "taken")]
-    Selected {
-        step: usize,
-    },
+    Selected { step: usize },
     /// Touched by a superseded run and not selected by this one so far. It returns to its baseline unless it is
     /// selected.
     #[serde(rename = "released")]

@@ -35,23 +35,16 @@ pub(crate) enum UnknownEffect {
     /// The run is still active.
     Unfinished,
     /// The superseding run reports these pods.
-    Superseded {
-        by_run: u32,
-    },
+    Superseded { by_run: u32 },
     /// The rollback did not restore this many pods.
-    NotRestored {
-        pods: usize,
-    },
+    NotRestored { pods: usize },
     /// Aborted while resizes were in flight.
     AbortedInFlight,
     /// The workload or its pods could not be read.
     PodsNotRead,
     /// Only `at_target` of the `touched` pods with a baseline reached the target (others were deleted or skipped), and
     /// the baselines differ between pods.
-    MixedBaselines {
-        at_target: usize,
-        touched: usize,
-    },
+    MixedBaselines { at_target: usize, touched: usize },
 }
 
 impl RunEffect {

@@ -200,11 +200,7 @@ impl PreflightRunner<'_> {
     }
 
     /// Checks node capacity for a rollback of the run.
-    pub async fn check_rollback(
-        &self,
-        workload: &WorkloadView,
-        run: &Run,
-    ) -> Result<RollbackCapacity, ClusterError> {
+    pub async fn check_rollback(&self, workload: &WorkloadView, run: &Run) -> Result<RollbackCapacity, ClusterError> {
         let changes = rollback_changes(run, &self.cluster.cached_pods(workload).await?, &workload.pod_level);
         let detail = NodeDetail::of(&changes, self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
         let names = changes.iter().filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>();

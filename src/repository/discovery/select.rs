@@ -200,7 +200,8 @@ impl<'a> Lookup<'a> {
         let live = self.live.object(owner);
         if owner.kind == OwnerKind::HelmRelease {
             let visited = [descendants, &[owner]].concat();
-            let parent = live.and_then(GitOpsOwner::of).filter(|parent| !visited.iter().any(|seen| seen.matches(parent)));
+            let parent =
+                live.and_then(GitOpsOwner::of).filter(|parent| !visited.iter().any(|seen| seen.matches(parent)));
             let mut parents = parent.map(|parent| self.owned_by_ancestor(&parent, &visited)).unwrap_or_default();
             if parents.is_empty() {
                 parents = self.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));

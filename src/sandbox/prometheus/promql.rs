@@ -17,10 +17,25 @@ pub(crate) enum Expression {
     Number(f64),
     Text(String),
     Select(Selector),
-    Call { function: String, arguments: Vec<Self> },
-    Aggregate { operator: String, by: Vec<String>, arguments: Vec<Self> },
-    Binary { operator: &'static str, left: Box<Self>, right: Box<Self> },
-    Subquery { inner: Box<Self>, range: Duration, step: Duration },
+    Call {
+        function: String,
+        arguments: Vec<Self>,
+    },
+    Aggregate {
+        operator: String,
+        by: Vec<String>,
+        arguments: Vec<Self>,
+    },
+    Binary {
+        operator: &'static str,
+        left: Box<Self>,
+        right: Box<Self>,
+    },
+    Subquery {
+        inner: Box<Self>,
+        range: Duration,
+        step: Duration,
+    },
 }
 
 /// Binary operators, lowest precedence first.
