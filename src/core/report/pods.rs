@@ -7,7 +7,7 @@ use crate::core::journal::{PodDisposition, RecordedPod, Run};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::persist::ManagedBy;
-use crate::core::rollout::health::{Restarts, restarts};
+use crate::core::rollout::health::{Restarts, restart_counts};
 
 /// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]
@@ -87,7 +87,7 @@ fn current_pod(pod: &PodView, restarts_at_selection: &Restarts, targets: &[Targe
     let count = |restarts: &Restarts| restarts.values().fold(0_u32, |sum, count| sum.saturating_add(*count));
     CurrentPod::Present {
         values: actual_values(pod, targets),
-        restarts: count(&restarts(pod)).saturating_sub(count(restarts_at_selection)),
+        restarts: count(&restart_counts(pod)).saturating_sub(count(restarts_at_selection)),
     }
 }
 
