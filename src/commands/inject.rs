@@ -49,20 +49,26 @@ pub struct InjectArgs {
     pub strict: bool,
 }
 
+impl InjectArgs {
+    fn source(&self) -> SourceArgs {
+        SourceArgs {
+            workload: self.workload.clone(),
+            filename: self.recommendation.clone(),
+            set: self.set.clone(),
+            resources: self.resources.clone(),
+            strict: self.strict,
+            checked: true,
+            ..SourceArgs::default()
+        }
+    }
+}
+
 pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     if args.filename.iter().chain(&args.recommendation).filter(|file| *file == "-").count() > 1 {
         return Err(CommandError::usage("standard input can be read only once: pass - for only one file"));
     }
     let scope = offline_source_scope(kube)?;
-    let source = SourceArgs {
-        workload: args.workload.clone(),
-        filename: args.recommendation.clone(),
-        set: args.set.clone(),
-        resources: args.resources.clone(),
-        strict: args.strict,
-        checked: true,
-        ..SourceArgs::default()
-    };
+    let source = args.source();
     let from_flags = if source.is_empty() {
         Vec::new()
     } else {

@@ -281,18 +281,6 @@ impl TestProcess {
             TestCommand::Abort => control(ControlAction::Abort),
             TestCommand::TakeOver(_) => unreachable!("TakeOver is unwrapped above"),
         };
-        let runner = Runner {
-            metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
-            deploy_gate: &self.deploy_gate,
-            in_flight: None,
-            evictor: Some(&self.evictor),
-            cluster: &self.cluster,
-            store: &self.store,
-            clock: &*self.clock,
-            holder: &self.holder,
-            server_minor: self.server_minor,
-            context: None,
-        };
         let commands = self.command_receiver.lock().unwrap().take().expect("a process executes only one command");
         let request = RunRequest {
             workload,
@@ -306,7 +294,22 @@ impl TestProcess {
         };
         let events = self.events.clone();
         let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
-        Box::pin(runner.run(request, &mut report)).await
+        Box::pin(self.runner().run(request, &mut report)).await
+    }
+
+    fn runner(&self) -> Runner<'_, KubeCluster, KubeStore> {
+        Runner {
+            metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
+            deploy_gate: &self.deploy_gate,
+            in_flight: None,
+            evictor: Some(&self.evictor),
+            cluster: &self.cluster,
+            store: &self.store,
+            clock: &*self.clock,
+            holder: &self.holder,
+            server_minor: self.server_minor,
+            context: None,
+        }
     }
 
     /// The events so far, as JSON.
