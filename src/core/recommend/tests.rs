@@ -72,7 +72,6 @@ impl Fixture {
             variable: None,
             max: MaxHeap::Bytes(bytes),
             may_be_larger: false,
-            is_percentage_of_limit: false,
         };
         let check =
             |bytes| HeapCheck { container: "app".into(), pods: 2, before, after, restarts: false, heap: heap(bytes) };

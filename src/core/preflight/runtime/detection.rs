@@ -81,14 +81,7 @@ pub(crate) fn detect_heaps(
             let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
             heaps.retain(|heap| !heap.is_default());
             let max = MaxHeap::Unknown(source);
-            heaps.push(Heap {
-                runtime,
-                setting: "envFrom",
-                variable: None,
-                max,
-                may_be_larger: false,
-                is_percentage_of_limit: false,
-            });
+            heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
         }
         let (before, after) = (limit_of(container), new_limit);
         let check = |heap| HeapCheck { container: name.to_owned(), pods: group.pods, before, after, restarts, heap };

@@ -65,11 +65,9 @@ fn resolve_value_from(from: &Value, container: &Value, maps: &ConfigMaps, limit:
     if resource_ref.is_object() {
         let container_name = &resource_ref["containerName"];
         let is_this_container = container_name.is_null() || *container_name == container["name"];
-        if !is_this_container || resource_ref["resource"] != "limits.memory" {
-            return unknown(UnknownSource::Start);
-        }
+        let limit = limit.filter(|_| is_this_container && resource_ref["resource"] == "limits.memory");
         let divisor = Bytes::parse(text(&resource_ref["divisor"])).map_or(1, |unit| unit.get().max(1));
-        return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| unknown(UnknownSource::StartLimit));
+        return limit.map(|limit| limit.div_ceil(divisor).to_string()).or_else(|| unknown(UnknownSource::Start));
     }
     // Any other source, such as `fieldRef`, is unknown. Without `valueFrom`, the value is empty.
     if from.is_object() { unknown(UnknownSource::Start) } else { Some(String::new()) }

@@ -56,10 +56,9 @@ impl HeapCheck {
         }
     }
 
-    /// Whether the runtime computes its heap from the memory limit when it starts.
+    /// Whether the runtime computes its heap from the memory limit when it starts. Assumed for any unknown start value.
     pub(crate) const fn follows_limit(&self) -> bool {
-        self.heap.is_percentage_of_limit
-            || matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::StartLimit))
+        matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
     }
 
     /// The heap's name in messages, such as `the heap of the JVM`.

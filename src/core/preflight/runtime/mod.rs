@@ -62,15 +62,12 @@ pub struct Heap {
     /// Options that could not be resolved may override the setting.
     #[serde(skip)]
     pub may_be_larger: bool,
-    /// The setting is a percentage of the memory limit, even if the result is unknown.
-    #[serde(skip)]
-    pub is_percentage_of_limit: bool,
 }
 
 impl Heap {
     /// Whether this is the JVM's default, assumed because the pod sets no heap option. The image may still set one.
     fn is_default(&self) -> bool {
-        [settings::JVM_DEFAULT, settings::JVM_NODE_DEFAULT].contains(&self.setting)
+        self.setting == settings::JVM_DEFAULT
     }
 }
 
@@ -101,18 +98,15 @@ pub enum UnknownSource {
     Secret,
     /// A `ConfigMap` that is missing or that the user may not read.
     ConfigMap,
-    /// The memory limit that the container started with.
-    #[serde(rename = "start")]
-    StartLimit,
-    /// Another value that was fixed when the container started: the node's memory (`-XX:-UseContainerSupport`), or a
-    /// `valueFrom` source such as a pod field.
+    /// A value that was fixed when the container started: its memory limit at that time, the node's memory
+    /// (`-XX:-UseContainerSupport`), or another `valueFrom` source such as a pod field.
     Start,
     /// A command, variable or options file that cannot be parsed or resolved.
     Unparsed,
 }
 
 impl UnknownSource {
-    const ALL: [Self; 5] = [Self::Secret, Self::ConfigMap, Self::StartLimit, Self::Start, Self::Unparsed];
+    const ALL: [Self; 4] = [Self::Secret, Self::ConfigMap, Self::Start, Self::Unparsed];
 
     /// A control character that stands for the unknown value in a string.
     const fn marker(self) -> char {
@@ -121,7 +115,6 @@ impl UnknownSource {
             Self::ConfigMap => '\u{2}',
             Self::Start => '\u{3}',
             Self::Unparsed => '\u{4}',
-            Self::StartLimit => '\u{5}',
         }
     }
 
@@ -130,7 +123,7 @@ impl UnknownSource {
         match self {
             Self::Secret => "comes from a Secret, which is never read",
             Self::ConfigMap => "comes from a ConfigMap that cannot be read",
-            Self::StartLimit | Self::Start => "depends on a value at container start that cannot be determined",
+            Self::Start => "depends on a value at container start that cannot be determined",
             Self::Unparsed => "cannot be parsed or resolved",
         }
     }

@@ -18,9 +18,6 @@ pub(super) const VARIABLES: [&str; 5] = [BEFORE_COMMAND[0], BEFORE_COMMAND[1], A
 /// The name of the setting if a JVM has no heap option.
 pub(super) const JVM_DEFAULT: &str = "the default, 25% of the limit at startup";
 
-/// The name of the setting if a JVM has no heap option and runs with `-XX:-UseContainerSupport`.
-pub(super) const JVM_NODE_DEFAULT: &str = "the default, 25% of node memory";
-
 /// 100%, in thousandths of a percent.
 const HUNDRED_PERCENT: u64 = 100_000;
 
@@ -152,14 +149,7 @@ impl Setting {
 
     fn heap(self, runtime: Runtime, max: fn(u64) -> MaxHeap) -> Heap {
         let max = self.value.map_or_else(MaxHeap::Unknown, max);
-        Heap {
-            runtime: Some(runtime),
-            setting: self.name,
-            variable: self.variable,
-            max,
-            may_be_larger: false,
-            is_percentage_of_limit: false,
-        }
+        Heap { runtime: Some(runtime), setting: self.name, variable: self.variable, max, may_be_larger: false }
     }
 }
 
@@ -177,7 +167,7 @@ fn jvm(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap
     let before = BEFORE_COMMAND.into_iter().flat_map(|variable| options_in(values, variable));
     let options = before.chain(JAVA.options(command)).chain(options_in(values, AFTER_COMMAND));
     let (mut size, mut initial, mut percentage, mut unresolved) = (None, None, None, None);
-    let (mut min_percentage, mut max_ram, mut has_container_support) = (DEFAULT_MIN_RAM_PERCENTAGE, None, true);
+    let (mut min_percentage, mut max_ram, mut visible_limit) = (DEFAULT_MIN_RAM_PERCENTAGE, None, limit);
     for option in options {
         let (word, variable) = (option.0.as_str(), option.1);
         let setting = |names: &[&'static str], parse| {
@@ -193,25 +183,20 @@ fn jvm(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap
         percentage = setting(&["-XX:MaxRAMPercentage="], thousandths).or(fraction).or(percentage);
         let minimum = setting(&["-XX:MinRAMPercentage="], thousandths);
         min_percentage = minimum.and_then(|minimum| minimum.value.ok()).unwrap_or(min_percentage);
-        match word {
-            "-XX:+UseContainerSupport" => has_container_support = true,
-            "-XX:-UseContainerSupport" => has_container_support = false,
-            _ => {}
-        }
+        // Without container support, the JVM sizes its heap from the node's memory, which is unknown here.
+        visible_limit = match word {
+            "-XX:-UseContainerSupport" => None,
+            "-XX:+UseContainerSupport" => limit,
+            _ => visible_limit,
+        };
         unresolved = Setting::unresolved(&option).or(unresolved);
     }
-    let (default_name, visible_memory) = if has_container_support {
-        (JVM_DEFAULT, limit.ok_or(UnknownSource::StartLimit))
-    } else {
-        // The JVM sizes its heap from the node's memory, which is unknown here.
-        (JVM_NODE_DEFAULT, Err(UnknownSource::Start))
-    };
     let is_jvm = JAVA.arguments(command).is_some() || initial.is_some() || max_ram.is_some();
     let default =
-        is_jvm.then_some(Setting { name: default_name, variable: None, value: Ok(DEFAULT_MAX_RAM_PERCENTAGE) });
+        is_jvm.then_some(Setting { name: JVM_DEFAULT, variable: None, value: Ok(DEFAULT_MAX_RAM_PERCENTAGE) });
     let from_percentage = percentage.or(default).map(|setting| {
         // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
-        let memory = max_ram.map_or(visible_memory, |max_ram| max_ram.value);
+        let memory = max_ram.map_or(visible_limit.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
         let value = setting.value.and_then(|percentage| Ok(jvm_max_heap(memory?, percentage, min_percentage)));
         let exceeds_max = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
         match (initial.filter(exceeds_max), max_ram) {
@@ -220,10 +205,7 @@ fn jvm(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap
             (None, Some(max_ram)) => {
                 Setting { value, ..percentage.unwrap_or(max_ram) }.heap(Runtime::Jvm, MaxHeap::Bytes)
             }
-            (None, None) => {
-                let heap = Setting { value, ..setting }.heap(Runtime::Jvm, MaxHeap::OfLimit);
-                Heap { is_percentage_of_limit: has_container_support, ..heap }
-            }
+            (None, None) => Setting { value, ..setting }.heap(Runtime::Jvm, MaxHeap::OfLimit),
         }
     });
     // Without an explicit maximum, an unknown initial heap may raise the computed one.
@@ -260,9 +242,8 @@ fn node(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Hea
         }
     }
     let of_limit = percentage.map(|setting| {
-        let limit = limit.ok_or(UnknownSource::StartLimit);
-        let value = setting.value.and_then(|percentage| Ok(percent_of(limit?, percentage)));
-        Heap { is_percentage_of_limit: true, ..Setting { value, ..setting }.heap(Runtime::Node, MaxHeap::OfLimit) }
+        let value = setting.value.and_then(|percentage| Ok(percent_of(limit.ok_or(UnknownSource::Start)?, percentage)));
+        Setting { value, ..setting }.heap(Runtime::Node, MaxHeap::OfLimit)
     });
     apply_unresolved(Runtime::Node, of_limit.or(size.map(|size| size.heap(Runtime::Node, MaxHeap::Bytes))), unresolved)
 }

@@ -3,7 +3,6 @@
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::super::HeapCheck;
 use super::super::commands::commands;
 use super::super::environment::{ConfigMaps, Environment, config_maps};
 use super::*;
@@ -68,11 +67,11 @@ fn jvm_size_units(#[case] options: &str, #[case] want: &str) {
 #[case::max_ram_above_the_limit("-XX:MaxRAM=8g -XX:MaxRAMPercentage=25", "-XX:MaxRAMPercentage: 2Gi")]
 #[case::max_ram_alone("-XX:MaxRAM=8g", "-XX:MaxRAM: 2Gi")]
 #[case::fraction("-XX:MaxRAMFraction=2", "-XX:MaxRAMFraction: 512Mi of the limit")]
-#[case::the_default_depends_on_the_nodes_memory("-XX:-UseContainerSupport", "default: unknown (Start)")]
 #[case::container_support_enabled_again(
     "-XX:-UseContainerSupport -XX:+UseContainerSupport",
     "default: 256Mi of the limit"
 )]
+#[case::the_default_depends_on_the_nodes_memory("-XX:-UseContainerSupport", "default: unknown (Start)")]
 #[case::after_jar("-jar -Xmx2g", "-Xmx: 2Gi")]
 #[case::after_an_argfile("@options -Xmx2g", "-Xmx: 2Gi")]
 #[case::before_an_argfile("-Xmx2g @options", "-Xmx: 2Gi or more")]
@@ -233,41 +232,4 @@ fn only_relevant_config_maps_are_read() {
         "args": ["-Xmx$(HEAP)"],
     });
     assert_eq!(config_maps(&container), ["go", "heap", "whole"].map(str::to_owned).into());
-}
-
-/// The heap of `java OPTIONS Main` in a container whose memory limit at startup is unknown.
-fn heap_with_unknown_start_limit(options: &str) -> Heap {
-    let container = json!({
-        "name": "app",
-        "env": [
-            {"name": "FIELD", "valueFrom": {"fieldRef": {"fieldPath": "metadata.annotations['heap']"}}},
-            {"name": "LIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory"}}},
-            {"name": "REQUEST", "valueFrom": {"resourceFieldRef": {"resource": "requests.memory"}}},
-            {"name": "JAVA_TOOL_OPTIONS", "value": options},
-        ],
-        "command": ["java", "Main"],
-    });
-    let environment = Environment::of(&container, &ConfigMaps::new(), None);
-    heaps(&commands(&container, &environment.values), None).remove(0)
-}
-
-#[rstest]
-#[case::default_heap("-server", true)]
-#[case::percentage("-XX:MaxRAMPercentage=50", true)]
-#[case::percentage_from_a_pod_field("-XX:MaxRAMPercentage=$(FIELD)", true)]
-#[case::size_from_the_limit("-Xmx$(LIMIT)", true)]
-#[case::size_from_the_request("-Xmx$(REQUEST)", false)]
-#[case::size_from_a_pod_field("-Xmx$(FIELD)", false)]
-#[case::default_without_container_support("-XX:-UseContainerSupport", false)]
-#[case::percentage_without_container_support("-XX:-UseContainerSupport -XX:MaxRAMPercentage=50", false)]
-fn which_unknown_heaps_follow_the_limit(#[case] options: &str, #[case] want: bool) {
-    let heap = heap_with_unknown_start_limit(options);
-    let check = HeapCheck { container: "app".into(), pods: 1, before: None, after: GIB, restarts: false, heap };
-    assert_eq!(check.follows_limit(), want);
-}
-
-#[test]
-fn without_container_support_the_default_is_named_after_node_memory() {
-    let heap = heap_with_unknown_start_limit("-XX:-UseContainerSupport");
-    assert_eq!(heap.setting, "the default, 25% of node memory");
 }
