@@ -12,8 +12,9 @@ use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
 
 /// After this long without a 403, a watch counts as recovered, and the next 403 starts a new grace period. Recovery
-/// emits no event, but a watch that is still forbidden fails again within seconds.
-const RECOVERY_PERIOD: Duration = Duration::from_secs(15);
+/// emits no event, but a watch that is still forbidden is retried at least every 2 s. This is shorter than
+/// [`FORBIDDEN_GRACE`], so that two isolated rejections never outlast it.
+const RECOVERY_PERIOD: Duration = Duration::from_millis(4500);
 
 pub(super) struct Watches {
     /// All pods in the namespace, since replacements may have any labels. For a single target without
@@ -92,7 +93,9 @@ mod tests {
             (60, forbidden(), false),
             (4, WatchEvent::Applied(()), false),
             (4, forbidden(), false),
-            (5, forbidden(), true),
+            (5, forbidden(), false),
+            (3, forbidden(), false),
+            (3, forbidden(), true),
         ];
         let mut watch = Watch::disabled();
         for (index, (seconds, event, expected)) in steps.into_iter().enumerate() {
