@@ -37,7 +37,10 @@ fn reason_and_remedy(block: BudgetBlock<'_>) -> (String, &'static str) {
             (format!("Cannot evict pods with more than one PodDisruptionBudget ({names})"), "")
         }
         BudgetBlock::UnhealthyPod(BudgetView { name, healthy, needed, .. }) => {
-            let status = format!("it needs {needed} healthy and has {healthy}");
+            let status = match needed {
+                0 => "it has no healthy pods".to_owned(),
+                _ => format!("it needs {needed} healthy and has {healthy}"),
+            };
             let reason = format!("PodDisruptionBudget {name} also blocks running pods that are not ready ({status})");
             (reason, " Set its unhealthyPodEvictionPolicy to AlwaysAllow to evict them.")
         }

@@ -71,9 +71,9 @@ pub(crate) fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Op
     }
     match budgets {
         [] => None,
-        [budget] if !pod.ready => budget.blocks_unhealthy().then_some(BudgetBlock::UnhealthyPod(budget)),
-        [budget] if budget.allowed > 0 => None,
+        [budget] if budget.allowed > 0 || (!pod.ready && !budget.blocks_unhealthy()) => None,
         [budget] if !budget.sync_error.is_empty() => Some(BudgetBlock::SyncFailed(budget)),
+        [budget] if !pod.ready => Some(BudgetBlock::UnhealthyPod(budget)),
         [budget] if budget.always_blocks() => Some(BudgetBlock::NeverAllows(budget)),
         [budget] => Some(BudgetBlock::Exhausted(budget)),
         _ => Some(BudgetBlock::MultipleBudgets(budgets)),
