@@ -2,7 +2,8 @@
 //! pasted.
 //!
 //! Messages are built and stored without these flags. They are added when text is written for a person, and never to
-//! data such as JSON, manifests or diffs.
+//! data such as JSON, manifests or diffs. Commands are recognized by their text, so one in the `--reason` that `status`
+//! shows gets the flags too.
 
 use super::term::text::{sanitize, shell_quote};
 

@@ -71,11 +71,11 @@ impl Page {
     }
 }
 
-/// Word-wraps a value. A command is neither broken nor truncated, so that it can be pasted, and so that the connection
+/// Word-wraps a value. A command is not broken, so that it can be pasted, and so that the connection
 /// flags can be added to the finished page.
 fn wrap(value: &str, columns: usize) -> Vec<String> {
     if value.contains("kubectl ") {
-        return text::wrap_hanging(value, columns).split('\n').map(str::to_owned).collect();
+        return text::wrap_hanging(value, columns).split('\n').take(MAX_LINES).map(str::to_owned).collect();
     }
     text::wrap(value, columns, MAX_LINES).into_iter().map(Cow::into_owned).collect()
 }
