@@ -99,8 +99,12 @@ fn fail_duplicate(eviction: &EvictionView, observation: &EvictionObservation<'_>
     }
     let verdict = EvictionVerdict::Invalid("Active Eviction already exists for the same target.");
     let conditions = eviction.conditions.with_verdict(verdict, observation.now);
-    let (requesters, responders) = (Vec::new(), Vec::new());
-    let status = EvictionStatusPatch { observed_generation: EVICTION_GENERATION, conditions, requesters, responders };
+    let status = EvictionStatusPatch {
+        observed_generation: EVICTION_GENERATION,
+        conditions,
+        requesters: Vec::new(),
+        responders: Vec::new(),
+    };
     EvictionAction::write(Write::UpdateStatus { eviction: eviction.into(), status })
 }
 

@@ -1,6 +1,6 @@
 //! The workload kinds, with their names and capabilities.
 //!
-//! Other modules ask for a capability instead of comparing kinds. Each capability is an exhaustive `match` or derives
+//! Decisions ask for a capability instead of comparing kinds. Each capability is an exhaustive `match` or derives
 //! from one, so that the compiler asks about every new kind.
 
 use std::fmt;

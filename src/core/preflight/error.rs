@@ -1,6 +1,4 @@
 //! Preflight errors: why a command may not start. Nothing has been changed. `render` has their messages and hints.
-//!
-//! A reason is an enum, unless core needs its text elsewhere too. The variant then says where.
 
 use super::MissingPermissions;
 use super::capacity::Shortage;

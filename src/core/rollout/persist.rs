@@ -102,7 +102,7 @@ pub(super) fn restore_removed_policy(
     }
     let revision = &removed_policy.request.revision;
     let (state, level, message) = match &observation.persist_outcome {
-        // No result yet (`Template` is the result of an adoption). Send the request once, then wait.
+        // No result of this request yet. Send the request once, then wait.
         None | Some(PersistOutcome::Adoption(_)) => {
             if std::mem::replace(&mut removed_policy.state, RestoreState::Requested) == RestoreState::Removed {
                 let owners = observation.pods.values().filter_map(|pod| pod.owner_uid.as_deref().map(str::to_owned));

@@ -294,8 +294,8 @@ impl<'a> Lookup<'a> {
         }
     }
 
-    /// The build of the workload's release with one values file. The chart is the one that contains the file, unless
-    /// only others have the name of the workload's chart; otherwise it is the only chart with that name.
+    /// The build of the workload's release with one values file. Uses the chart that contains the file if it has the
+    /// name of the workload's chart, or if no chart has; otherwise the only chart with that name.
     fn helm_build(&self, file: &str) -> Build {
         let (enclosing, same_name) = (self.snapshot.files.chart_of(file), self.local_charts());
         let chart = enclosing.filter(|chart| same_name.is_empty() || same_name.contains(chart));

@@ -31,6 +31,6 @@ fn max_ram_percentage_uses_the_limit_at_startup(#[values(V1_38)] version: Versio
         refused.stderr
     );
     ns.assert_all_at("web", "limits.memory", "600Mi");
-    let record = format!("{:?}", ns.record("deployment-web"));
+    let record = format!("{} {:?}", ns.get(&["configmap/kapr-deployment-web"]), ns.record("deployment-web"));
     assert!(![grown.stderr, refused.stderr, record].concat().contains("hunter2"));
 }

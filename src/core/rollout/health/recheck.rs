@@ -15,9 +15,9 @@ impl Rollout {
     /// Returns whether the state changed, or `None` if the run may continue.
     pub(crate) fn refuse_unhealthy(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let started = &self.run.started;
-        let is_persisting =
+        let is_too_late =
             self.process != ProcessState::Running || matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
-        if is_persisting || started.policy.allow_unhealthy {
+        if is_too_late || started.policy.allow_unhealthy {
             return None;
         }
         let mut runs = self.history.clone();
