@@ -17,7 +17,7 @@ pub(crate) const INSECURE_SKIP_TLS_VERIFY: &str = "--insecure-skip-tls-verify";
 ///
 /// Deploy commands match only as the argument of `adopt`, because messages also quote the user's own deploy command.
 /// `argocd` is absent, because it connects to the Argo CD server and not to the cluster.
-const COMMANDS: [(&str, FlagSyntax); 10] = [
+const COMMANDS: [(&str, FlagSyntax); 11] = [
     ("kubectl kapr", FlagSyntax::Kubectl),
     ("kubectl argo rollouts", FlagSyntax::Kubectl),
     ("kubectl cluster-info", FlagSyntax::Kubectl),
@@ -26,6 +26,7 @@ const COMMANDS: [(&str, FlagSyntax); 10] = [
     ("kubectl get", FlagSyntax::Kubectl),
     ("kubectl patch", FlagSyntax::Kubectl),
     ("kubectl rollout", FlagSyntax::Kubectl),
+    (" | kubectl apply", FlagSyntax::Kubectl),
     (" -- flux reconcile", FlagSyntax::Kubectl),
     (" -- helm upgrade", FlagSyntax::Helm),
 ];
@@ -44,6 +45,7 @@ impl FlagSyntax {
         match (self, flag) {
             (Self::Helm, CONTEXT) => "--kube-context",
             (Self::Helm, "--server") => "--kube-apiserver",
+            (Self::Helm, "--token") => "--kube-token",
             (Self::Helm, "--as") => "--kube-as-user",
             (Self::Helm, "--as-group") => "--kube-as-group",
             (Self::Helm, "--certificate-authority") => "--kube-ca-file",
@@ -136,6 +138,7 @@ mod tests {
     #[case("kubectl gets what kubectl can", "kubectl gets what kubectl can")]
     #[case("adopt -- helm upgrade RELEASE", "adopt -- helm upgrade --kube-context a RELEASE")]
     #[case("adopt -- flux reconcile kustomization", "adopt -- flux reconcile --context a kustomization")]
+    #[case("cat a | kubectl apply -f -", "cat a | kubectl apply --context a -f -")]
     #[case("adopt -- argocd app sync", "adopt -- argocd app sync")]
     #[case("`helm upgrade web` failed", "`helm upgrade web` failed")]
     fn suggested_commands_get_the_context(#[case] text: &str, #[case] want: &str) {

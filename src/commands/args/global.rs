@@ -121,8 +121,9 @@ impl KubeFlags {
         }
     }
 
-    /// The flags to repeat in suggested commands: those that select the cluster and the user, without the token or any
-    /// credentials in the server's URL.
+    /// The flags to repeat in suggested commands: those that select the cluster and the user, without credentials in
+    /// the server's URL. The token becomes a placeholder: without one, the pasted command would send the kubeconfig's
+    /// credentials to `--server`.
     pub(crate) fn connection_flags(&self) -> ConnectionFlags {
         let options = self.connect_options();
         let path = |path: Option<PathBuf>| path.map(|path| path.to_string_lossy().into_owned());
@@ -132,6 +133,7 @@ impl KubeFlags {
             ("--cluster", options.cluster),
             ("--user", options.user),
             ("--server", options.server.as_deref().map(without_credentials)),
+            ("--token", options.token.map(|_| "TOKEN".to_owned())),
             ("--certificate-authority", path(options.certificate_authority)),
             ("--client-certificate", path(options.client_certificate)),
             ("--client-key", path(options.client_key)),
@@ -444,7 +446,10 @@ mod tests {
         let line =
             "rollout x --token s3cret -s https://ann:s3cret@api/?key=s3cret --as bob --as-group a --user= -n shop";
         let flags = parse(line).unwrap().kube.connection_flags();
-        assert_eq!(flags.add_to("kubectl get pods"), "kubectl get --server https://api/ --as bob --as-group a pods");
+        assert_eq!(
+            flags.add_to("kubectl get pods"),
+            "kubectl get --server https://api/ --token TOKEN --as bob --as-group a pods"
+        );
     }
 
     #[test]

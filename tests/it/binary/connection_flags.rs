@@ -79,7 +79,7 @@ async fn suggestions_repeat_the_kubeconfig_and_data_does_not() {
     // Move the kubeconfig, so that only --kubeconfig leads to the cluster.
     std::fs::rename(workdir.dir.path().join("config"), workdir.dir.path().join("other")).unwrap();
     let kapr = |line: &str| run(&workdir, &format!("{line} --kubeconfig=other --token=hunter2"), CONTEXT_FLAG);
-    let prefix = "kubectl kapr --context 'my staging' --kubeconfig other ";
+    let prefix = "kubectl kapr --context 'my staging' --kubeconfig other --token TOKEN ";
     let assert_repeats = |text: &str, verb: &str| {
         assert!(text.contains(&format!("{prefix}{verb} deployment/web")), "{text}");
         assert_eq!(text.matches("kubectl kapr ").count(), text.matches(prefix).count(), "{text}");
