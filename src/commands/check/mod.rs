@@ -173,6 +173,9 @@ async fn print_grant(connection: &Connection, feature: RbacFeature, mode: Mode, 
     } else {
         let (name, namespace) = (feature_name(feature), sanitize(&connection.namespace));
         write_stderr(&format!("No permissions are missing for {name} in namespace {namespace}.\n"));
+        if exit != Exit::Done {
+            write_stderr("Another check failed; run `kubectl kapr check` for details.\n");
+        }
     }
     Ok(exit)
 }
