@@ -2,6 +2,9 @@
 
 use serde::Serialize;
 
+pub(crate) const SIGINT: i32 = 2;
+pub(crate) const SIGTERM: i32 = 15;
+
 /// A process exit code. The numbers are stable.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
@@ -51,7 +54,6 @@ impl Exit {
 
     /// `Interrupted` for SIGINT, and `Terminated` for any other signal.
     pub(crate) const fn from_signal(signal: i32) -> Self {
-        const SIGINT: i32 = 2;
         if signal == SIGINT { Self::Interrupted } else { Self::Terminated }
     }
 

@@ -55,7 +55,7 @@ impl<'a> DeployCommand<'a> {
                 let is_adopted = results.iter().all(|result| matches!(result, Ok(Exit::Done)));
                 if *self.is_running.borrow() && !is_adopted {
                     let command_line = &self.command_line;
-                    write_quoting_command(&format!(
+                    write_without_flags(&format!(
                         "Warning: the workloads are released, but `{command_line}` is still running: any manifest that it applies now replaces the pods"
                     ));
                 }
@@ -76,7 +76,7 @@ impl<'a> DeployCommand<'a> {
             Either::Left((results, _)) => results,
             Either::Right(((), adoptions)) => {
                 if !self.command_line.is_empty() && self.stop.borrow().is_none() {
-                    write_quoting_command(&format!(
+                    write_without_flags(&format!(
                         "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads",
                         self.command_line
                     ));
@@ -128,7 +128,7 @@ impl<'a> DeployCommand<'a> {
         let command_line = &self.command_line;
         let was_skipped = !command_result?;
         if was_skipped {
-            write_quoting_command(&format!(
+            write_without_flags(&format!(
                 "Warning: `{command_line}` was not run: a workload could not be held, so its pods would have been replaced"
             ));
             return Ok(Exit::Done);
@@ -139,7 +139,7 @@ impl<'a> DeployCommand<'a> {
             let Some(workload) = workload else { continue };
             let template_values = restrict_to_keys(&workload.template, pod_values);
             let changes = changes(&template_values, std::slice::from_ref(pod_values), "→").join("; ");
-            write_quoting_command(&format!(
+            write_without_flags(&format!(
                 "Warning: `{command_line}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
             ));
             exit = Exit::PartiallyDone;
@@ -149,7 +149,7 @@ impl<'a> DeployCommand<'a> {
 }
 
 /// Writes a line that quotes the user's command. Unlike `write_stderr`, it adds no connection flags to the command.
-fn write_quoting_command(message: &str) {
+fn write_without_flags(message: &str) {
     write_stderr_verbatim(&wrap_paragraphs(&format!("{}\n", sanitize(message)), stderr_columns()));
 }
 
@@ -159,7 +159,7 @@ async fn handle_signals(stop: watch::Sender<Option<i32>>, mut is_running: watch:
     let Ok(mut signals) = Signals::listen() else { return };
     let first = signals.next().await;
     if *is_running.borrow() {
-        write_quoting_command(&format!("stopping when `{command_line}` has ended; a second signal stops at once"));
+        write_without_flags(&format!("stopping when `{command_line}` has ended; a second signal stops at once"));
     }
     let command_ended = async { drop(is_running.wait_for(|is_running| !is_running).await) };
     let second = match select(Box::pin(command_ended), Box::pin(signals.next())).await {

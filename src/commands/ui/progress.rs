@@ -29,8 +29,8 @@ impl Drop for ClearOnDrop {
 }
 
 /// Shows `message` on a terminal while `work` runs, with a bar if there is a `total`. Pass `Some(0)` if `work` sets the
-/// total later, with [`update`]. Nested calls show nothing. `work` must not write to stdout, and must call [`clear`]
-/// before it reads from the terminal.
+/// total later, with [`update`]. Nested calls show nothing. `work` may print only inside [`suspend`], and must call
+/// [`clear`] before it reads from the terminal.
 pub(crate) async fn during<T>(
     mode: Mode,
     message: &'static str,
@@ -89,7 +89,7 @@ pub(crate) fn clear() {
     current().take();
 }
 
-/// Hides the bar while `print` writes to stderr.
+/// Hides the bar while `print` writes to the terminal.
 pub(crate) fn suspend(print: impl FnOnce()) {
     match &*current() {
         Some(bar) => bar.suspend(print),

@@ -6,11 +6,10 @@ use tokio::time::Instant;
 
 use super::screen::Screen;
 use crate::commands::session::write_stderr;
+use crate::core::exit::{SIGINT, SIGTERM};
 use crate::render::term::text::sanitize;
 
 const SIGHUP: i32 = 1;
-pub(crate) const SIGINT: i32 = 2;
-const SIGTERM: i32 = 15;
 
 pub(crate) const STOPPING_NOTICE: &str = "stopping after the requests in flight; a second signal stops at once";
 

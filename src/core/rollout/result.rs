@@ -27,8 +27,6 @@ use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
 
-const SIGINT: i32 = 2;
-
 /// The result of a process that must stop without writing to the record.
 pub(crate) fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observation<'_>) -> RunResult {
     let has_lost_lease = matches!(stop, StopReason::LostLease { .. });
@@ -404,8 +402,7 @@ fn exit_of(conclusion: &Conclusion, is_partial: bool) -> Exit {
         | Conclusion::Stopped(StopReason::Inconclusive { .. }) => Exit::Inconclusive,
         Conclusion::Ended(RunOutcome::RolledBack { .. }) => Exit::RolledBack,
         Conclusion::Ended(RunOutcome::RollbackIncomplete { .. }) => Exit::RollbackIncomplete,
-        Conclusion::Stopped(StopReason::Interrupted { signal: SIGINT }) => Exit::Interrupted,
-        Conclusion::Stopped(StopReason::Interrupted { .. }) => Exit::Terminated,
+        Conclusion::Stopped(StopReason::Interrupted { signal }) => Exit::from_signal(*signal),
         Conclusion::Stopped(StopReason::TimedOut) => Exit::TimedOut,
         Conclusion::Stopped(StopReason::AwaitingApproval { .. }) => Exit::Paused,
         Conclusion::Ended(RunOutcome::Superseded { .. })

@@ -16,14 +16,12 @@ use crate::core::eviction::objects::Target;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::REQUESTER;
 use crate::core::eviction::write::Write;
+use crate::core::exit::SIGTERM;
 use crate::core::model::pod::PodUid;
 use crate::engine::rollout::request::PodEvictor;
 
 /// Retry interval for discovering the lifecycle API.
 const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
-
-/// The signal reported when a run withdraws its evictions.
-const SIGTERM: i32 = 15;
 
 /// Receives the events of all tasks.
 pub(crate) type EvictionEventCallback = Arc<dyn Fn(Timestamp, &Event) + Send + Sync>;
