@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kapr::core::model::policy::Policy;
+use kapr::core::rollout::types::cause::Cause;
 use kapr::core::rollout::types::observation::Command;
 use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::sandbox::{NodeConfig, Sandbox, SandboxConfig, Version};
@@ -68,8 +69,7 @@ spec: {containers: [{name: app, image: a, resources: {requests: {cpu: 400m}}}]}
 ";
 
 /// Two `web` pods with 100m and two low-priority pods with 400m fill the node. Each resize to 500m preempts one pod.
-#[tokio::test(start_paused = true)]
-async fn preemptions_are_counted_across_a_resume() {
+async fn full_node() -> RunHarness {
     let class = "{apiVersion: scheduling.k8s.io/v1, kind: PriorityClass, metadata: {name: high}, value: 1000}\n---";
     let web =
         WEB.replace("    spec:\n", "    spec:\n      priorityClassName: high\n").replace("replicas: 11", "replicas: 2");
@@ -83,6 +83,26 @@ async fn preemptions_are_counted_across_a_resume() {
     let harness = RunHarness::start(config, &manifest, 2).await;
     let ready = harness.sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 4).await;
     ready.unwrap_or_else(|_| panic!("not all four pods became ready"));
+    harness
+}
+
+/// The run would pass before the periodic read of preemption events.
+#[tokio::test(start_paused = true)]
+async fn a_forbidden_preemption_fails_even_a_short_run() {
+    let harness = full_node().await;
+    let policy =
+        Policy { steps: "100%".parse().unwrap(), pause: Duration::ZERO.into(), min_ready: Duration::ZERO, ..policy() };
+    let ended = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
+    assert!(
+        matches!(ended.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Preempted { .. } })),
+        "{:?}",
+        ended.conclusion
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn preemptions_are_counted_across_a_resume() {
+    let harness = full_node().await;
     let policy = Policy { steps: "1,100%".parse().unwrap(), allow_preemption: true, ..policy() };
 
     let ann = harness.process("ann");
