@@ -123,6 +123,11 @@ impl PodCache {
         }
     }
 
+    /// Whether the pod was added, changed or deleted since the last reconcile.
+    pub(super) fn has_changed(&self, uid: &PodUid) -> bool {
+        self.changed.as_ref().is_none_or(|changed| changed.contains(uid))
+    }
+
     /// Takes the set of changed pods for the next reconcile.
     pub(super) fn take_changed(&mut self) -> Option<BTreeSet<PodUid>> {
         self.changed.replace(BTreeSet::new())

@@ -223,6 +223,13 @@ impl Rollout {
         self.can_preempt() && !self.run.started.policy.allow_preemption
     }
 
+    /// The pods whose resize was Deferred at the last reconcile.
+    pub(crate) fn deferred_pods(&self) -> impl Iterator<Item = &PodUid> {
+        let deferred = self.pods.iter().filter(|(_, pod)| pod.progress.is_deferred()).map(|(uid, _)| uid);
+        // The count ends the search early, and avoids it if there are none.
+        deferred.take(self.counts.deferred)
+    }
+
     /// Resizes in flight, by node.
     pub fn in_flight(&self) -> BTreeMap<Arc<str>, usize> {
         patches::in_flight_by_node(&self.pods, BTreeMap::new())

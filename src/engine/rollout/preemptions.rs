@@ -9,8 +9,8 @@ use crate::cluster::Cluster;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::Rollout;
 
-/// Timeout for the last read of preempted pods, when the run ends.
-const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a read of preempted pods that blocks the reconcile loop.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug)]
 pub(crate) struct PreemptionTracker {
@@ -57,11 +57,11 @@ impl PreemptionTracker {
         pods
     }
 
-    /// Reads the preempted pods a last time, best effort, and returns them.
-    pub(crate) async fn final_read(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
+    /// Reads the preempted pods now, best effort, and returns them.
+    pub(crate) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
         let lookup = cluster.preempted(namespace, &self.resized, self.since);
         if !self.resized.is_empty()
-            && let Ok(Ok(preempted)) = tokio::time::timeout(FINAL_READ_TIMEOUT, lookup).await
+            && let Ok(Ok(preempted)) = tokio::time::timeout(REFRESH_TIMEOUT, lookup).await
         {
             self.update(preempted);
         }

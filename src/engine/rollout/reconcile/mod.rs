@@ -164,10 +164,7 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
             state.report_wait(state.outage_wait(), report);
             continue;
         }
-        if rollout.can_preempt() && state.preemptions.is_none() {
-            let uids = state.cache.pods.keys().cloned().collect::<Vec<_>>();
-            state.preemptions = Some(PreemptionTracker::begin(runner.cluster, &rollout, &uids).await);
-        }
+        state.track_preemptions(&rollout).await;
         if state.record_needs_restore {
             state.restore_record(journal, Vec::new(), report).await?;
             // Restart the loop: the cached state may be stale, or the write may have set `stop`.
@@ -195,7 +192,7 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
             evictor.cancel_all();
         }
         if let Some(preemptions) = state.preemptions.as_mut().filter(|_| conclusion.is_some() && connected) {
-            let pods = preemptions.final_read(runner.cluster, &state.reference.namespace).await;
+            let pods = preemptions.refresh(runner.cluster, &state.reference.namespace).await;
             add_preempted(&mut effects, &mut events, &pods);
         }
         if !state.perform(effects, journal, report).await? {
@@ -286,6 +283,21 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         }
         if self.deadline.take_if(|deadline| Instant::now() >= *deadline).is_some() {
             self.command = Some(Command::TimedOut);
+        }
+    }
+
+    /// Starts the tracker, or updates it when a Deferred pod has changed. A resize preempts only while it is Deferred,
+    /// and the run could pass before the next periodic read.
+    async fn track_preemptions(&mut self, rollout: &Rollout) {
+        let (cluster, is_connected) = (self.runner.cluster, self.outage().is_none());
+        if let Some(tracker) = &mut self.preemptions {
+            let has_deferred_change = || rollout.deferred_pods().any(|uid| self.cache.has_changed(uid));
+            if is_connected && rollout.forbids_preemption() && has_deferred_change() {
+                tracker.refresh(cluster, &self.reference.namespace).await;
+            }
+        } else if rollout.can_preempt() {
+            let uids = self.cache.pods.keys().cloned().collect::<Vec<_>>();
+            self.preemptions = Some(PreemptionTracker::begin(cluster, rollout, &uids).await);
         }
     }
 
