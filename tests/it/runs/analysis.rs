@@ -15,6 +15,7 @@ use rstest::rstest;
 use serde_json::Value;
 
 use super::harness::{RunHarness, TestCommand, TestProcess, WEB, policy};
+use crate::support::eventually::eventually;
 
 const LOOKBACK: Duration = Duration::from_mins(2);
 
@@ -187,9 +188,7 @@ async fn kill_on_event(harness: &RunHarness, values: &'static str, kind: &str) -
     tokio::select! {
         result = process.execute(TestCommand::Rollout(values, analysis_policy())) => panic!("not killed: {result:?}"),
         () = async {
-            while events_of_kind(&process, kind).is_empty() {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+            eventually("the event", async || (!events_of_kind(&process, kind).is_empty()).then_some(())).await;
         } => harness.clock_now(),
     }
 }

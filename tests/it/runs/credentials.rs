@@ -15,6 +15,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::harness::{RunHarness, TestCommand, TestProcess, policy};
+use crate::support::eventually::eventually;
 use crate::support::proxy::{Proxy, ProxyFault};
 
 /// The source of a kubeconfig's credentials.
@@ -74,9 +75,10 @@ async fn run_with_rotation(source: CredentialSource, accepted_token: &'static st
     let events = process.events.clone();
     let rollout = process.execute(TestCommand::Rollout("app=requests.cpu=150m", quick_policy()));
     let log_in = async {
-        while !events.lock().unwrap().iter().any(|(_, event)| matches!(event, Event::StepAtTarget { .. })) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually("the first step", async || {
+            events.lock().unwrap().iter().any(|(_, event)| matches!(event, Event::StepAtTarget { .. })).then_some(())
+        })
+        .await;
         source.log_in(&proxy, folder.path(), "new");
         rotated.store(true, Ordering::Relaxed);
     };

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::harness::{NAMESPACE, RunHarness, WEB};
+use crate::support::eventually::eventually;
 
 const MINUTE: Duration = Duration::from_mins(1);
 const FIRST: &str = "first.acme.io/x";
@@ -186,10 +187,7 @@ async fn a_withdrawal_stops_the_hook() {
         let body = json!({"spec": {"intent": "Withdrawn"}}).to_string();
         harness.sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
         harness.sandbox.wait_until(MINUTE, |view| has_condition(view, &pod, "Failed")).await.expect("canceled");
-        // Wait for the `stop` entry.
-        while hook.log.lock().unwrap().len() < 2 {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually("the hook to stop", async || (hook.log.lock().unwrap().len() >= 2).then_some(())).await;
         shutdown_sender.send(ShutdownPhase::Draining).unwrap();
     };
     let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
@@ -206,9 +204,7 @@ async fn a_new_process_continues_after_shutdown() {
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let slow = FakeHook::new(30 * MINUTE, HookOutcome::Done);
     let stop = async {
-        while slow.log.lock().unwrap().is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        eventually("the hook to begin", async || (!slow.log.lock().unwrap().is_empty()).then_some(())).await;
         shutdown_sender.send(ShutdownPhase::Stopping).unwrap();
     };
     let (ResponderOutput { totals, .. }, ()) = tokio::join!(respond(&harness, FIRST, &slow, shutdown), stop);

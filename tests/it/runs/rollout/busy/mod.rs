@@ -21,6 +21,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::runs::harness::{NAMESPACE, RunHarness, TestCommand, TestProcess, WEB};
+use crate::support::eventually::eventually;
 
 const ROLLED_BACK: u8 = Exit::RolledBack.code();
 const ROLLBACK_INCOMPLETE: u8 = Exit::RollbackIncomplete.code();
@@ -121,9 +122,10 @@ async fn run_with_change(
 ) -> RunResult {
     let changed = Cell::new(false);
     let changing = async {
-        while !process.events.lock().unwrap().iter().any(|(_, event)| trigger(event)) {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        eventually("the trigger", async || {
+            process.events.lock().unwrap().iter().any(|(_, event)| trigger(event)).then_some(())
+        })
+        .await;
         change.await;
         changed.set(true);
         std::future::pending::<()>().await;
