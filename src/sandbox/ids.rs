@@ -36,8 +36,7 @@ impl Ids {
         encode_name(self.number(), 5)
     }
 
-    /// A container ID.
-    pub(super) fn container(&mut self) -> String {
+    pub(super) fn container_id(&mut self) -> String {
         format!("containerd://{:016x}{:016x}{:016x}{:016x}", self.number(), self.number(), self.number(), self.number())
     }
 }

@@ -73,8 +73,7 @@ pub(super) fn find_condition<'a>(object: &'a Value, condition_type: &str) -> Opt
     items_of(&object["status"]["conditions"]).iter().find(|condition| condition["type"] == condition_type)
 }
 
-/// Whether the condition has the status `True`.
-pub(super) fn has_condition(object: &Value, condition_type: &str) -> bool {
+pub(super) fn is_condition_true(object: &Value, condition_type: &str) -> bool {
     find_condition(object, condition_type).is_some_and(|condition| condition["status"] == "True")
 }
 
@@ -85,7 +84,7 @@ pub(super) fn transition_time(object: &Value, condition_type: &str, status: &str
 }
 
 pub(super) fn is_ready(pod_or_node: &Value) -> bool {
-    has_condition(pod_or_node, "Ready")
+    is_condition_true(pod_or_node, "Ready")
 }
 
 pub(super) fn is_terminated(pod: &Value) -> bool {

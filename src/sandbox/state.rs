@@ -203,8 +203,7 @@ impl SandboxState {
         Some(work)
     }
 
-    /// Schedules `timer` to fire after `wait`.
-    pub(super) fn after(&mut self, wait: Duration, timer: Timer) {
+    pub(super) fn schedule_timer(&mut self, wait: Duration, timer: Timer) {
         self.timer_count += 1;
         self.timers.insert((Instant::now() + wait, self.timer_count), timer);
         self.wake.notify_one();

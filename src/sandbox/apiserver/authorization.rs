@@ -37,7 +37,7 @@ const USER: &str = "sandbox";
 /// Rejects a denied request with the RBAC authorizer's message.
 pub(crate) fn check(denied: &[DenyRule], req: &ApiRequest) -> Result<(), StatusError> {
     let (target, verb) = (&req.target, req.verb());
-    let (kind, sub) = (target.kind, target.sub.as_deref().unwrap_or(""));
+    let (kind, sub) = (target.kind, target.subresource.as_deref().unwrap_or(""));
     if !denied.iter().any(|d| d.covers([verb, kind.group, kind.plural, sub])) {
         return Ok(());
     }

@@ -30,7 +30,7 @@ pub(crate) struct Target {
     pub namespace: Option<String>,
     pub name: Option<String>,
     /// The subresource, such as `status`.
-    pub sub: Option<String>,
+    pub subresource: Option<String>,
 }
 
 impl Target {
@@ -86,7 +86,7 @@ fn objects(group: &str, version: &str, rest: &[&str]) -> Route {
         kind,
         namespace: namespace.map(str::to_owned),
         name: name.map(str::to_owned),
-        sub: sub.map(str::to_owned),
+        subresource: sub.map(str::to_owned),
     })
 }
 
@@ -96,7 +96,7 @@ mod tests {
 
     fn describe_route(path: &str) -> String {
         match route(path) {
-            Route::Objects(t) => format!("{} {:?} {:?} {:?}", t.kind.id, t.namespace, t.name, t.sub),
+            Route::Objects(t) => format!("{} {:?} {:?} {:?}", t.kind.id, t.namespace, t.name, t.subresource),
             other => format!("{other:?}"),
         }
     }

@@ -159,7 +159,7 @@ impl Shared {
         Ok(match reply? {
             Reply::Object { code, object } => {
                 let mut bytes = Vec::new();
-                let format = if req.target.sub.is_some() { ResponseFormat::Full } else { format };
+                let format = if req.target.subresource.is_some() { ResponseFormat::Full } else { format };
                 format.write_one(kind, &object, now, &mut bytes);
                 json_response(code, bytes.into())
             }
@@ -200,7 +200,7 @@ enum NextBatch {
 }
 
 fn handle_verb(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply, StatusError> {
-    let (has_name, sub) = (req.target.name.is_some(), req.target.sub.as_deref());
+    let (has_name, sub) = (req.target.name.is_some(), req.target.subresource.as_deref());
     match (req.method.as_str(), has_name, sub) {
         ("GET", _, None) if req.is_watch() => reads::watch(state, req),
         ("GET", true, _) => reads::get(state, req),

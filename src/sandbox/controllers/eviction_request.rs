@@ -16,11 +16,11 @@ use crate::sandbox::apiserver::route::Target;
 use crate::sandbox::apiserver::storage::Key;
 use crate::sandbox::kubelet::Timer;
 use crate::sandbox::object::{
-    find_condition, has_condition, is_deleting, is_terminated, items_of, key_of, name_of, namespace_of, str_of,
+    find_condition, is_condition_true, is_deleting, is_terminated, items_of, key_of, name_of, namespace_of, str_of,
     time_of, transition_time, uid_of,
 };
 use crate::sandbox::state::{SandboxState, Work};
-use crate::sandbox::validation::lifecycle::{EVICTOR, HEARTBEAT_DEADLINE, in_activation_order};
+use crate::sandbox::validation::lifecycle::{EVICTOR_NAME, EVICTOR_PRIORITY, HEARTBEAT_DEADLINE, in_activation_order};
 
 const MANAGER: &str = "evictionrequest-controller";
 /// Timeout for the active responder's final report after the pod has terminated.
@@ -61,7 +61,7 @@ impl EvictionTarget {
 
     pub(super) fn requeue_after(&self, state: &mut SandboxState, wait: Duration) {
         let work = Work::Eviction { namespace: self.key.namespace.clone(), pod_uid: self.uid.clone() };
-        state.after(wait, Timer::Queue(work));
+        state.schedule_timer(wait, Timer::Queue(work));
     }
 
     /// Whether the pod is gone or terminated.
@@ -79,7 +79,7 @@ fn wants_eviction(request: &Value) -> bool {
 }
 
 fn is_final(eviction: &Value) -> bool {
-    has_condition(eviction, "Failed") || has_condition(eviction, "TargetEvicted")
+    is_condition_true(eviction, "Failed") || is_condition_true(eviction, "TargetEvicted")
 }
 
 /// Runs one reconcile for a target pod. Each write queues the next reconcile.
@@ -88,7 +88,7 @@ pub(super) fn sync(state: &mut SandboxState, namespace: &str, pod_uid: &str) {
     for eviction in &target_state.evictions {
         apply_metadata(state, &target_state, name_of(eviction), Some(eviction));
     }
-    let succeeded = target_state.evictions.iter().any(|eviction| has_condition(eviction, "TargetEvicted"));
+    let succeeded = target_state.evictions.iter().any(|eviction| is_condition_true(eviction, "TargetEvicted"));
     let active = target_state.evictions.iter().find(|eviction| !is_final(eviction)).cloned();
     match &active {
         Some(eviction) => {
@@ -120,7 +120,7 @@ fn next_eviction_name(state: &SandboxState, target_state: &EvictionTarget) -> St
 fn apply_metadata(state: &mut SandboxState, target_state: &EvictionTarget, name: &str, old: Option<&Value>) {
     // One label per requester and responder, whose value is its role.
     let mut labels: BTreeMap<String, &str> = BTreeMap::new();
-    let mut responders = vec![EVICTOR.0.to_owned()];
+    let mut responders = vec![EVICTOR_NAME.to_owned()];
     let declared = target_state.pod.as_ref().and_then(|pod| pod["spec"]["evictionResponders"].as_array());
     responders.extend(declared.into_iter().flatten().filter_map(|r| r["name"].as_str().map(str::to_owned)));
     // Once the pod is gone, only the existing labels name its responders.
@@ -219,7 +219,7 @@ fn target_responders(target_state: &EvictionTarget, eviction: &Value) -> Vec<Val
     {
         let declared = items_of(&pod["spec"]["evictionResponders"]).to_vec();
         let unordered: Vec<Value> =
-            declared.into_iter().chain([json!({"name": EVICTOR.0, "priority": EVICTOR.1})]).collect();
+            declared.into_iter().chain([json!({"name": EVICTOR_NAME, "priority": EVICTOR_PRIORITY})]).collect();
         responders = in_activation_order(&unordered)
             .into_iter()
             .map(|r| json!({"name": r["name"], "priority": r["priority"], "state": "Inactive"}))
@@ -279,7 +279,7 @@ fn write_eviction_status(
 
 /// Copies an Eviction's conditions to each request. It prefers a succeeded Eviction, then an active one, then the last.
 fn sync_request_status(state: &mut SandboxState, target_state: &EvictionTarget) {
-    let succeeded = target_state.evictions.iter().find(|eviction| has_condition(eviction, "TargetEvicted"));
+    let succeeded = target_state.evictions.iter().find(|eviction| is_condition_true(eviction, "TargetEvicted"));
     let eviction =
         succeeded.or_else(|| target_state.evictions.iter().find(|e| !is_final(e))).or(target_state.evictions.last());
     for request in &target_state.requests {
@@ -330,7 +330,7 @@ fn apply(state: &mut SandboxState, manager: &str, kind: &'static Kind, sub: Opti
     let Key { namespace, name } = key_of(body);
     let req = ApiRequest {
         method: http::Method::PATCH,
-        target: Target { kind, namespace: Some(namespace), name: Some(name), sub: sub.map(str::to_owned) },
+        target: Target { kind, namespace: Some(namespace), name: Some(name), subresource: sub.map(str::to_owned) },
         query: request::query(&format!("fieldManager={manager}&force=true")),
         content_type: "application/apply-patch+yaml".to_owned(),
         accept: String::new(),

@@ -11,7 +11,7 @@ use crate::sandbox::apiserver::handlers::{deletes, eviction};
 use crate::sandbox::apiserver::registry::EVICTIONS;
 use crate::sandbox::object::{is_deleting, key_of, str_of, time_of};
 use crate::sandbox::state::SandboxState;
-use crate::sandbox::validation::lifecycle::EVICTOR;
+use crate::sandbox::validation::lifecycle::EVICTOR_NAME;
 
 const MANAGER: &str = "imperative-eviction-responder-controller";
 const BACKOFF_INITIAL: Duration = Duration::from_secs(5);
@@ -22,7 +22,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);
 pub(super) fn sync(state: &mut SandboxState, target_state: &EvictionTarget, eviction: &Value) {
     let Some(eviction) = state.get(&EVICTIONS, &key_of(eviction)) else { return };
     let own_entry = |list: &str| -> Option<Value> {
-        eviction["status"][list].as_array()?.iter().find(|entry| entry["name"] == EVICTOR.0).cloned()
+        eviction["status"][list].as_array()?.iter().find(|entry| entry["name"] == EVICTOR_NAME).cloned()
     };
     let (Some(responder), Some(mut report)) = (own_entry("targetResponders"), own_entry("responders")) else { return };
     if responder["state"] != "Active" || !report["completionTime"].is_null() {

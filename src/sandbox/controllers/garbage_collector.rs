@@ -46,7 +46,7 @@ pub(super) fn empty_namespace(state: &mut SandboxState, name: &str) {
         }
     }
     if has_remaining {
-        state.after(Duration::from_secs(1), Timer::Queue(Work::Namespace(name.to_owned())));
+        state.schedule_timer(Duration::from_secs(1), Timer::Queue(Work::Namespace(name.to_owned())));
     } else {
         state.remove(&NAMESPACES, &Key::new("", name));
     }

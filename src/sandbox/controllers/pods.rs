@@ -42,7 +42,7 @@ pub(super) fn create_pod(
     let mut pod = json!({"kind": "Pod", "apiVersion": "v1", "metadata": metadata, "spec": template["spec"]});
     adjust(&mut pod);
     admission::mutate_pod(state, &mut pod)?;
-    defaults::pod(&mut pod);
+    defaults::prepare_new_pod(&mut pod);
     admission::check_new_pod(state, &pod)?;
     state.put(&PODS, pod);
     Ok(())

@@ -55,7 +55,7 @@ fn neighbors(state: &SandboxState, resized: &KubeletPod) -> Vec<PreemptionCandid
     let others = state.kubelets.pods.values().filter(|other| other.node == resized.node && other.uid != resized.uid);
     let others = others.filter_map(|other| {
         let pod = state.get(&PODS, &other.key)?;
-        let has_pending_resize = other.pending.is_some();
+        let has_pending_resize = other.pending_resize.is_some();
         (!is_terminated(&pod)).then(|| PreemptionCandidate {
             key: other.key.clone(),
             priority: priority(&pod),

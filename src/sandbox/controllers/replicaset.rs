@@ -31,7 +31,7 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
             }
         }
         if create_error.is_some() {
-            state.after(CREATE_RETRY_DELAY, Timer::Queue(Work::ReplicaSet(key.clone())));
+            state.schedule_timer(CREATE_RETRY_DELAY, Timer::Queue(Work::ReplicaSet(key.clone())));
         } else if desired - alive > BURST {
             state.queue(Work::ReplicaSet(key.clone()));
         }

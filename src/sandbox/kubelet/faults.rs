@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::{ContainerState, KubeletContainer, KubeletPod, PodAction, find_pod, schedule, startup, status};
+use super::{ContainerState, KubeletContainer, KubeletPod, PodAction, find_pod, schedule_action, startup, status};
 use crate::sandbox::apiserver::registry::PODS;
 use crate::sandbox::behavior::Behavior;
 use crate::sandbox::resources;
@@ -29,7 +29,7 @@ pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behavior: &Behav
     if is_backing_off && can_crash_again {
         // A resize resets the crash-loop backoff, so that the next crash waits for `BACKOFF_INITIAL`.
         kubelet_pod.crashes = 1;
-        schedule(state, uid, behavior.restart_delay, PodAction::RestartAfterBackoff);
+        schedule_action(state, uid, behavior.restart_delay, PodAction::RestartAfterBackoff);
         return;
     }
     if !differs_from_initial(kubelet_pod) {
@@ -42,10 +42,10 @@ pub(crate) fn after_resize(state: &mut SandboxState, uid: &str, behavior: &Behav
         }
     }
     if let Some(wait) = behavior.crash_after_resize {
-        schedule(state, uid, wait, PodAction::Crash { oom: false });
+        schedule_action(state, uid, wait, PodAction::Crash { oom: false });
     }
     if let Some(wait) = behavior.oom_after_resize {
-        schedule(state, uid, wait, PodAction::Crash { oom: true });
+        schedule_action(state, uid, wait, PodAction::Crash { oom: true });
     }
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
     let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     if !may_restart {
-        kubelet_pod.failed = Some("");
+        kubelet_pod.failure_reason = Some("");
         return status::write(state, uid);
     }
     let container = &mut kubelet_pod.containers[index];
@@ -81,7 +81,7 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
         container.last_termination = Some(last.clone());
     }
     if crashes == 1 {
-        container.restart(state.ids.container(), &now);
+        container.restart(state.ids.container_id(), &now);
         container.ready = true;
         after_restart(state, uid, oom);
     } else {
@@ -95,7 +95,7 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
             key.namespace
         );
         container.state = ContainerState::Waiting { reason: "CrashLoopBackOff", message };
-        schedule(state, uid, wait, PodAction::RestartAfterBackoff);
+        schedule_action(state, uid, wait, PodAction::RestartAfterBackoff);
     }
     status::write(state, uid);
 }
@@ -106,7 +106,7 @@ fn after_restart(state: &mut SandboxState, uid: &str, oom: bool) {
     let Some((_, behavior)) = find_pod(state, uid) else { return };
     let wait = if oom { behavior.oom_after_resize } else { behavior.crash_after_resize };
     if let Some(wait) = wait {
-        schedule(state, uid, wait, PodAction::Crash { oom });
+        schedule_action(state, uid, wait, PodAction::Crash { oom });
     }
 }
 
@@ -117,7 +117,7 @@ pub(crate) fn restart_after_backoff(state: &mut SandboxState, uid: &str) {
     let mut oom = false;
     for container in kubelet_pod.containers.iter_mut().filter(|container| container.is_backing_off()) {
         oom |= container.last_termination.as_ref().is_some_and(|last| last["reason"] == "OOMKilled");
-        container.restart(state.ids.container(), &now);
+        container.restart(state.ids.container_id(), &now);
         container.ready = true;
     }
     after_restart(state, uid, oom);

@@ -25,7 +25,7 @@ use super::{NodeConfig, Version, quantity};
 /// A delayed action.
 #[derive(Clone, Debug)]
 pub(crate) enum Timer {
-    /// `epoch` is the value of `KubeletPod::epoch` when the timer was set.
+    /// `epoch` is the value of `KubeletPod::resize_epoch` when the timer was set.
     Pod { uid: String, epoch: u64, action: PodAction },
     /// Retries the deferred resizes of the named node.
     RetryDeferred(String),
@@ -137,12 +137,12 @@ pub(crate) struct KubeletPod {
     /// The kubelet has seen the pod's deletion.
     pub stopping: bool,
     /// Set if the pod is in phase `Failed`. The value is its `status.reason`, or empty if it has none.
-    pub failed: Option<&'static str>,
+    pub failure_reason: Option<&'static str>,
     pub observed_generation: i64,
-    pub pending: Option<PendingResizeCondition>,
-    pub in_progress: Option<InProgressResizeCondition>,
+    pub pending_resize: Option<PendingResizeCondition>,
+    pub resize_in_progress: Option<InProgressResizeCondition>,
     /// Counts admitted resizes, so that the timers of an earlier resize can be ignored.
-    pub epoch: u64,
+    pub resize_epoch: u64,
     /// Counts crashes for the crash-loop backoff.
     pub crashes: u32,
     /// The memory limit of the pod-level cgroup, if a resize did not update it.
@@ -249,9 +249,9 @@ pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
     let behavior = state.rules.of(&pod);
     if !state.kubelets.pods.contains_key(uid) {
         admit(state, &pod);
-        schedule(state, uid, behavior.start_delay, PodAction::Start);
+        schedule_action(state, uid, behavior.start_delay, PodAction::Start);
         if let Some(seconds) = pod["spec"]["activeDeadlineSeconds"].as_u64() {
-            schedule(state, uid, Duration::from_secs(seconds), PodAction::ExceedDeadline);
+            schedule_action(state, uid, Duration::from_secs(seconds), PodAction::ExceedDeadline);
         }
     }
     update_node_usage(state, uid, &pod);
@@ -261,10 +261,15 @@ pub(super) fn sync_pod(state: &mut SandboxState, key: &Key) {
         if !kubelet_pod.stopping {
             kubelet_pod.stopping = true;
             let grace = pod["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(0);
-            schedule(state, uid, behavior.stop_delay.min(Duration::from_secs(grace)), PodAction::FinishTermination);
+            schedule_action(
+                state,
+                uid,
+                behavior.stop_delay.min(Duration::from_secs(grace)),
+                PodAction::FinishTermination,
+            );
         }
     } else if kubelet_pod.started && has_spec_changed && !behavior.ignores_updates {
-        schedule(state, uid, behavior.resize_delay, PodAction::AdmitResize);
+        schedule_action(state, uid, behavior.resize_delay, PodAction::AdmitResize);
     }
 }
 
@@ -310,7 +315,7 @@ pub(super) fn update_node_usage(state: &mut SandboxState, uid: &str, pod: &Value
         used = used.plus(resources::requests(&container.allocated).max(resources::requests(&container.actual)));
     }
     used = resources::pod_level_requests(&kubelet_pod.pod_resources, used);
-    let infeasible = kubelet_pod.pending.as_ref().is_some_and(|p| p.reason == "Infeasible");
+    let infeasible = kubelet_pod.pending_resize.as_ref().is_some_and(|p| p.reason == "Infeasible");
     let mut reserved = if infeasible { used } else { used.max(resources::pod_requests(&pod["spec"])) };
     if is_terminated(pod) {
         (used, reserved) = (Amounts::default(), Amounts::default());
@@ -337,9 +342,9 @@ pub(super) fn find_pod(state: &SandboxState, uid: &str) -> Option<(Arc<Value>, B
     Some((pod, behavior))
 }
 
-fn schedule(state: &mut SandboxState, uid: &str, wait: Duration, action: PodAction) {
-    let epoch = state.kubelets.pods.get(uid).map_or(0, |kubelet_pod| kubelet_pod.epoch);
-    state.after(wait, Timer::Pod { uid: uid.to_owned(), epoch, action });
+fn schedule_action(state: &mut SandboxState, uid: &str, wait: Duration, action: PodAction) {
+    let epoch = state.kubelets.pods.get(uid).map_or(0, |kubelet_pod| kubelet_pod.resize_epoch);
+    state.schedule_timer(wait, Timer::Pod { uid: uid.to_owned(), epoch, action });
 }
 
 pub(super) fn fire(state: &mut SandboxState, timer: Timer) {
@@ -372,7 +377,7 @@ fn run_action(state: &mut SandboxState, uid: &str, epoch: u64, action: PodAction
         PodAction::AdmitResize => resize::admit_resize(state, uid),
         PodAction::RestartAfterResize => resize::restart_containers(state, uid),
         // The actions below are dropped if another resize was admitted after they were scheduled.
-        _ if kubelet_pod.epoch != epoch => {}
+        _ if kubelet_pod.resize_epoch != epoch => {}
         PodAction::Actuate => resize::actuate(state, uid),
         PodAction::ReportResizeError(message) => resize::report_error(state, uid, &message),
         PodAction::Crash { oom } => faults::crash(state, uid, oom),
@@ -384,12 +389,12 @@ fn start(state: &mut SandboxState, uid: &str) {
     let now = state.clock.timestamp();
     let Some((pod, behavior)) = find_pod(state, uid) else { return };
     let ready = behavior.ready_delay.is_zero() && !behavior.never_ready;
-    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| pod.failed.is_none()) else { return };
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| pod.failure_reason.is_none()) else { return };
     if behavior.image_pull_fails {
         for container in &mut kubelet_pod.containers {
             container.state = ContainerState::Waiting { reason: "ImagePullBackOff", message: String::new() };
         }
-        schedule(state, uid, behavior.retry_period, PodAction::Start);
+        schedule_action(state, uid, behavior.retry_period, PodAction::Start);
         return status::write(state, uid);
     }
     kubelet_pod.started = true;
@@ -397,7 +402,7 @@ fn start(state: &mut SandboxState, uid: &str) {
     kubelet_pod.pod_resources = pod["spec"]["resources"].clone();
     let specs: Vec<Value> = resources::long_running(&pod["spec"]).map(|(c, _)| c["resources"].clone()).collect();
     for (container, spec) in kubelet_pod.containers.iter_mut().zip(specs) {
-        container.id = state.ids.container();
+        container.id = state.ids.container_id();
         container.state = ContainerState::Running { since: now.clone() };
         container.ready = ready;
         container.allocated = spec.clone();
@@ -407,7 +412,7 @@ fn start(state: &mut SandboxState, uid: &str) {
     startup::begin(state, uid);
     status::write(state, uid);
     if !ready && !behavior.never_ready {
-        schedule(state, uid, behavior.ready_delay, PodAction::BecomeReady);
+        schedule_action(state, uid, behavior.ready_delay, PodAction::BecomeReady);
     }
 }
 
@@ -433,7 +438,7 @@ fn finish_termination(state: &mut SandboxState, uid: &str) {
 pub(super) fn stop(state: &mut SandboxState, name: &str) {
     if let Some(node) = state.kubelets.nodes.get_mut(name) {
         node.ready = false;
-        state.after(NODE_MONITOR_GRACE, Timer::NodeLost(name.to_owned()));
+        state.schedule_timer(NODE_MONITOR_GRACE, Timer::NodeLost(name.to_owned()));
     }
 }
 
@@ -450,7 +455,7 @@ pub(super) fn set_node_ready(state: &mut SandboxState, name: &str, ready: bool) 
         node.ready = true;
         let parked = std::mem::take(&mut node.parked);
         for timer in parked {
-            state.after(Duration::ZERO, timer);
+            state.schedule_timer(Duration::ZERO, timer);
         }
     }
 }

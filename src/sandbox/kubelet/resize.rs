@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{ContainerState, InProgressResizeCondition, KubeletContainer, KubeletPod, PendingResizeCondition, Timer};
-use super::{PodAction, faults, find_pod, schedule, status};
+use super::{PodAction, faults, find_pod, schedule_action, status};
 use crate::sandbox::apiserver::registry::PODS;
 use crate::sandbox::behavior::Behavior;
 use crate::sandbox::controllers::preemption;
@@ -36,19 +36,21 @@ pub(crate) fn admit_resize(state: &mut SandboxState, uid: &str) {
     let deferred = matches!(&admission, ResizeAdmission::Pending("Deferred", _));
     if deferred && preemption::preempt_for_resize(state, uid) {
         set_deferred(state, &node, uid, true);
-        return schedule(state, uid, PREEMPTION_WAIT, PodAction::AdmitResize);
+        return schedule_action(state, uid, PREEMPTION_WAIT, PodAction::AdmitResize);
     }
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     kubelet_pod.observed_generation = generation;
     match admission {
         ResizeAdmission::Unchanged => {
-            kubelet_pod.pending = None;
+            kubelet_pod.pending_resize = None;
             status::write(state, uid);
         }
         ResizeAdmission::Pending(reason, message) => {
-            let changed = kubelet_pod.pending.as_ref().is_none_or(|p| (p.reason, &p.message) != (reason, &message));
-            let since = kubelet_pod.pending.take().filter(|p| p.reason == reason).map_or(now, |p| p.since);
-            kubelet_pod.pending = Some(PendingResizeCondition { reason, message: message.clone(), generation, since });
+            let changed =
+                kubelet_pod.pending_resize.as_ref().is_none_or(|p| (p.reason, &p.message) != (reason, &message));
+            let since = kubelet_pod.pending_resize.take().filter(|p| p.reason == reason).map_or(now, |p| p.since);
+            kubelet_pod.pending_resize =
+                Some(PendingResizeCondition { reason, message: message.clone(), generation, since });
             status::write(state, uid);
             // A 1.34 kubelet records no event for a pending resize.
             if changed && state.minor() != 34 {
@@ -116,16 +118,16 @@ fn allocate(state: &mut SandboxState, uid: &str, pod: &Value, generation: i64, b
         container.allocated = requested;
     }
     kubelet_pod.pod_resources = pod["spec"]["resources"].clone();
-    kubelet_pod.pending = None;
-    kubelet_pod.epoch += 1;
-    kubelet_pod.in_progress = Some(InProgressResizeCondition { generation, error: None, since: now });
+    kubelet_pod.pending_resize = None;
+    kubelet_pod.resize_epoch += 1;
+    kubelet_pod.resize_in_progress = Some(InProgressResizeCondition { generation, error: None, since: now });
     if state.minor() >= 35 {
         record_resize_event(state, pod, "Started", generation, None);
     }
     if !behavior.coalesces {
         status::write(state, uid);
     }
-    schedule(state, uid, behavior.actuation_delay, PodAction::Actuate);
+    schedule_action(state, uid, behavior.actuation_delay, PodAction::Actuate);
 }
 
 /// Applies the allocated resources to the containers.
@@ -136,11 +138,11 @@ pub(crate) fn actuate(state: &mut SandboxState, uid: &str) {
         return;
     }
     if let Some(message) = memory_limit_error(kubelet_pod, &pod, behavior.memory_usage, state.minor()) {
-        let is_reported = kubelet_pod.in_progress.as_ref().is_some_and(|p| p.error.is_some());
+        let is_reported = kubelet_pod.resize_in_progress.as_ref().is_some_and(|p| p.error.is_some());
         if !is_reported {
-            schedule(state, uid, behavior.error_delay, PodAction::ReportResizeError(message));
+            schedule_action(state, uid, behavior.error_delay, PodAction::ReportResizeError(message));
         }
-        schedule(state, uid, behavior.retry_period, PodAction::Actuate);
+        schedule_action(state, uid, behavior.retry_period, PodAction::Actuate);
         return;
     }
     let containers = kubelet_pod.containers.iter().enumerate();
@@ -153,7 +155,7 @@ pub(crate) fn actuate(state: &mut SandboxState, uid: &str) {
             faults::terminate(state, uid, index, "Completed", exit_code);
         }
         status::write(state, uid);
-        schedule(state, uid, behavior.restart_delay, PodAction::RestartAfterResize);
+        schedule_action(state, uid, behavior.restart_delay, PodAction::RestartAfterResize);
     }
 }
 
@@ -209,7 +211,7 @@ fn pod_memory_limit_error(kubelet_pod: &KubeletPod, container_usage: i64) -> Opt
 pub(crate) fn report_error(state: &mut SandboxState, uid: &str, message: &str) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     let generation = kubelet_pod.observed_generation;
-    let Some(progress) = kubelet_pod.in_progress.as_mut() else { return };
+    let Some(progress) = kubelet_pod.resize_in_progress.as_mut() else { return };
     progress.error = Some(message.to_owned());
     status::write(state, uid);
     if let Some((pod, _)) = find_pod(state, uid).filter(|_| state.minor() >= 35) {
@@ -225,14 +227,14 @@ pub(crate) fn restart_containers(state: &mut SandboxState, uid: &str) {
     for container in &mut kubelet_pod.containers {
         if let ContainerState::Terminated(last) = &container.state {
             container.last_termination = Some(last.clone());
-            container.restart(state.ids.container(), &now);
+            container.restart(state.ids.container_id(), &now);
             container.actual = container.allocated.clone();
         }
     }
     super::startup::begin(state, uid);
     complete_resize(state, uid, &pod, &behavior);
     if !behavior.never_ready {
-        schedule(state, uid, behavior.ready_delay, PodAction::BecomeReady);
+        schedule_action(state, uid, behavior.ready_delay, PodAction::BecomeReady);
     }
 }
 
@@ -250,7 +252,7 @@ fn complete_resize(state: &mut SandboxState, uid: &str, pod: &Value, behavior: &
             diverge(&mut container.actual);
         }
     }
-    let generation = kubelet_pod.in_progress.take().map_or(kubelet_pod.observed_generation, |p| p.generation);
+    let generation = kubelet_pod.resize_in_progress.take().map_or(kubelet_pod.observed_generation, |p| p.generation);
     if minor >= 34 {
         record_resize_event(state, pod, "Completed", generation, None);
     }
@@ -273,7 +275,7 @@ fn diverge(actual: &mut Value) {
 /// Schedules a retry of a node's deferred resizes after capacity was freed.
 pub(crate) fn capacity_freed(state: &mut SandboxState, node: &str) {
     if state.kubelets.nodes.get(node).is_some_and(|n| !n.deferred.is_empty()) {
-        state.after(RETRY_DELAY, Timer::RetryDeferred(node.to_owned()));
+        state.schedule_timer(RETRY_DELAY, Timer::RetryDeferred(node.to_owned()));
     }
 }
 
@@ -289,7 +291,7 @@ pub(crate) fn retry_deferred(state: &mut SandboxState, node: &str) {
             let pod = state.get(&PODS, &kubelet_pod.key)?;
             let grows = !resources::pod_requests(&pod["spec"]).fits(kubelet_pod.used);
             let guaranteed = resources::qos(&pod["spec"]) == "Guaranteed";
-            let since = kubelet_pod.pending.as_ref().map(|p| p.since.clone());
+            let since = kubelet_pod.pending_resize.as_ref().map(|p| p.since.clone());
             let priority = pod["spec"]["priority"].as_i64().unwrap_or(0);
             Some((grows, -priority, !guaranteed, since, uid.clone()))
         })

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::{PodAction, faults, find_pod, schedule, status};
+use super::{PodAction, faults, find_pod, schedule_action, status};
 use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
@@ -19,7 +19,7 @@ pub(crate) fn begin(state: &mut SandboxState, uid: &str) {
     {
         container.ready = false;
         container.starting = true;
-        schedule(state, uid, STARTUP_TIME, PodAction::FinishStartup);
+        schedule_action(state, uid, STARTUP_TIME, PodAction::FinishStartup);
     }
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
         let oom = true;
         faults::crash(state, uid, oom);
     } else if is_below(limit("cpu"), behavior.startup_cpu) {
-        schedule(state, uid, STARTUP_TIME, PodAction::FinishStartup);
+        schedule_action(state, uid, STARTUP_TIME, PodAction::FinishStartup);
     } else {
         (container.starting, container.ready) = (false, !behavior.never_ready);
         status::write(state, uid);
@@ -45,9 +45,9 @@ pub(crate) fn finish(state: &mut SandboxState, uid: &str) {
 }
 
 pub(crate) fn deadline_exceeded(state: &mut SandboxState, uid: &str) {
-    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| pod.failed.is_none()) else {
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| pod.failure_reason.is_none()) else {
         return;
     };
-    kubelet_pod.failed = Some("DeadlineExceeded");
+    kubelet_pod.failure_reason = Some("DeadlineExceeded");
     faults::terminate_all(state, uid);
 }

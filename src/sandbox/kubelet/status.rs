@@ -4,7 +4,9 @@ use serde_json::{Value, json};
 
 use super::{ContainerState, InProgressResizeCondition, KubeletContainer, KubeletPod, PendingResizeCondition};
 use crate::sandbox::apiserver::registry::PODS;
-use crate::sandbox::object::{find_condition, has_condition, items_of, remove_field, str_of, transition_time, uid_of};
+use crate::sandbox::object::{
+    find_condition, is_condition_true, items_of, remove_field, str_of, transition_time, uid_of,
+};
 use crate::sandbox::resources;
 use crate::sandbox::state::SandboxState;
 
@@ -32,7 +34,7 @@ fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
     let spec = &pod["spec"];
     let regular_statuses: Vec<_> = kubelet_pod.containers.iter().filter(|c| !c.sidecar).map(container_status).collect();
     let phase = match (has_stopped(kubelet_pod), kubelet_pod.started) {
-        _ if kubelet_pod.failed.is_some() => "Failed",
+        _ if kubelet_pod.failure_reason.is_some() => "Failed",
         (true, _) => "Succeeded",
         (false, true) => "Running",
         (false, false) => "Pending",
@@ -48,7 +50,7 @@ fn pod_status(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
     if minor >= 34 {
         status["observedGeneration"] = kubelet_pod.observed_generation.into();
     }
-    if let Some(reason) = kubelet_pod.failed.filter(|reason| !reason.is_empty()) {
+    if let Some(reason) = kubelet_pod.failure_reason.filter(|reason| !reason.is_empty()) {
         status["reason"] = reason.into();
     }
     let mut init_statuses: Vec<_> = kubelet_pod.containers.iter().filter(|c| c.sidecar).map(container_status).collect();
@@ -140,7 +142,7 @@ fn conditions(kubelet_pod: &KubeletPod, pod: &Value, now: &str, minor: u32, node
     let unready: Vec<&str> = kubelet_pod.containers.iter().filter(|c| !c.ready).map(|c| c.name.as_str()).collect();
     let containers_ready = unready.is_empty() && !stopped;
     let mut gates = items_of(&pod["spec"]["readinessGates"]).iter();
-    let gates_pass = gates.all(|gate| has_condition(pod, str_of(&gate["conditionType"])));
+    let gates_pass = gates.all(|gate| is_condition_true(pod, str_of(&gate["conditionType"])));
     for (kind, is_true) in [
         ("PodReadyToStartContainers", kubelet_pod.started && !stopped),
         ("Initialized", true),
@@ -180,10 +182,10 @@ fn resize_conditions(kubelet_pod: &KubeletPod) -> Vec<Value> {
         entry
     };
     let mut list = Vec::new();
-    if let Some(PendingResizeCondition { reason, message, generation, since }) = &kubelet_pod.pending {
+    if let Some(PendingResizeCondition { reason, message, generation, since }) = &kubelet_pod.pending_resize {
         list.push(condition("PodResizePending", *generation, since, Some((reason, message))));
     }
-    if let Some(InProgressResizeCondition { generation, error, since }) = &kubelet_pod.in_progress {
+    if let Some(InProgressResizeCondition { generation, error, since }) = &kubelet_pod.resize_in_progress {
         list.push(condition("PodResizeInProgress", *generation, since, error.as_deref().map(|error| ("Error", error))));
     }
     list

@@ -99,7 +99,7 @@ fn default_pod_spec(spec: &mut Value) {
 }
 
 /// Prepares a new pod for storage: defaults, `QoS` class and phase `Pending`.
-pub(crate) fn pod(pod: &mut Value) {
+pub(crate) fn prepare_new_pod(pod: &mut Value) {
     default_pod_spec(&mut pod["spec"]);
     pod_resources::apply_defaults(&mut pod["spec"]);
     set_default(&mut pod["spec"], "priority", 0);

@@ -64,7 +64,7 @@ pub(crate) fn get(state: &SandboxState, req: &ApiRequest) -> Result<Reply, Statu
     let target = &req.target;
     let object = state.get(target.kind, &target.key());
     let object = object.ok_or_else(|| StatusError::not_found(target.kind, target.name()))?;
-    if target.sub.as_deref() == Some("scale") {
+    if target.subresource.as_deref() == Some("scale") {
         return Ok(Reply::Object { code: 200, object: Arc::new(super::scale::of(&object)) });
     }
     Ok(Reply::Object { code: 200, object })

@@ -66,7 +66,7 @@ fn create_object(
     lifecycle::check(kind, None, None, &object, state.clock.wall())?;
     init_metadata_and_status(state, kind, &mut object);
     if kind.plural == "pods" {
-        defaults::pod(&mut object);
+        defaults::prepare_new_pod(&mut object);
         admission::check_new_pod(state, &object)?;
     }
     update_managed_fields(state, req, None, &mut object);
@@ -165,7 +165,7 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         return Err(StatusError::invalid("meta.k8s.io", "PatchOptions", "", &[cause]));
     }
     let Some(old) = state.get(kind, &key) else {
-        if is_apply && req.target.sub.is_none() {
+        if is_apply && req.target.subresource.is_none() {
             let written = req.object()?;
             if let Some(uid) = written["metadata"]["uid"].as_str().filter(|uid| !uid.is_empty()) {
                 let reason = "and no existing object was found";
@@ -177,7 +177,7 @@ pub(crate) fn patch(state: &mut SandboxState, req: &ApiRequest) -> Result<Reply,
         }
         return Err(StatusError::not_found(kind, &key.name));
     };
-    let is_scale = req.target.sub.as_deref() == Some("scale");
+    let is_scale = req.target.subresource.as_deref() == Some("scale");
     let base = if is_scale { scale::of(&old) } else { (*old).clone() };
     let patched = if is_apply {
         let mut merged = base;
@@ -208,7 +208,7 @@ fn commit_update(
 ) -> Result<Reply, StatusError> {
     let kind = req.target.kind;
     let name = req.target.name();
-    let sub = req.target.sub.as_deref();
+    let sub = req.target.subresource.as_deref();
     let version = str_of(&written["metadata"]["resourceVersion"]);
     if !version.is_empty() && old["metadata"]["resourceVersion"] != version {
         return Err(StatusError::modified(kind, name));
@@ -268,7 +268,7 @@ fn reply(sub: Option<&str>, object: Arc<Value>) -> Reply {
 /// The update strategy: which parts of a written object the resource or subresource accepts.
 fn apply_update_strategy(req: &ApiRequest, old: &Value, mut written: Value, minor: u32) -> Result<Value, StatusError> {
     let kind = req.target.kind;
-    match req.target.sub.as_deref() {
+    match req.target.subresource.as_deref() {
         Some("status") => {
             let mut new = old.clone();
             new["status"] = written["status"].take();
@@ -388,7 +388,7 @@ fn check_immutable_fields(kind: &Kind, old: &Value, new: &Value) -> Result<(), S
 }
 
 fn field_manager_write(state: &SandboxState, req: &ApiRequest) -> FieldManagerWrite {
-    let subresource = req.target.sub.clone().filter(|sub| sub != "scale");
+    let subresource = req.target.subresource.clone().filter(|sub| sub != "scale");
     let operation = if req.is_apply() { "Apply" } else { "Update" };
     let api_version = req.target.kind.api_version();
     FieldManagerWrite { manager: req.manager(), operation, subresource, api_version, time: state.clock.timestamp() }

@@ -13,8 +13,9 @@ use crate::sandbox::apiserver::error::{Cause, StatusError};
 use crate::sandbox::apiserver::registry::{EVICTION_REQUESTS, EVICTIONS, Kind};
 use crate::sandbox::object::{name_of, remove_field, time_of};
 
-/// Name and priority of the built-in responder.
-pub(crate) const EVICTOR: (&str, i64) = ("imperative-eviction.k8s.io/evictor", 100);
+/// The built-in responder.
+pub(crate) const EVICTOR_NAME: &str = "imperative-eviction.k8s.io/evictor";
+pub(crate) const EVICTOR_PRIORITY: i64 = 100;
 
 /// How long an active responder may go without a heartbeat before it is interrupted.
 pub(crate) const HEARTBEAT_DEADLINE: Duration = Duration::from_mins(20);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::{EVICTOR, HEARTBEAT_DEADLINE, RESERVED_PRIORITY_MESSAGE, check_one_of, non_empty};
+use super::{EVICTOR_NAME, EVICTOR_PRIORITY, HEARTBEAT_DEADLINE, RESERVED_PRIORITY_MESSAGE, check_one_of, non_empty};
 use crate::sandbox::apiserver::error::Cause;
 use crate::sandbox::object::{items_of, str_of, time_of};
 
@@ -186,10 +186,9 @@ fn check_target_responder(
     if let Some(priority) = target["priority"].as_i64() {
         let mut reject =
             |reason: &str| causes.push(Cause::invalid_unquoted(format!("{at}.priority"), priority, reason));
-        let (evictor_name, evictor_priority) = EVICTOR;
-        if name == evictor_name && priority != evictor_priority {
+        if name == EVICTOR_NAME && priority != EVICTOR_PRIORITY {
             reject("core k8s responder is expected to have priority: 100");
-        } else if name != evictor_name && (0..1000).contains(&priority) {
+        } else if name != EVICTOR_NAME && (0..1000).contains(&priority) {
             reject(RESERVED_PRIORITY_MESSAGE);
         }
     }
