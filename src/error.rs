@@ -281,10 +281,12 @@ impl From<PlacementError> for CommandError {
             PlacementError::Unconfirmed { .. } => {
                 "name this environment's overlay with --file, or its last values file with --values-file"
             }
-            PlacementError::UnknownContainer { .. } => {
+            PlacementError::UnknownValuesPathContainer { .. } => {
                 return Self::usage(error.to_string()).hint("use one of these names in --values-path CONTAINER=PATH");
             }
-            PlacementError::NoContainer { .. } => "deploy the current manifest first, then validate the values again",
+            PlacementError::ContainerNotInSource { .. } => {
+                "deploy the current manifest first, then validate the values again"
+            }
             PlacementError::AboveLimit { .. } => "validate the request and the limit in one run",
             PlacementError::UnknownKey { .. } => "pass --values-file FILE --values-path CONTAINER=PATH",
             PlacementError::NoEffect { is_hard_coded: true, .. } => "set the values by hand",

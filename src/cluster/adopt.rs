@@ -77,7 +77,7 @@ impl AdoptionApi for KubeCluster {
                 Vec::new()
             } else {
                 let api = PodsApi::new(&self.read, &workload.namespace);
-                list_pods(&api, &view.selector, &self.names, pod_view).await?.pods
+                list_pods(&api, &view.selector, &self.interner, pod_view).await?.pods
             };
             Ok(Some(WorkloadSnapshot {
                 kind: workload.kind,

@@ -13,7 +13,7 @@ pub struct ServerVersion {
     pub major: u32,
     pub minor: u32,
     /// The full text, such as `v1.37.2` or `v1.33.4-eks-aae39f`.
-    pub git: String,
+    pub git_version: String,
 }
 
 /// Maximum length of the displayed version.
@@ -21,15 +21,15 @@ const MAX_VERSION_LEN: usize = 80;
 
 impl ServerVersion {
     /// From the fields of `/version`; some vendors write the minor as `33+`.
-    pub fn parse(major: &str, minor: &str, git: &str) -> Option<Self> {
+    pub fn parse(major: &str, minor: &str, git_version: &str) -> Option<Self> {
         let number = |text: &str| -> Option<u32> {
             let digits: String = text.chars().take_while(char::is_ascii_digit).collect();
             digits.parse().ok()
         };
         // The text is displayed, so keep only characters that occur in versions.
         let is_version_char = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+' | '~' | '_');
-        let git = git.chars().take_while(is_version_char).take(MAX_VERSION_LEN).collect();
-        Some(Self { major: number(major)?, minor: number(minor)?, git })
+        let git_version = git_version.chars().take_while(is_version_char).take(MAX_VERSION_LEN).collect();
+        Some(Self { major: number(major)?, minor: number(minor)?, git_version })
     }
 
     /// Whether the version is at least `1.minor`.
@@ -46,7 +46,7 @@ impl ServerVersion {
 
 impl fmt::Display for ServerVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.git)
+        f.write_str(&self.git_version)
     }
 }
 

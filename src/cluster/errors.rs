@@ -51,7 +51,7 @@ pub struct OperationError {
 impl OperationError {
     /// Formats a client error as the reason.
     pub fn new(operation: impl Into<String>, error: &kube::Error) -> Self {
-        Self { operation: operation.into(), reason: explain(error) }
+        Self { operation: operation.into(), reason: format_error(error) }
     }
 }
 
@@ -83,16 +83,16 @@ pub(super) fn is_auth_error(error: &kube::Error) -> bool {
 }
 
 /// Formats a client error as one line. An API error keeps the server's message.
-pub fn explain(error: &kube::Error) -> String {
+pub fn format_error(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) => status_message(status),
-        kube::Error::Service(inner) => chain(inner.as_ref()),
+        kube::Error::Service(inner) => format_chain(inner.as_ref()),
         kube::Error::SerdeError(inner) => {
             format!("cannot decode the API server's response ({})", one_line(&inner.to_string()))
         }
         kube::Error::FromUtf8(_) => "the API server's response is not valid UTF-8".to_owned(),
-        kube::Error::Auth(inner) => explain_auth(inner),
-        other => other.source().map_or_else(|| one_line(&other.to_string()), chain),
+        kube::Error::Auth(inner) => format_auth_error(inner),
+        other => other.source().map_or_else(|| one_line(&other.to_string()), format_chain),
     }
 }
 
@@ -109,7 +109,7 @@ fn status_message(status: &kube::core::Status) -> String {
 }
 
 /// Formats an error from a credential plugin or token source.
-pub fn explain_auth(error: &AuthError) -> String {
+pub fn format_auth_error(error: &AuthError) -> String {
     match error {
         AuthError::AuthExecRun { cmd, out } => {
             let detail = String::from_utf8_lossy(&out.stderr);
@@ -118,12 +118,12 @@ pub fn explain_auth(error: &AuthError) -> String {
         }
         AuthError::AuthExecStart(source) => format!("the credential plugin cannot be started: {source}"),
         AuthError::ReadTokenFile(source, path) => format!("token file {} cannot be read: {source}", path.display()),
-        other => chain(other),
+        other => format_chain(other),
     }
 }
 
 /// Formats an error and its sources, omitting repeated text.
-pub fn chain(error: &(dyn Error + 'static)) -> String {
+pub fn format_chain(error: &(dyn Error + 'static)) -> String {
     let mut text = one_line(&error.to_string());
     let mut next = error.source();
     while let Some(cause) = next {
@@ -192,12 +192,12 @@ mod tests {
     #[case::only_a_code(api_error("", "", 500), "HTTP 500")]
     #[case::control_characters(api_error("a\u{1b}[2J\r\nb", "x", 400), "a [2J b")]
     fn formats_api_errors(#[case] error: kube::Error, #[case] expected: &str) {
-        assert_eq!(explain(&error), expected);
+        assert_eq!(format_error(&error), expected);
     }
 
     #[test]
     fn long_messages_are_truncated() {
-        let text = explain(&api_error(&"word ".repeat(10_000), "x", 502));
+        let text = format_error(&api_error(&"word ".repeat(10_000), "x", 502));
         assert!(text.len() < 420 && text.ends_with('…'), "{text}");
     }
 
@@ -205,7 +205,7 @@ mod tests {
     fn a_chain_omits_repeated_causes() {
         let inner = std::io::Error::other("no route");
         let outer = kube::Error::ReadEvents(inner);
-        assert_eq!(chain(&outer), "Error reading events stream: no route");
-        assert_eq!(explain(&outer), "no route");
+        assert_eq!(format_chain(&outer), "Error reading events stream: no route");
+        assert_eq!(format_error(&outer), "no route");
     }
 }

@@ -17,7 +17,7 @@ use super::client::connection::Connection;
 const MAX_RELEASE_BYTES: u64 = 64 << 20;
 
 /// A custom resource as JSON. If `namespace` is `None`, it is looked up in the `argocd` namespace, then in all.
-pub(crate) async fn object(
+pub(crate) async fn get_custom_resource(
     connection: &Connection,
     [group, version, kind]: [&str; 3],
     namespace: Option<&str>,

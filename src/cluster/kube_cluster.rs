@@ -54,7 +54,7 @@ pub struct KubeCluster {
     /// The field manager for writes to workloads.
     pub workload_manager: String,
     /// Interns the strings that pods share, such as node and container names.
-    pub(super) names: StringInterner,
+    pub(super) interner: StringInterner,
     pub capacity: NodeCapacityCache,
     /// Preemption events. Watched from first use, if the node informer is enabled.
     preemptions: Arc<OnceLock<Reflector<Event>>>,
@@ -79,7 +79,7 @@ impl KubeCluster {
             field_manager: field_manager.to_owned(),
             workload_manager: (if field_manager == FIELD_MANAGER { WORKLOAD_MANAGER } else { field_manager })
                 .to_owned(),
-            names: StringInterner::default(),
+            interner: StringInterner::default(),
             capacity: NodeCapacityCache::default(),
             preemptions: Arc::default(),
             services: Arc::default(),
@@ -102,7 +102,7 @@ impl KubeCluster {
     pub fn start_informers(&self, namespace: &str) {
         let mut informers = self.informers.lock().unwrap_or_else(PoisonError::into_inner);
         informers.entry(namespace.to_owned()).or_insert_with(|| {
-            let pods = PodInformer::new(PodsApi::new(&self.watch, namespace), self.names.clone());
+            let pods = PodInformer::new(PodsApi::new(&self.watch, namespace), self.interner.clone());
             Arc::new(NamespaceInformers { pods, workloads: OnceLock::new() })
         });
     }
@@ -180,7 +180,7 @@ impl Cluster for KubeCluster {
 
     async fn pods(&self, workload: &WorkloadView) -> Result<PodListing, ClusterError> {
         let api = PodsApi::new(&self.read, &workload.reference.namespace);
-        pod_watch::list_pods(&api, &workload.selector, &self.names, pod_view).await
+        pod_watch::list_pods(&api, &workload.selector, &self.interner, pod_view).await
     }
 
     fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent> {
@@ -193,13 +193,13 @@ impl Cluster for KubeCluster {
             return changes;
         }
         let api = PodsApi::new(&self.watch, namespace);
-        pod_watch::watch(api, selector.clone(), self.names.clone(), pod_view, from)
+        pod_watch::watch(api, selector.clone(), self.interner.clone(), pod_view, from)
     }
 
     async fn pod(&self, namespace: &str, name: &str) -> Result<Option<PodView>, ClusterError> {
         let api = PodsApi::new(&self.read, namespace);
         let pod = api.get(name).await.map_err(|e| ClusterError::of(format!("cannot read pod {name}"), &e))?;
-        Ok(pod.as_ref().and_then(|pod| pod_view(pod, &self.names)))
+        Ok(pod.as_ref().and_then(|pod| pod_view(pod, &self.interner)))
     }
 
     async fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> ResizeResponse {
@@ -211,7 +211,7 @@ impl Cluster for KubeCluster {
         };
         match api.resize(&resize.name, &params, resize_patch(resize)).await {
             Ok(pod) => {
-                let pod = pod_view(&pod, &self.names);
+                let pod = pod_view(&pod, &self.interner);
                 let result = match pod.as_ref().and_then(|pod| find_mutation(pod, resize)) {
                     Some(mutation) => {
                         let range = limit_ranges::read(&self.read, namespace).await.unwrap_or_default().container;
@@ -262,13 +262,13 @@ impl Cluster for KubeCluster {
             if let Some(message) =
                 messages.find(|message| message.ends_with("does not implement the scale subresource"))
             {
-                return (0, DisruptionBudget::NeverAllows { name, message });
+                return (0, DisruptionBudget::AlwaysBlocks { name, message });
             }
             // A PDB without a status allows no disruption.
             let allowed = usize::try_from(status.disruptions_allowed.unwrap_or_default()).unwrap_or_default();
             (allowed, DisruptionBudget::Limited { name, allowed })
         });
-        // On a tie, `NeverAllows` wins, because `false` sorts first.
+        // On a tie, `AlwaysBlocks` wins, because `false` sorts first.
         let is_limited = |budget: &DisruptionBudget| matches!(budget, DisruptionBudget::Limited { .. });
         let strictest = allowed_and_budgets.min_by_key(|(allowed, budget)| (*allowed, is_limited(budget)));
         Ok(strictest.map_or(DisruptionBudget::Unlimited, |(_, budget)| budget))
@@ -307,7 +307,7 @@ fn classify_rejection(status: &Status, mode: WriteMode) -> ResizePatchResult {
 }
 
 fn classify_request_error(error: &kube::Error) -> ResizePatchResult {
-    let message = errors::explain(error);
+    let message = errors::format_error(error);
     match errors::request_error(error) {
         Some(request_error) if !request_error.may_have_applied() => ResizePatchResult::Retryable { message },
         _ => ResizePatchResult::Lost { message },

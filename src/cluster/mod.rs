@@ -138,7 +138,7 @@ pub enum ClusterError {
 impl ClusterError {
     /// Wraps a client error with the operation that failed.
     pub fn of(operation: impl Into<String>, error: &kube::Error) -> Self {
-        let (operation, reason) = (operation.into(), errors::explain(error));
+        let (operation, reason) = (operation.into(), errors::format_error(error));
         if errors::is_auth_error(error) {
             Self::Forbidden { operation, reason }
         } else {

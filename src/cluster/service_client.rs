@@ -13,7 +13,7 @@ use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 
 use super::ClusterError;
 use super::client::connection::Connection;
-use super::errors::explain;
+use super::errors::format_error;
 
 /// A response with a streaming body.
 pub(crate) struct ServiceResponse {
@@ -187,7 +187,7 @@ where
 
 fn service_error(error: &kube::Error) -> ServiceError {
     match error {
-        kube::Error::Api(status) if status.is_forbidden() => ServiceError::Forbidden(explain(error)),
-        _ => ServiceError::Unreachable(explain(error)),
+        kube::Error::Api(status) if status.is_forbidden() => ServiceError::Forbidden(format_error(error)),
+        _ => ServiceError::Unreachable(format_error(error)),
     }
 }

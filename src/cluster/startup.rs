@@ -123,14 +123,14 @@ impl KubeCluster {
             return Ok(Response::Disrupted(reason));
         }
         let unschedulable = condition_field("PodScheduled", "False", "message");
-        let view = pod_view(&PartialPod::deserialize(pod).map_err(kube::Error::SerdeError)?, &self.names);
+        let view = pod_view(&PartialPod::deserialize(pod).map_err(kube::Error::SerdeError)?, &self.interner);
         Ok(view.map_or(Response::NotFound, |pod| Response::Found { pod: Box::new(pod), unschedulable }))
     }
 }
 
 /// Classifies an error. `unknown` builds the response for a request that may have taken effect.
 fn error_response(error: &kube::Error, unknown: fn(String) -> Response) -> Response {
-    let message = errors::explain(error);
+    let message = errors::format_error(error);
     let kube::Error::Api(status) = error else { return unknown(message) };
     match ApiErrorClass::of(status) {
         ApiErrorClass::UnknownOutcome => unknown(message),

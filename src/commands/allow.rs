@@ -8,11 +8,11 @@ use super::args::formats;
 use super::args::workload::{WorkloadArg, full_name, parse};
 use super::session::{Session, print, write_stderr};
 use super::status::history::{WorkloadRecord, read_workload_record};
-use super::ui::printer::{columns, show};
+use super::ui::printer::{show, stdout_columns};
 use crate::clock::Clock;
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
-use crate::core::model::revision::{Revision, SHORT};
+use crate::core::model::revision::{Revision, SHORT_LENGTH};
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
@@ -41,7 +41,7 @@ pub struct AllowArgs {
 }
 
 pub(crate) async fn denied(args: &DeniedArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "denied")?;
+    formats::validate(&session.output.output, "denied")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let WorkloadRecord { record, .. } = read_workload_record(session, &reference).await?;
     let table = |wide, columns| {
@@ -49,13 +49,13 @@ pub(crate) async fn denied(args: &DeniedArgs, session: &Session) -> CommandResul
             write_stderr(&format!("no revision is denied on {reference}\n"));
             return String::new();
         }
-        session.output.list(history::denied_table(&record, wide, columns, session.clock.now()))
+        session.output.apply_no_headers(history::denied_table(&record, wide, columns, session.clock.now()))
     };
     show(session, || history::denied_json(&reference, &record), table)
 }
 
 pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "allow")?;
+    formats::validate(&session.output.output, "allow")?;
     // If all the words name the workload, no revision was specified.
     if let Ok(reference) = parse(&args.words, &session.connection.namespace) {
         return list_denied(session, &reference).await;
@@ -90,7 +90,12 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
         return Ok(Exit::Done);
     };
     let wide = false;
-    print(&session.output.list(history::denied_table(&record, wide, columns(), session.clock.now())))?;
+    print(&session.output.apply_no_headers(history::denied_table(
+        &record,
+        wide,
+        stdout_columns(),
+        session.clock.now(),
+    )))?;
     let example = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
     let hint = format!("\nto allow one: kubectl kapr allow {reference} {example} -n {}\n", reference.namespace);
     write_stderr(&hint);
@@ -112,7 +117,7 @@ fn find_revision(record: &Record, prefix: &str, workload: &WorkloadRef) -> Comma
         [] => format!("revision {prefix} is not denied on {workload}; denied revisions: {}", list(&denied, false)),
         several => {
             // A prefix this long covers the short form, so only the full revisions can tell the matches apart.
-            let in_full = prefix.len() >= SHORT;
+            let in_full = prefix.len() >= SHORT_LENGTH;
             format!("{prefix} matches several denied revisions of {workload}: {}", list(several, in_full))
         }
     };

@@ -160,7 +160,7 @@ impl<'a> ControlRequest<'a> {
 
     pub async fn run(self, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
         let (args, verb) = (self.args, self.action.subcommand());
-        formats::expect(&output.output, verb)?;
+        formats::validate(&output.output, verb)?;
         let fleet = args.is_fleet().then_some(&args.fleet);
         let clusters = Clusters::connect(fleet, kube, output, verb).await?;
         let mut targets = Vec::new();
@@ -199,7 +199,7 @@ impl<'a> ControlRequest<'a> {
             if let Some(from_flags) = &from_flags {
                 analysis.prometheus = analysis.prometheus.merged_for_resume(from_flags);
             }
-            let guard = CredentialGuard { session, named: from_flags.as_ref(), yes: self.args.yes, warn };
+            let guard = CredentialGuard { session, trusted_source: from_flags.as_ref(), yes: self.args.yes, warn };
             metrics = guard.metrics(&analysis, &workload.reference)?;
         }
         let mut warnings = Vec::new();
@@ -225,7 +225,7 @@ impl<'a> ControlRequest<'a> {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),
         };
-        let (action, operator, reference) = (self.action, session.holder.operator.clone(), reference.clone());
+        let (action, operator, reference) = (self.action, session.process.operator.clone(), reference.clone());
         let prompt = control::prompt(action, &run, &reference, session.connection.context.as_deref());
         let task = RunTask {
             workload,

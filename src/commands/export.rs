@@ -216,19 +216,20 @@ fn render(format: Format, items: &[ExportItem], values_paths: &BTreeMap<String, 
         let patch_command = format!("kubectl patch {workload} -n {}", workload.namespace);
         let (usage, value) = match (format, export.template) {
             (Format::Json6902, Some(template)) => {
-                (format!("{patch_command} --type json --patch-file FILE"), export.operations(template))
+                (format!("{patch_command} --type json --patch-file FILE"), export.json_patch(template))
             }
-            (Format::HelmValues, _) => ("helm upgrade … --values FILE".to_owned(), export.values(values_paths)),
+            (Format::HelmValues, _) => ("helm upgrade … --values FILE".to_owned(), export.helm_values(values_paths)),
             (Format::Ssa, _) => (
                 "kubectl apply --server-side --force-conflicts -f FILE".to_owned(),
-                export.object(UnchangedContainers::Omitted),
+                export.strategic_merge_patch(UnchangedContainers::Omitted),
             ),
             (Format::Recommendation, _) => {
-                ("kubectl kapr inject -f MANIFEST --recommendation FILE".to_owned(), export.document())
+                ("kubectl kapr inject -f MANIFEST --recommendation FILE".to_owned(), export.recommendation_file())
             }
-            (Format::Strategic | Format::Kustomize | Format::Json6902, _) => {
-                (format!("{patch_command} --patch-file FILE"), export.object(UnchangedContainers::Omitted))
-            }
+            (Format::Strategic | Format::Kustomize | Format::Json6902, _) => (
+                format!("{patch_command} --patch-file FILE"),
+                export.strategic_merge_patch(UnchangedContainers::Omitted),
+            ),
         };
         export.header(&usage) + &yaml(&value)
     });

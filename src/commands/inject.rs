@@ -86,7 +86,7 @@ pub(crate) async fn run(args: &InjectArgs, kube: &KubeFlags, output: &OutputFlag
     };
     let injections = recommendations.iter().map(|loaded| Injection {
         recommendation: &loaded.recommendation,
-        any_namespace: !loaded.namespaced && !scope.is_explicit,
+        any_namespace: !loaded.has_namespace && !scope.is_namespace_given,
         recommender_options: loaded.recommender_options.as_ref(),
     });
     let injections = injections.collect::<Vec<_>>();
@@ -146,7 +146,7 @@ async fn validated_recommendations(
                 recommendation,
                 policy: PolicyPatch::default(),
                 origin: Origin { source, document: None, line: None },
-                namespaced: true,
+                has_namespace: true,
                 // Treat these as a recommender's output, so that a sidecar missing from the manifest is only a warning.
                 recommender_options: Some(RecommenderOptions::default()),
             });

@@ -65,7 +65,7 @@ pub struct JobArgs {
 pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let clusters = Clusters::single(session);
     let session = &clusters.sessions[0];
-    formats::expect(&session.output.output, "job")?;
+    formats::validate(&session.output.output, "job")?;
     if let Some(name) = args.name.as_ref().filter(|name| !is_valid_name(name, MAX_JOB_NAME_LEN) || name.contains('.')) {
         let message =
             format!("--name {name:?}: lower-case letters, digits and '-' only, at most {MAX_JOB_NAME_LEN} characters");
@@ -85,7 +85,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let recommendations = specs.iter().map(recommendation_document).collect::<CommandResult<Vec<_>>>()?;
     // The Job controller can only count a paused run as a failed index, which must not stop the other workloads.
     let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
-    let max_failed = args.max_failed.of(specs.len()).saturating_add(paused).min(specs.len());
+    let max_failed = args.max_failed.resolve(specs.len()).saturating_add(paused).min(specs.len());
     if paused > 0 {
         write_stderr(&format!(
             "Note: with --pause manual the Job runs only the first step. It counts each paused workload (exit code 9) as \
@@ -101,7 +101,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
         name: &name,
         namespace: &session.connection.namespace,
         image: &args.image,
-        parallel: args.parallel.of(specs.len()).min(specs.len()),
+        parallel: args.parallel.resolve(specs.len()).min(specs.len()),
         max_failed,
         reason: args.reason.as_deref(),
         recommendations,
@@ -140,7 +140,8 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
             format!("{workload}: the Prometheus settings use local files or passwords, which a Job does not have");
         return Err(CommandError::refused(message).hint("--prometheus-service connects through the API server"));
     }
-    let mut document = Export { recommendation: &spec.recommendation, template: None, header_lines: &[] }.document();
+    let mut document =
+        Export { recommendation: &spec.recommendation, template: None, header_lines: &[] }.recommendation_file();
     document["spec"]["policy"] =
         serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
     Ok(document)

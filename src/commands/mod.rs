@@ -110,9 +110,9 @@ impl Cli {
             Command::Resume(args) => contexts_of(&args.common.fleet),
             Command::Rollback(args) => contexts_of(&args.common.fleet),
             Command::Abort(args) => contexts_of(&args.common.fleet),
-            Command::Adopt(args) => args.clusters.contexts.clone(),
-            Command::Status(args) => args.clusters.contexts.clone(),
-            Command::History(args) => args.clusters.contexts.clone(),
+            Command::Adopt(args) => args.contexts_arg.contexts.clone(),
+            Command::Status(args) => args.contexts_arg.contexts.clone(),
+            Command::History(args) => args.contexts_arg.contexts.clone(),
             // These run an embedded cluster, to which the connection flags do not apply.
             Command::Demo(_) | Command::Sandbox(_) => return ConnectionFlags::default(),
             _ => Vec::new(),
@@ -187,9 +187,9 @@ pub async fn run(cli: Cli) -> CommandResult {
         Command::Rollout(args) => Box::pin(rollout::run(&args, &kube, &output)).await,
         Command::Plan(args) => Box::pin(plan::run(args, &kube, &output)).await,
         Command::Recommend(args) => Box::pin(recommend::run(&args, &kube, &output)).await,
-        Command::Status(args) if args.clusters.is_set() => status::contexts::status(&args, &kube, &output).await,
+        Command::Status(args) if args.contexts_arg.is_set() => status::contexts::status(&args, &kube, &output).await,
         Command::Status(args) => status::run(&args, &open("status").await?).await,
-        Command::History(args) if args.clusters.is_set() => status::contexts::history(&args, &kube, &output).await,
+        Command::History(args) if args.contexts_arg.is_set() => status::contexts::history(&args, &kube, &output).await,
         Command::History(args) => status::history::run(&args, &open("history").await?).await,
         Command::Report(args) => Box::pin(report::run(&args, &open("report").await?)).await,
         Command::Denied(args) => allow::denied(&args, &open("denied").await?).await,
@@ -250,7 +250,7 @@ pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScop
     let context_namespace = || selected.as_ref().and_then(|selected| selected.namespace.clone());
     let namespace = options.namespace.clone().or_else(context_namespace).unwrap_or_else(|| "default".to_owned());
     let context = options.context.clone().or_else(|| selected.and_then(|selected| selected.context));
-    Ok(SourceScope { namespace, is_explicit: options.namespace.is_some(), context })
+    Ok(SourceScope { namespace, is_namespace_given: options.namespace.is_some(), context })
 }
 
 #[cfg(test)]

@@ -108,7 +108,7 @@ pub(crate) async fn run(args: &PersistArgs, session: &Session) -> CommandResult 
 }
 
 async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "persist status")?;
+    formats::validate(&session.output.output, "persist status")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         let policies = policies_with_roles(session, args.all_namespaces).await?;
         let table = |wide, columns| {
@@ -116,11 +116,13 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
                 write_stderr("no kapr admission policies found\n");
                 return String::new();
             }
-            session.output.list(persist_view::list(&policies, wide, columns, session.clock.now()))
+            session.output.apply_no_headers(persist_view::list(&policies, wide, columns, session.clock.now()))
         };
         return show(session, || persist_view::list_json(&policies), table);
     };
-    let Some(workload) = session.find(&reference).await? else { return Err(not_found(session, &reference).await) };
+    let Some(workload) = session.find_workload(&reference).await? else {
+        return Err(not_found(session, &reference).await);
+    };
     let record = session.journal(&workload).await?.record;
     let template = read_template(session, &reference).await?;
     let (policies, read_error) = match session.cluster.installed(Some(&reference)).await {
@@ -132,7 +134,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
         workload: &reference,
         record: &record,
         template: &template,
-        policies: PolicyWithRole::explain(policies, Some(&template)),
+        policies: PolicyWithRole::from_installed(policies, Some(&template)),
         read_error,
         pending_revision: engine::pending_revision(&session.cluster, &reference, &template).await,
         now: session.clock.now(),
@@ -161,13 +163,13 @@ async fn policies_with_roles(session: &Session, all_namespaces: bool) -> Command
     for (workload, mut policies) in groups {
         policies.sort_by_key(|policy| policy.policy_type);
         let template = session.cluster.template(&workload).await?;
-        out.extend(PolicyWithRole::explain(policies, template.as_ref()));
+        out.extend(PolicyWithRole::from_installed(policies, template.as_ref()));
     }
     Ok(out)
 }
 
 async fn print_policies(args: &PolicyArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "persist policy")?;
+    formats::validate(&session.output.output, "persist policy")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
     let workload = session.workload(&reference).await?;
     let request = persist_request(session, &workload, args).await?;
@@ -210,21 +212,21 @@ async fn persist_request(
         mode: args.persist,
         warn: args.persist_warn,
         owners: owners.map(str::to_owned).collect(),
-        ..PersistRequest::of(reference, started, &session.holder.operator, &baselines)
+        ..PersistRequest::of(reference, started, &session.process.operator, &baselines)
     })
 }
 
 async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "persist clear")?;
+    formats::validate(&session.output.output, "persist clear")?;
     let reference = args.workload.resolve(&session.connection.namespace)?;
-    let workload = session.find(&reference).await?;
+    let workload = session.find_workload(&reference).await?;
     if let Some(workload) = &workload {
         let record = session.journal(workload).await?.record;
-        persist::check_clear(&record, &reference)?;
+        persist::check_can_clear(&record, &reference)?;
     }
     let template = session.cluster.template(&reference).await?;
     let installed = session.cluster.installed(Some(&reference)).await?;
-    let policies = PolicyWithRole::explain(installed, template.as_ref());
+    let policies = PolicyWithRole::from_installed(installed, template.as_ref());
     let managed_by = template.as_ref().and_then(|template| template.managed_by);
     let is_keeping_values =
         policies.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
@@ -273,7 +275,7 @@ fn clear_prompt(reference: &WorkloadRef, policies: &[PolicyWithRole]) -> Prompt 
 }
 
 async fn prune(args: &PruneArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "persist prune")?;
+    formats::validate(&session.output.output, "persist prune")?;
     let mut inert = policies_with_roles(session, args.all_namespaces).await?;
     inert.retain(|policy| policy.role.is_inert());
     if inert.is_empty() {

@@ -54,7 +54,7 @@ pub(crate) struct PlanSummary {
 pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     let PlanArgs { recommendation, exit_code, history, fleet } = args;
     // A fleet's plan is a stream of events, like a rollout.
-    formats::expect(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
+    formats::validate(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
     let args = RolloutArgs { recommendation, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     let (targets, is_partial) = args.resolve(&clusters).await?;
@@ -110,7 +110,7 @@ fn shares_prometheus(first: &RunSpec, other: &RunSpec) -> bool {
 
 /// The read-only part of preflight, for a plan or a fleet's survey. It includes the server dry run only for
 /// `--dry-run=server`; a real run sends its own when it starts.
-pub(crate) async fn inspect(
+pub(crate) async fn read_only_preflight(
     session: &Session,
     args: &RolloutArgs,
     spec: &RunSpec,
@@ -122,17 +122,17 @@ pub(crate) async fn inspect(
     if spec.policy.queries_prometheus()
         && let Err(error) = validate_address(&spec.policy.analysis.prometheus)
     {
-        report.metrics = Err(PreflightError::MetricsUnavailable(error.to_string()));
+        report.prometheus_timing = Err(PreflightError::MetricsUnavailable(error.to_string()));
     }
     match history {
         Ok(history) => report.usage_history = history,
         Err(error) if args.history.is_some() => return Err(PreflightFailure::Refused(error)),
         // Only a warning: the run that requires the history may reach a Prometheus that this command cannot.
-        Err(error) => report.warnings.push(format!("usage history is unavailable: {error}")),
+        Err(error) => report.input_warnings.push(format!("usage history is unavailable: {error}")),
     }
     if args.dry_run != DryRun::None {
         inform(&report.notices);
-        session.warn(&report.warnings);
+        session.warn(&report.input_warnings);
     }
     Ok(report)
 }
@@ -143,7 +143,7 @@ pub(crate) async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSumm
     let histories = read_histories(targets).await;
     for (index, (Target { session, operation }, history)) in targets.iter().zip(histories).enumerate() {
         let Operation::Rollout(args, spec) = operation else { continue };
-        let report = inspect(session, args, spec, history).await?;
+        let report = read_only_preflight(session, args, spec, history).await?;
         summary.is_refused |= !report.errors(spec).is_empty();
         summary.has_changes |= report.plan.has_changes();
         if index > 0 && session.output.output.name() == "yaml" {

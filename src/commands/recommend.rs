@@ -63,7 +63,7 @@ fn parse_percent(text: &str) -> Result<u32, &'static str> {
 }
 
 pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    formats::expect(&output.output, "recommend")?;
+    formats::validate(&output.output, "recommend")?;
     let session = Session::open(kube, output, "recommend").await?;
     session.require_resize_support()?;
     print_view(&session, &compute(args, &session).await?)
@@ -82,7 +82,7 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
         }
         // Scripts read stdout, so it has only the rows.
         write_stderr_verbatim(&recommend::findings(view, stderr_columns()));
-        session.output.list(recommend::table(view, wide, columns).to_string())
+        session.output.apply_no_headers(recommend::table(view, wide, columns).to_string())
     };
     show(session, || recommend::json(view), text)
 }
@@ -111,12 +111,12 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let recommendations =
         recommendations.buffered(CONCURRENT_READS).inspect(|_| progress::advance()).try_collect::<Vec<_>>();
     let mut workloads = progress::during(mode, "checking recommendations", Some(usage.len()), recommendations).await?;
-    let charts = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
+    let usage_histories = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
     // Largest saving first.
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
     let until = usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end);
-    let (span, has_namespaces, has_prometheus_flags) = (args.history, args.all_namespaces, source.is_configured());
-    Ok(RecommendView { span, until, workloads, charts, has_namespaces, has_prometheus_flags })
+    let (span, all_namespaces, has_prometheus_flags) = (args.history, args.all_namespaces, source.is_configured());
+    Ok(RecommendView { span, until, workloads, usage_histories, all_namespaces, has_prometheus_flags })
 }
 
 async fn read_candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<Candidate>> {
@@ -163,7 +163,7 @@ pub(crate) fn documents(view: &RecommendView) -> String {
         let header_lines = recommend::comments(view, workload);
         let export =
             Export { recommendation: &workload.recommendation()?, template: None, header_lines: &header_lines };
-        Some(export.header("") + &yaml(&export.document()))
+        Some(export.header("") + &yaml(&export.recommendation_file()))
     });
     documents.collect::<Vec<_>>().join("---\n")
 }

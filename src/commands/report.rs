@@ -70,7 +70,7 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
     let format = &session.output.output;
     // `Table` is the default of `-o`, which for a report means HTML.
     if *format != OutputFormat::Table {
-        formats::expect(format, "report")?;
+        formats::validate(format, "report")?;
     }
     let is_html = matches!(format, OutputFormat::Table | OutputFormat::Html);
     if is_html && io::stdout().is_terminal() {

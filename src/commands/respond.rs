@@ -77,7 +77,7 @@ fn is_within(domain: &str, parent: &str) -> bool {
 }
 
 pub(crate) async fn run(args: &RespondArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "respond")?;
+    formats::validate(&session.output.output, "respond")?;
     if let Some(url) = &args.http {
         let endpoint = Endpoint::new(url).map_err(|error| CommandError::new(Exit::Usage, error))?;
         return respond(args, session, &endpoint).await;

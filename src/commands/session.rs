@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use jiff::{SignedDuration, Timestamp};
 
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
-use super::ui::printer::{columns, summary_out};
+use super::ui::printer::{stdout_columns, summary_writer};
 use super::ui::progress;
 use super::ui::screen::Screen;
 use super::ui::terminal::Terminal;
@@ -37,7 +37,7 @@ pub struct Session {
     pub store: KubeStore,
     pub clock: SystemClock,
     /// The identity under which this process holds leases and writes records.
-    pub holder: ProcessIdentity,
+    pub process: ProcessIdentity,
     pub version: ServerVersion,
     pub output: OutputFlags,
     /// The flags, such as `--context`, to add to suggested commands so that they reach this cluster.
@@ -81,13 +81,13 @@ impl Session {
         // A container often has no passwd entry.
         let user = whoami::username().ok().or_else(|| std::env::var("USER").ok()).unwrap_or_else(unknown);
         let host = whoami::hostname().unwrap_or_else(|_| unknown());
-        let holder = ProcessIdentity::new(&user, &host);
+        let process = ProcessIdentity::new(&user, &host);
         let terminal = Terminal::default();
         let invocation = Invocation {
             command: format!("kubectl kapr {verb}"),
             // The random suffix of the identity, which is unique to this process.
-            session: holder.identity.rsplit(':').next().unwrap_or_default().to_owned(),
-            hooks: client_hooks(output.level(), terminal.clone()),
+            session: process.identity.rsplit(':').next().unwrap_or_default().to_owned(),
+            hooks: client_hooks(output.verbosity_level(), terminal.clone()),
         };
         let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
         let version = server_version(&connection.read).await.map_err(|failure| {
@@ -99,7 +99,7 @@ impl Session {
             cluster: KubeCluster::new(&connection, &kube.field_manager),
             store: KubeStore::new(&connection, &kube.field_manager),
             clock,
-            holder,
+            process,
             version,
             output: output.clone(),
             connection_flags: kube.connection_flags(),
@@ -116,7 +116,11 @@ impl Session {
     /// The default namespace and context for loading recommendations.
     pub(crate) fn source_scope(&self) -> SourceScope {
         let Connection { namespace, context, .. } = &self.connection;
-        SourceScope { namespace: namespace.clone(), is_explicit: self.is_namespace_given, context: context.clone() }
+        SourceScope {
+            namespace: namespace.clone(),
+            is_namespace_given: self.is_namespace_given,
+            context: context.clone(),
+        }
     }
 
     pub fn preflight(&self) -> PreflightRunner<'_> {
@@ -126,7 +130,7 @@ impl Session {
             store: &self.store,
             clock: &self.clock,
             version: &self.version,
-            operator: &self.holder.operator,
+            operator: &self.process.operator,
             field_manager: &self.field_manager,
             is_read_only: self.is_read_only,
         }
@@ -149,7 +153,7 @@ impl Session {
     }
 
     /// The workload, if it exists. Unless the session is read-only, this may also mark its last run as persisted.
-    pub async fn find(&self, reference: &WorkloadRef) -> CommandResult<Option<WorkloadView>> {
+    pub async fn find_workload(&self, reference: &WorkloadRef) -> CommandResult<Option<WorkloadView>> {
         Ok(self.preflight().find(reference).await?)
     }
 
@@ -164,7 +168,7 @@ impl Session {
     }
 
     pub async fn journal(&self, workload: &WorkloadView) -> Result<Journal, StoreError> {
-        Journal::open(&self.store, RecordOwner::of(workload), &self.holder.operator).await
+        Journal::open(&self.store, RecordOwner::of(workload), &self.process.operator).await
     }
 
     /// Appends an entry that needs no lease. `build_entry` is called again after each conflict, and returns `None` to
@@ -191,7 +195,8 @@ impl Session {
         if self.version.supports_resize() {
             return Ok(());
         }
-        let message = format!("the API server is {}: in-place resize needs Kubernetes 1.33 or newer", self.version.git);
+        let message =
+            format!("the API server is {}: in-place resize needs Kubernetes 1.33 or newer", self.version.git_version);
         Err(CommandError::refused(message))
     }
 
@@ -213,7 +218,7 @@ impl Session {
             is_ci: is_env_set("CI"),
             term: term.as_deref(),
             no_color: std::env::var_os("NO_COLOR").is_some(),
-            logs_to_stderr: output.level() > 0,
+            logs_to_stderr: output.verbosity_level() > 0,
             is_windows: cfg!(windows),
         };
         let format = if output.output == OutputFormat::Json { OutputFlag::Json } else { OutputFlag::Text };
@@ -226,7 +231,7 @@ impl Session {
 
     pub(crate) fn streams(&self) -> Streams {
         Streams {
-            stdout: summary_out(&self.output.output),
+            stdout: summary_writer(&self.output.output),
             stderr: match self.mode().progress {
                 Progress::Live => Box::new(self.terminal.clone()),
                 _ => Box::new(io::stderr()),
@@ -311,7 +316,7 @@ pub(crate) fn stderr_columns() -> usize {
 
 /// Like `write_stderr`, for stdout.
 pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
-    print(&wrap_paragraphs(&command_line_flags().add_to(text), columns()))
+    print(&wrap_paragraphs(&command_line_flags().add_to(text), stdout_columns()))
 }
 
 /// Writes to stdout verbatim. A closed pipe is not an error.

@@ -45,7 +45,7 @@ pub(crate) async fn drop_injected_sidecars(
     session: &Session,
     recommendation: &mut Recommendation,
 ) -> CommandResult<Option<WorkloadView>> {
-    let Some(view) = session.find(&recommendation.workload).await? else { return Ok(None) };
+    let Some(view) = session.find_workload(&recommendation.workload).await? else { return Ok(None) };
     let mut values = recommendation.containers().clone();
     if values.keys().all(|name| view.template.contains_key(name)) {
         return Ok(Some(view));
@@ -88,7 +88,7 @@ pub(crate) async fn recheck_pods(
     workload: &WorkloadRef,
     record: &Record,
 ) -> CommandResult<Vec<UnhealthyPod>> {
-    let Some(workload) = session.find(workload).await? else { return Ok(Vec::new()) };
+    let Some(workload) = session.find_workload(workload).await? else { return Ok(Vec::new()) };
     let pods = session.cluster.cached_pods(&workload).await?;
     Ok(recheck::since_validation(record, pods.iter().filter(|pod| workload.owns(pod)), session.clock.now()))
 }

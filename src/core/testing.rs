@@ -98,7 +98,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         pod_labels: BTreeMap::new(),
         conflicting_controllers: Vec::new(),
         related: Vec::new(),
-        stale_hash: None,
+        required_collision_count: None,
         is_paused: false,
         managed_by: None,
     }
@@ -152,7 +152,7 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         dry_runs: Vec::new(),
         nodes: Vec::new(),
         quotas: Vec::new(),
-        runtimes: Vec::new(),
+        heap_checks: Vec::new(),
         oversized_volumes: BTreeSet::new(),
         surge_warning: None,
         node_autoscaler: None,
@@ -161,10 +161,10 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         usage_history: Vec::new(),
         persist: None,
         safety: super::evidence::preflight::SafetyChecks::default(),
-        metrics: Ok(None),
+        prometheus_timing: Ok(None),
         resolved_analysis: None,
         notices: Vec::new(),
-        warnings: Vec::new(),
+        input_warnings: Vec::new(),
     }
 }
 

@@ -15,14 +15,14 @@ pub(crate) async fn measure(metrics: Option<&dyn Metrics>, query_sets: Vec<Query
 async fn run_query_set(metrics: Option<&dyn Metrics>, query_set: QuerySet) -> CompletedQuery {
     // An evaluator without queries reads only pod status, so it needs no Prometheus.
     if query_set.queries.is_empty() {
-        return CompletedQuery { query: query_set, response: Ok(QueryResult::default()) };
+        return CompletedQuery { query_set, response: Ok(QueryResult::default()) };
     }
     let Some(metrics) = metrics else {
         let message = "no Prometheus specified: use --prometheus-url or --prometheus-service".to_owned();
-        return CompletedQuery { query: query_set, response: Err(QueryFailure { message, is_permanent: true }) };
+        return CompletedQuery { query_set, response: Err(QueryFailure { message, is_permanent: true }) };
     };
     let response = metrics.query_all(&query_set.queries, query_set.at).await;
     let response =
         response.map_err(|error| QueryFailure { is_permanent: error.is_permanent(), message: error.to_string() });
-    CompletedQuery { query: query_set, response }
+    CompletedQuery { query_set, response }
 }

@@ -14,7 +14,7 @@ pub(super) const WRITE_RETRY_DELAY: Duration = Duration::from_secs(2);
 /// A workload's record and the version that this process last saw.
 #[derive(Clone, Debug)]
 pub struct Journal {
-    pub subject: RecordOwner,
+    pub owner: RecordOwner,
     pub record: Record,
     /// The precondition for the next write.
     pub version: Version,
@@ -36,15 +36,15 @@ pub enum AppendResult {
 
 impl Journal {
     /// Reads the record.
-    pub async fn open(store: &impl Store, subject: RecordOwner, operator: &str) -> Result<Self, StoreError> {
-        let stored = store.read(&subject).await?;
-        Ok(Self::from_stored(subject, stored, operator))
+    pub async fn open(store: &impl Store, owner: RecordOwner, operator: &str) -> Result<Self, StoreError> {
+        let stored = store.read(&owner).await?;
+        Ok(Self::from_stored(owner, stored, operator))
     }
 
     /// Uses an earlier read. If that is stale, the next write detects it.
-    pub(crate) fn from_stored(subject: RecordOwner, stored: StoredRecord, operator: &str) -> Self {
+    pub(crate) fn from_stored(owner: RecordOwner, stored: StoredRecord, operator: &str) -> Self {
         let StoredRecord { record, version } = stored;
-        Self { subject, record, version, operator: operator.to_owned(), redaction_warning: None }
+        Self { owner, record, version, operator: operator.to_owned(), redaction_warning: None }
     }
 
     /// Writes entries exactly once. After an unknown outcome, calls `on_retry` and retries until the outcome is known.
@@ -68,7 +68,7 @@ impl Journal {
                 Some((run, supersedes)) => self.compaction(run, supersedes, at),
                 None => (self.needs_recreate() || self.should_redact(&append)).then(|| self.record.snapshot()),
             };
-            let resolved = match store.append(&self.subject, &self.version, &append, compacted.as_ref()).await {
+            let resolved = match store.append(&self.owner, &self.version, &append, compacted.as_ref()).await {
                 Ok(version) => {
                     self.version = version;
                     if compacted.is_some() {
@@ -108,7 +108,7 @@ impl Journal {
 
     fn mark_redacted(&mut self) {
         if std::mem::take(&mut self.record.had_secrets) {
-            let workload = &self.subject.workload;
+            let workload = &self.owner.workload;
             self.redaction_warning = Some(format!(
                 "the record of {workload} held a password or token for Prometheus, from an earlier version: it was removed; \
                  anyone who can read ConfigMaps in namespace {} could have read it, so rotate it",
@@ -164,7 +164,7 @@ impl Journal {
         store: &impl Store,
         append: &Append,
     ) -> Result<Option<AppendResult>, StoreError> {
-        let stored = store.read(&self.subject).await?;
+        let stored = store.read(&self.owner).await?;
         // If the record equals the expected result, our write succeeded and its response was lost.
         let mut expected = self.record.clone().append(append.clone()).ok();
         if let Some(expected) = &mut expected {
@@ -193,7 +193,7 @@ impl Journal {
     }
 
     fn unreadable(&self, reason: String) -> StoreError {
-        StoreError::Unreadable { what: format!("the record of {}", self.subject.workload), reason }
+        StoreError::Unreadable { what: format!("the record of {}", self.owner.workload), reason }
     }
 }
 

@@ -34,7 +34,7 @@ use crate::core::rollout::types::event::Event;
 use crate::store::StoreError;
 
 /// Sleeps until the deadline, or forever if there is none.
-async fn until(deadline: Option<Instant>) {
+async fn sleep_until_deadline(deadline: Option<Instant>) {
     match deadline {
         Some(deadline) => tokio::time::sleep_until(deadline).await,
         None => std::future::pending().await,

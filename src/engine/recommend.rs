@@ -60,7 +60,7 @@ impl PreflightRunner<'_> {
         let draft = candidate.recommend(usage, constraints);
         let Some(spec) = draft.run_spec() else { return Ok(draft) };
         let report = self.check(&spec, PreflightDepth::Recommendation).await?;
-        let revised = candidate.recommend(usage, &Constraints { heaps: &report.runtimes, ..*constraints });
+        let revised = candidate.recommend(usage, &Constraints { heaps: &report.heap_checks, ..*constraints });
         Ok(match revised.run_spec() {
             None => revised,
             Some(same) if same.recommendation == spec.recommendation => revised.verified(&report, &spec),

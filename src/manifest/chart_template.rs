@@ -73,6 +73,6 @@ mod tests {
         let values = containers(&[("b", "requests.cpu=250m,limits.memory=1Gi")])["b"];
         let path = [Segment::Document(0), Segment::Key("resources".to_owned())];
         let want = TEMPLATE.replace("100m # measured", "250m # measured\n    limits:\n      memory: 1Gi");
-        assert_eq!(set(TEMPLATE, &path, Shape::Block, &values).unwrap(), want);
+        assert_eq!(set(TEMPLATE, &path, Shape::Resources, &values).unwrap(), want);
     }
 }

@@ -95,7 +95,7 @@ pub struct Export<'a> {
 
 impl Export<'_> {
     /// A strategic merge patch, which is also a partial manifest for server-side apply.
-    pub fn object(&self, unchanged: UnchangedContainers) -> Json {
+    pub fn strategic_merge_patch(&self, unchanged: UnchangedContainers) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         // `Named` is used for kustomize, so omit the namespace: the patch's `target` selects the workload, and a base
         // often has no namespace.
@@ -115,7 +115,7 @@ impl Export<'_> {
     }
 
     /// The recommendation file itself (docs/reference/recommendation.md).
-    pub fn document(&self) -> Json {
+    pub fn recommendation_file(&self) -> Json {
         let WorkloadRef { kind, namespace, name } = &self.recommendation.workload;
         let entry = |(name, values): (&String, &Resources)| {
             let mut entry = json!({"name": name});
@@ -155,7 +155,7 @@ impl Export<'_> {
     }
 
     /// A JSON patch (RFC 6902). It tests each container's name first, so it fails as a whole if the order has changed.
-    pub fn operations(&self, template: &TemplateLayout) -> Json {
+    pub fn json_patch(&self, template: &TemplateLayout) -> Json {
         let mut operations = Vec::new();
         for (name, values) in self.recommendation.containers() {
             let Some(layout) = template.recommended.get(name) else { continue };
@@ -184,7 +184,7 @@ impl Export<'_> {
 
     /// Helm values. `paths` maps a container to the dotted path of its resources. The default is `resources`, or
     /// `CONTAINER.resources` if there are several containers.
-    pub fn values(&self, paths: &BTreeMap<String, String>) -> Json {
+    pub fn helm_values(&self, paths: &BTreeMap<String, String>) -> Json {
         let containers = self.recommendation.containers();
         let mut root = json!({});
         for (name, values) in containers {
@@ -212,7 +212,7 @@ pub fn component(exports: &[Export<'_>]) -> Json {
         let workload = &export.recommendation.workload;
         json!({
             "target": {"group": workload.kind.group(), "version": workload.kind.version(), "kind": workload.kind.name(), "name": workload.name},
-            "patch": yaml(&export.object(UnchangedContainers::Named)),
+            "patch": yaml(&export.strategic_merge_patch(UnchangedContainers::Named)),
         })
     });
     json!({

@@ -186,14 +186,14 @@ pub(crate) fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<O
 /// The container's current resources. Fails if `values` would put a request above its limit.
 pub(super) fn checked_resources(container: &ContainerNode<'_>, values: &Resources) -> Result<Resources, InputError> {
     let before = edit::read(container.node)?;
-    match above_limit(container.name, &before, values) {
+    match request_above_limit_message(container.name, &before, values) {
         Some(text) => Err(InputError::at(container.node.span, text)),
         None => Ok(before),
     }
 }
 
 /// The error message if applying `values` would put a request above its limit.
-pub(crate) fn above_limit(container: &str, before: &Resources, values: &Resources) -> Option<String> {
+pub(crate) fn request_above_limit_message(container: &str, before: &Resources, values: &Resources) -> Option<String> {
     let after = before.overlaid(values);
     let (request, limit) = after.request_above_limit()?;
     let show = |key: ResourceKey| after.get(key).map(|value| key.exact(value)).unwrap_or_default();

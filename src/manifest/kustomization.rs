@@ -22,7 +22,7 @@ pub(crate) struct Kustomization {
     /// In the order in which kustomize applies them.
     pub patches: Vec<PatchEntry>,
     /// Candidates for file references: the single-line strings inside lists and maps, except in literal data.
-    pub strings: BTreeSet<String>,
+    pub possible_file_references: BTreeSet<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -68,7 +68,7 @@ pub(crate) fn read(text: &str) -> Result<Kustomization, InputError> {
         suffix: field("nameSuffix").unwrap_or_default(),
         namespace: field("namespace"),
         patches: PATCH_FIELDS.into_iter().flat_map(items).filter_map(read_patch).collect(),
-        strings,
+        possible_file_references: strings,
     })
 }
 

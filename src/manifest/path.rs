@@ -31,7 +31,7 @@ pub(crate) enum Shape {
     /// A container, which has or gets a `resources` field.
     Container,
     /// A map of `requests` and `limits`.
-    Block,
+    Resources,
     /// A single quantity, such as `cpuRequest`.
     Quantity(ResourceKey),
 }
@@ -107,7 +107,7 @@ pub(super) fn edits(text: &str, path: &[Segment], shape: Shape, values: &Resourc
     reject_path_to_alias(node, &keys)?;
     match shape {
         Shape::Container => writer.container_edits(node, values),
-        Shape::Block => writer.edits_below(node, &keys, values),
+        Shape::Resources => writer.edits_below(node, &keys, values),
         Shape::Quantity(key) => scalar_edit(&writer, node, &keys, &quantity_text(key, values)).map(|edit| vec![edit]),
     }
 }
@@ -161,7 +161,7 @@ fn insert_first_entry(
     let newline = newline(text);
     let entry = match shape {
         Shape::Quantity(key) => format!("{} {}", nested_keys(keys, 0, newline), quantity_text(key, values)),
-        Shape::Container | Shape::Block => block_style_resources(keys, values, 0, newline),
+        Shape::Container | Shape::Resources => block_style_resources(keys, values, 0, newline),
     };
     if let Some(bytes) = empty_map {
         return Edit { bytes, text: entry };

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
 
-use crate::source::diagnostic::{InputError, SourceSpan, clean};
+use crate::source::diagnostic::{InputError, SourceSpan, escape_unprintable};
 use crate::source::text::{Document as TextDocument, documents};
 
 /// Deeper than any CRD schema; bounds the recursion.
@@ -131,7 +131,10 @@ pub(crate) fn parse(text: &str) -> Result<Vec<Document>, InputError> {
         let mut builder = Builder::default();
         for event in Parser::new_from_str(document.text) {
             let (event, span) = event.map_err(|error| {
-                InputError::at(document.syntax_error_span(&error), format!("not valid YAML: {}", clean(&error.info())))
+                InputError::at(
+                    document.syntax_error_span(&error),
+                    format!("not valid YAML: {}", escape_unprintable(&error.info())),
+                )
             })?;
             builder.on_event(event, span, &document)?;
         }

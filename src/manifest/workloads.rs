@@ -57,7 +57,7 @@ fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {
     let text_of = |name| node.get(name).and_then(Node::text).unwrap_or_default();
     let (api_version, kind) = (text_of("apiVersion"), text_of("kind"));
     // A `v1` `List`, or a typed list such as an `apps/v1` `DeploymentList`.
-    let is_list = ["v1", WorkloadKind::API_VERSION].contains(&api_version) && kind.ends_with("List");
+    let is_list = ["v1", WorkloadKind::APPS_API_VERSION].contains(&api_version) && kind.ends_with("List");
     if is_list || is_resource_list(node) {
         for item in node.get("items").map(Node::items).unwrap_or_default() {
             collect(item, workloads);

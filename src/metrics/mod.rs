@@ -22,7 +22,7 @@ use crate::cluster::client::connection::Connection;
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::{PrometheusSource, ServiceTransport};
 
-/// The engine's interface to a metrics server.
+/// The engine's interface to Prometheus.
 pub trait Metrics: Send + Sync {
     /// Runs an instant query. Matrix, vector and scalar results have the same representation.
     fn instant_query<'a>(&'a self, query: &'a str, at: Timestamp) -> BoxFuture<'a, Result<QueryResult, MetricsError>>;

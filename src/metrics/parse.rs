@@ -274,7 +274,7 @@ mod tests {
         assert_eq!(body.status, "success");
         let [series] = body.result.series.as_slice() else { panic!("expected exactly one series") };
         assert_eq!((&*series.labels.pod, &*series.labels.id, series.summary.samples), ("web-0", "/a", 2));
-        assert_eq!((series.summary.count(), series.summary.span_ms()), (90, 30_000));
+        assert_eq!((series.summary.rounded_increase(), series.summary.span_ms()), (90, 30_000));
     }
 
     #[test]

@@ -108,7 +108,7 @@ mod tests {
     fn a_message_has_the_change_and_its_evidence() {
         let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
         let reason = Some("an internal note");
-        builder.start(REVISION_DIGIT, record_fixtures::TWO, pods.len(), reason);
+        builder.start(REVISION_DIGIT, record_fixtures::CPU_AND_MEMORY_TARGET, pods.len(), reason);
         for (step, (from, to)) in [(0, 2), (2, 3), (3, 6), (6, 11)].into_iter().enumerate() {
             builder.step(step, &pods[from..to], to);
         }
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn a_subject_fits_in_72_columns() {
         let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(1));
-        builder.start(REVISION_DIGIT, record_fixtures::TWO, pods.len(), None);
+        builder.start(REVISION_DIGIT, record_fixtures::CPU_AND_MEMORY_TARGET, pods.len(), None);
         builder.step(0, &pods, 1);
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         let subject = |name: &str| {

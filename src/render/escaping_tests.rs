@@ -112,7 +112,7 @@ fn poison_reason(reason: &mut WaitReason, payload: &str) {
         | WaitReason::EvictedReplacement { pod }
         | WaitReason::Startup { pod }
         | WaitReason::TrialDeletion { pod }
-        | WaitReason::Replacement { pod } => {
+        | WaitReason::StartupReplacement { pod } => {
             *pod = payload.into();
         }
         WaitReason::Lease { workload, holder } => (*workload, *holder) = (payload.into(), payload.into()),
@@ -220,7 +220,7 @@ fn poisoned_scripts(payload: &str) -> Vec<EventScript> {
         event_fixtures::healthy(),
         event_fixtures::deferred(),
         event_fixtures::rolled_back(),
-        event_fixtures::many(40),
+        event_fixtures::large_run_in_progress(40),
     ];
     for conclusion in conclusions(payload) {
         let mut script = EventScript::begin(2, "100%");
@@ -389,7 +389,7 @@ proptest! {
         changes in proptest::collection::vec((any::<prop::sample::Index>(), extreme_value()), 1..12),
         at_max_time in any::<bool>(),
     ) {
-        let (mut builder, pods) = record_fixtures::deferred(5, record_fixtures::ONE);
+        let (mut builder, pods) = record_fixtures::record_with_deferred_pod(5, record_fixtures::CPU_TARGET);
         for (at, replacement) in changes {
             let mut value = serde_json::to_value(&builder.written).unwrap();
             let mut paths = Vec::new();
@@ -425,7 +425,7 @@ proptest! {
 
     #[test]
     fn pages_escape_untrusted_text(payload in hostile_text()) {
-        let (builder, pods) = record_fixtures::deferred(11, record_fixtures::ONE);
+        let (builder, pods) = record_fixtures::record_with_deferred_pod(11, record_fixtures::CPU_TARGET);
         let now = record_fixtures::at(builder.now);
         for (label, page) in pages(&builder, pods, &payload, now) {
             assert_safe_plain_text(label, &page);

@@ -30,7 +30,7 @@ pub(crate) struct EventScript {
 }
 
 /// The first event when the lease is held by a process that may have died.
-pub(crate) fn held_by(holder: &str, now: Timestamp) -> Event {
+pub(crate) fn lease_wait_event(holder: &str, now: Timestamp) -> Event {
     let reason = WaitReason::Lease { workload: workload().to_string(), holder: holder.to_owned() };
     Event::Waiting { on: Some(WaitingOn { reason, since: now, until: Some(now + SignedDuration::from_secs(60)) }) }
 }
@@ -264,7 +264,7 @@ const MAX_IN_FLIGHT: usize = 32;
 
 /// Many pods, at most `MAX_IN_FLIGHT` in flight. Ends halfway through the last step, with one pod failed and two
 /// deferred.
-pub(crate) fn many(pods: usize) -> EventScript {
+pub(crate) fn large_run_in_progress(pods: usize) -> EventScript {
     let mut script = EventScript::begin(pods, "10%,100%");
     script.step_until_pause(0);
     script.pass_step(0);
@@ -292,8 +292,7 @@ pub(crate) fn many(pods: usize) -> EventScript {
     script
 }
 
-/// Many pods, ending successfully.
-pub(crate) fn many_ended(pods: usize) -> EventScript {
+pub(crate) fn large_run_validated(pods: usize) -> EventScript {
     let mut script = EventScript::begin(pods, "10%,100%");
     for step in 0..2 {
         script.step_until_pause(step);

@@ -40,7 +40,7 @@ use self::format::json::Json;
 use self::rollout::plain::Plain;
 use self::rollout::summary::Summary;
 use self::rollout::view_model::RunViewModel;
-use self::term::live::{Live, LiveView, Size};
+use self::term::live::{Live, LiveView, SizeFn};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
 use crate::core::rollout::types::event::Event;
@@ -67,7 +67,7 @@ pub struct Streams {
     /// Progress output.
     pub stderr: Box<dyn Write + Send>,
     /// Returns the size of the terminal behind stderr (`term::live::stderr_size`).
-    pub size: Size,
+    pub size: SizeFn,
     /// Set if this process only watches a run that another process drives.
     pub watching: bool,
     /// The flags that suggested commands repeat.
@@ -143,7 +143,7 @@ mod tests {
     #[case("healthy", &event_fixtures::healthy())]
     #[case("deferred", &event_fixtures::deferred())]
     #[case("rolled_back", &event_fixtures::rolled_back())]
-    #[case("many", &event_fixtures::many(500))]
+    #[case("many", &event_fixtures::large_run_in_progress(500))]
     fn plain(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
         event_fixtures::replay_events(script, &mut Plain::new(Sink::new(Box::new(buffer.clone()))));
@@ -178,7 +178,7 @@ mod tests {
     #[case::healthy("healthy", &event_fixtures::healthy())]
     #[case::interrupted("interrupted", &event_fixtures::deferred())]
     #[case::failed("failed", &event_fixtures::rolled_back())]
-    #[case::many("many", &event_fixtures::many_ended(500))]
+    #[case::many("many", &event_fixtures::large_run_validated(500))]
     fn wrapped_summary(#[case] name: &str, #[case] script: &EventScript, #[values(80, 140)] columns: usize) {
         let buffer = SharedBuffer::default();
         event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
@@ -194,7 +194,7 @@ mod tests {
         let (buffer, started) = (SharedBuffer::default(), Timestamp::UNIX_EPOCH);
         let mut plain = Plain::new(Sink::new(Box::new(buffer.clone())));
         plain.tick(started);
-        plain.event(started, &event_fixtures::held_by("ann@laptop (pid 7)", started));
+        plain.event(started, &event_fixtures::lease_wait_event("ann@laptop (pid 7)", started));
         for second in 1..=59 {
             plain.tick(started + jiff::SignedDuration::from_secs(second));
         }

@@ -20,7 +20,7 @@ pub(crate) struct PolicyWithRole {
 
 impl PolicyWithRole {
     /// Pairs each policy of one workload with its role.
-    pub(crate) fn explain(installed: Vec<InstalledPolicy>, template: Option<&TemplateResources>) -> Vec<Self> {
+    pub(crate) fn from_installed(installed: Vec<InstalledPolicy>, template: Option<&TemplateResources>) -> Vec<Self> {
         let roles = PolicyRole::of_all(&installed, template);
         installed.into_iter().zip(roles).map(|(installed, role)| Self { installed, role }).collect()
     }
@@ -47,7 +47,7 @@ pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
     page.field("workload", &text::sanitize(&view.workload.to_string()));
     page.field("state", &state(view));
     if let Some(Validated { started, .. }) = view.record.validated() {
-        let verb = if view.template.has(&started.target) { "has" } else { "does not have" };
+        let verb = if view.template.has_values(&started.target) { "has" } else { "does not have" };
         page.field("template", &format!("{verb} {}", wording::values(&started.target)));
     }
     if let Some(pending) = &view.pending_revision {
@@ -159,7 +159,7 @@ fn policy_json(policy: &PolicyWithRole) -> Value {
 
 pub(crate) fn json(view: &PersistView<'_>) -> Value {
     let target = view.record.validated().map(|run| &run.started.target);
-    let is_in_template = |target: &ContainerResources| view.template.has(target);
+    let is_in_template = |target: &ContainerResources| view.template.has_values(target);
     json!({
         "kind": "Persist",
         "workload": view.workload,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::core::evidence::recheck;
 use crate::core::journal::Denial;
-use crate::core::model::resources::{ContainerResources, ResourceKey, set_flags};
+use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::persist::owner::ResourceSource;
@@ -44,7 +44,7 @@ fn message(error: &PreflightError) -> String {
         E::QuotaExceeded { workload, shortage } => format!("{workload}: {shortage}"),
         E::WouldPreempt { workload, victims } => victims.message(workload),
         E::RestartBlocked { pod, reason } => format!("pod {pod} would restart, and {reason}"),
-        E::HeapExceedsLimit { workload, runtime } => heap_exceeds_limit(workload, runtime),
+        E::HeapExceedsLimit { workload, check } => heap_exceeds_limit(workload, check),
         E::HistoryRisk { workload, container, finding, .. } => format!("{workload}, container {container}: {finding}"),
         E::PrometheusNotConfigured { needed_by, reason, .. } => {
             format!("{needed_by} requires Prometheus, but none is configured and {reason}")
@@ -106,12 +106,12 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
         }
         E::Irreversible(_) => single("this change cannot be rolled back; pass --allow-one-way to continue"),
         E::DryRunRejected { workload, target, .. } => {
-            let plan = command("plan", workload) + &set_flags(target);
+            let plan = command("plan", workload) + &format_set_flags(target);
             vec![format!("nothing was changed; for the result of every pod: {plan}")]
         }
         E::QuotaExceeded { .. } => single("lower the values, select fewer pods with --steps, or raise the quota"),
         E::WouldPreempt { .. } => single("lower the request, free capacity on the node, or pass --allow-preemption"),
-        E::HeapExceedsLimit { runtime, .. } => heap_hint(runtime).into_iter().collect(),
+        E::HeapExceedsLimit { check, .. } => heap_hint(check).into_iter().collect(),
         E::HistoryRisk { exceeds_memory_limit: true, .. } => {
             vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary")]
         }
@@ -260,7 +260,7 @@ fn adoption_hints(error: &AdoptionError) -> Vec<String> {
 }
 
 fn rollout_and_adopt(workload: &WorkloadRef, values: &ContainerResources) -> String {
-    format!("{}{} --persist=adopt", command("rollout", workload), set_flags(values))
+    format!("{}{} --persist=adopt", command("rollout", workload), format_set_flags(values))
 }
 
 /// A manifest to print verbatim after the hints.
@@ -300,7 +300,7 @@ fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) ->
     if denial.cause.is_static_policy() {
         // Retrying cannot help: only new pods can get the values.
         let advice = "such pods cannot be resized in place: put the values into the template, which replaces the pods";
-        return vec![history, advice.to_owned(), command("export", workload) + &set_flags(&denial.target)];
+        return vec![history, advice.to_owned(), command("export", workload) + &format_set_flags(&denial.target)];
     }
     vec![history, format!("to try it again: kubectl kapr allow {workload} {revision} -n {}", workload.namespace)]
 }
@@ -326,7 +326,7 @@ pub(super) fn and_more(pods: usize) -> String {
 
 fn heap_exceeds_limit(workload: &WorkloadRef, check: &runtime::HeapCheck) -> String {
     let (limit, size) = ResourceKey::LimitsMemory.display_pair(check.after, check.heap.max.bytes().unwrap_or_default());
-    let (container, heap, setting) = (&check.container, check.heap(), check.setting());
+    let (container, heap, setting) = (&check.container, check.heap_label(), check.setting_label());
     format!(
         "{workload}: container {container} would have limits.memory {limit}, but {heap} may grow to {size} ({setting})"
     )

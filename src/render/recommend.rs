@@ -24,9 +24,9 @@ pub(crate) struct RecommendView {
     /// Largest saving first.
     pub workloads: Vec<WorkloadRecommendation>,
     /// The usage history of each container. Set only if there is a single workload.
-    pub charts: Vec<UsageHistory>,
+    pub usage_histories: Vec<UsageHistory>,
     /// Set with `--all-namespaces`, so that each workload is shown with its namespace.
-    pub has_namespaces: bool,
+    pub all_namespaces: bool,
     /// Prometheus was given by flags, which a rollout may need too.
     pub has_prometheus_flags: bool,
 }
@@ -60,7 +60,7 @@ impl RecommendView {
 
     fn workload_name(&self, workload: &WorkloadRecommendation) -> String {
         let reference = &workload.workload;
-        if self.has_namespaces { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
+        if self.all_namespaces { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
     }
 
     /// A workload's notes, including gaps in its metrics.
@@ -154,7 +154,7 @@ pub(crate) fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
                 KEYS.map(|key| change(container, key, "→").unwrap_or_else(|| "-".to_owned()));
             let [cpu, memory] = delta_cells(std::mem::take(&mut delta));
             table.row([
-                shown_if(view.has_namespaces, &workload.workload.namespace),
+                shown_if(view.all_namespaces, &workload.workload.namespace),
                 workload.workload.to_string(),
                 shown_if(shows_containers, &container.name),
                 workload.pods.to_string(),
@@ -194,7 +194,7 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
         "workload",
         &sanitize(&format!("{reference} in {}, {}", reference.namespace, plural(workload.pods, "pod"))),
     );
-    for (container, history) in workload.containers.iter().zip(&view.charts) {
+    for (container, history) in workload.containers.iter().zip(&view.usage_histories) {
         page.gap();
         page.field("container", &sanitize(&container.name));
         page.fields("", &reasons(container).collect::<Vec<_>>());

@@ -22,10 +22,8 @@ use crate::core::time::after;
 pub(crate) const DEFERRED_MESSAGE: &str =
     "Node didn't have enough resource: cpu, requested: 250, used: 1900, capacity: 2000";
 
-/// A target that changes one value.
-pub(crate) const ONE: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
-/// A target that changes two values.
-pub(crate) const TWO: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.memory=128Mi")];
+pub(crate) const CPU_TARGET: &[(&str, &str)] = &[("app", "requests.cpu=25m")];
+pub(crate) const CPU_AND_MEMORY_TARGET: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.memory=128Mi")];
 
 /// The time `seconds` after the start of the simulated clock.
 pub(crate) fn at(seconds: u64) -> Timestamp {
@@ -51,7 +49,7 @@ pub(crate) fn workload() -> WorkloadView {
         pod_labels: BTreeMap::new(),
         conflicting_controllers: Vec::new(),
         related: Vec::new(),
-        stale_hash: None,
+        required_collision_count: None,
         is_paused: false,
         managed_by: None,
     }
@@ -160,9 +158,9 @@ impl RecordBuilder {
 }
 
 /// A failed run, followed by a run whose second step waits for a Deferred pod.
-pub(crate) fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<PodView>) {
+pub(crate) fn record_with_deferred_pod(count: usize, target: &[(&str, &str)]) -> (RecordBuilder, Vec<PodView>) {
     let (mut builder, mut pods) = (RecordBuilder::new(), pods(count));
-    failed(&mut builder, &pods[..2]);
+    record_failed_run(&mut builder, &pods[..2]);
     builder.advance(600);
     // The cumulative pod counts of the 10% and 25% steps.
     let (first, second) = (count.div_ceil(10), count.div_ceil(4));
@@ -187,8 +185,8 @@ pub(crate) fn deferred(count: usize, target: &[(&str, &str)]) -> (RecordBuilder,
 }
 
 /// Records a run that is rolled back because the resize is infeasible, and the denial of its revision.
-pub(crate) fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
-    builder.start('b', TWO, 11, None);
+pub(crate) fn record_failed_run(builder: &mut RecordBuilder, pods: &[PodView]) {
+    builder.start('b', CPU_AND_MEMORY_TARGET, 11, None);
     builder.select(0, pods);
     builder.advance(3);
     let cause = Cause::Infeasible {
@@ -205,7 +203,7 @@ pub(crate) fn failed(builder: &mut RecordBuilder, pods: &[PodView]) {
 }
 
 /// A lease that is held and has not expired.
-pub(crate) fn held() -> LeaseHolder {
+pub(crate) fn held_lease() -> LeaseHolder {
     let identity = "ana@laptop:4711:0123".to_owned();
     LeaseHolder::Held { identity, since: Some(at(600)), renewed: None, expired_age: None }
 }

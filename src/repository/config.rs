@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::source::diagnostic::InputError;
 use crate::source::text::{Document, documents};
 
-pub(crate) const FILE: &str = ".kapr.yaml";
+pub(crate) const CONFIG_FILE: &str = ".kapr.yaml";
 
 const HEADER: &str = "# The Helm values that `kubectl kapr commit` edits, by workload and environment.\n";
 
@@ -45,14 +45,14 @@ impl RepositoryConfig {
     }
 
     /// The entry for the workload and environment of `key`, or else one for the workload without an environment.
-    pub(crate) fn chart(&self, key: &ChartEntry) -> Option<&ChartEntry> {
+    pub(crate) fn find_entry(&self, key: &ChartEntry) -> Option<&ChartEntry> {
         let exact = self.charts.iter().find(|chart| chart.id() == key.id());
         exact.or_else(|| self.charts.iter().find(|chart| chart.is_unscoped_entry_for(key)))
     }
 
     /// The text of the file with this entry added or replaced. It also replaces an entry without an environment that
     /// has the same values file.
-    pub(crate) fn with(mut self, chart: ChartEntry) -> String {
+    pub(crate) fn into_text_with_entry(mut self, chart: ChartEntry) -> String {
         let is_superseded =
             |known: &ChartEntry| known.is_unscoped_entry_for(&chart) && known.values_file == chart.values_file;
         self.charts.retain(|known| known.id() != chart.id() && !is_superseded(known));

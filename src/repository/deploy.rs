@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::discovery::select::{Lookup, SelectedSource};
-use super::files::{folder, is_kustomization, is_template};
+use super::discovery::select::{CandidateSource, Lookup};
+use super::files::{folder, is_gotmpl, is_kustomization};
 use super::json;
 use super::render::build::{Build, ChartSource, HelmBuild};
 use crate::core::persist::ManagedBy;
@@ -35,13 +35,13 @@ pub enum DeployMethod {
 
 impl DeployMethod {
     /// `leaf` is the last build of `selected`, narrowed to the entries that define the workload.
-    pub(super) fn of(lookup: &Lookup<'_>, selected: &SelectedSource, leaf: &Build) -> Self {
+    pub(super) fn of(lookup: &Lookup<'_>, selected: &CandidateSource, leaf: &Build) -> Self {
         let live = lookup.live;
         if matches!(ManagedBy::of(&live.workload["metadata"]), Some(ManagedBy::ArgoCd | ManagedBy::Flux)) {
             // Use the first owner that names revisions: the live ones, then those in the repository, innermost first.
             let declared = selected.resolved.parents.iter().rev().map(|stage| &stage.owner);
             let mut revisions =
-                live.owners.iter().chain(declared).map(|owner| lookup.catalog.sources.synced_revisions(owner));
+                live.owners.iter().chain(declared).map(|owner| lookup.catalog.source_resolver.synced_revisions(owner));
             return Self::Sync(revisions.find(|found| !found.is_empty()).unwrap_or_else(|| [HEAD.to_owned()].into()));
         }
         // kubectl and helm would omit the patches and substitutions of a declared owner.
@@ -58,7 +58,7 @@ impl DeployMethod {
             }
             // Only Helmfile can evaluate a templated values file.
             (Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files, .. }), Some(release))
-                if !files.iter().any(|file| is_template(file)) =>
+                if !files.iter().any(|file| is_gotmpl(file)) =>
             {
                 Self::HelmUpgrade {
                     release: release.to_owned(),

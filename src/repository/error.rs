@@ -24,9 +24,9 @@ pub enum PlacementError {
     #[error("cannot confirm that {origin} is the source of {workload}: {reason}")]
     Unconfirmed { workload: WorkloadRef, origin: String, reason: String },
     #[error("--values-path: {workload} has no container {container:?}; it has {}", list(present))]
-    UnknownContainer { workload: WorkloadRef, container: String, present: Vec<String> },
+    UnknownValuesPathContainer { workload: WorkloadRef, container: String, present: Vec<String> },
     #[error("{workload} has no container {container:?} in {origin}; it has {}", list(present))]
-    NoContainer { workload: String, container: String, origin: String, present: Vec<String> },
+    ContainerNotInSource { workload: String, container: String, origin: String, present: Vec<String> },
     #[error("{origin}: {reason}")]
     AboveLimit { origin: String, reason: String },
     #[error("cannot find the values key for container {container:?}: {reason}")]

@@ -85,7 +85,7 @@ impl Files {
             let alias = child(link, &file[prefix.len()..]);
             // A link to one of its own ancestors is a cycle.
             let is_followed = |inner: &&str| depth < MAX_LINKED_DIRECTORIES && !file.starts_with(&child(inner, ""));
-            if let Some(inner) = self.link(file).filter(is_followed) {
+            if let Some(inner) = self.link_target(file).filter(is_followed) {
                 self.collect_aliases(&alias, inner, depth + 1, aliases);
             }
             aliases.insert(alias, self.resolve(file).to_owned());
@@ -97,7 +97,7 @@ impl Files {
         let mut path = path.to_owned();
         for _ in 0..MAX_LINKS {
             let mut ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
-            let Some((end, target)) = ends.find_map(|end| Some((end, self.link(&path[..end])?))) else { break };
+            let Some((end, target)) = ends.find_map(|end| Some((end, self.link_target(&path[..end])?))) else { break };
             path = join(target, &path[end..]).unwrap_or_default();
         }
         path
@@ -120,13 +120,13 @@ impl Files {
     }
 
     /// The final target, if `name` is a symbolic link or a path through one.
-    pub fn link(&self, name: &str) -> Option<&str> {
+    pub fn link_target(&self, name: &str) -> Option<&str> {
         self.links.get(name).map(String::as_str)
     }
 
     /// The file that `name` is or links to.
     pub(crate) fn resolve<'a>(&'a self, name: &'a str) -> &'a str {
-        self.link(name).unwrap_or(name)
+        self.link_target(name).unwrap_or(name)
     }
 
     /// The files below a directory, at any depth. Links to directories below it are not followed.
@@ -168,7 +168,7 @@ impl Files {
 
     /// Whether a file is a link in a chart's `ci/` directory: an input of chart-testing, and not of any environment.
     pub(crate) fn is_chart_testing_link(&self, file: &str) -> bool {
-        self.link(file).is_some() && self.chart_of(file).is_some_and(|chart| folder(file) == child(chart, "ci"))
+        self.link_target(file).is_some() && self.chart_of(file).is_some_and(|chart| folder(file) == child(chart, "ci"))
     }
 
     /// The directory of the innermost chart that contains a file.
@@ -197,13 +197,13 @@ impl<'a> Snapshot<'a> {
     }
 
     /// The text of a file; empty if it is missing. The actions of a `.gotmpl` file are masked, so that it parses.
-    pub fn yaml(&self, name: &str) -> Cow<'a, str> {
+    pub fn masked_text(&self, name: &str) -> Cow<'a, str> {
         let text = self.text(name).unwrap_or_default();
-        if is_template(name) { Cow::Owned(gotmpl::masked(&text)) } else { text }
+        if is_gotmpl(name) { Cow::Owned(gotmpl::masked(&text)) } else { text }
     }
 
     pub fn documents(&self, name: &str) -> Vec<Value> {
-        json_documents(&self.yaml(name))
+        json_documents(&self.masked_text(name))
     }
 }
 
@@ -213,11 +213,10 @@ fn extension(name: &str) -> &str {
 
 /// Whether a file is parsed as YAML, which includes JSON and `.gotmpl` templates.
 pub(crate) fn is_yaml(name: &str) -> bool {
-    ["yaml", "yml", "json"].contains(&extension(name)) || is_template(name) || is_kustomization(name)
+    ["yaml", "yml", "json"].contains(&extension(name)) || is_gotmpl(name) || is_kustomization(name)
 }
 
-/// Whether a file is a `.gotmpl` template. For Helm templates, see `Files::is_chart_template`.
-pub(crate) fn is_template(name: &str) -> bool {
+pub(crate) fn is_gotmpl(name: &str) -> bool {
     extension(name) == "gotmpl"
 }
 

@@ -58,7 +58,7 @@ pub struct GitOpsOwner {
 
 impl GitOpsOwner {
     /// The owner that deploys `object`, according to the object's labels and annotations.
-    pub fn of(object: &Value) -> Option<Self> {
+    pub fn owner_of(object: &Value) -> Option<Self> {
         let metadata = &object["metadata"];
         let label = |key: &str| metadata["labels"][key].as_str();
         let flux = [OwnerKind::HelmRelease, OwnerKind::FluxKustomization].into_iter().find_map(|kind| {
@@ -77,7 +77,7 @@ impl GitOpsOwner {
     }
 
     /// The identity of an object that is itself an owner.
-    pub fn identity(object: &Value) -> Option<Self> {
+    pub fn from_object(object: &Value) -> Option<Self> {
         let namespace = json::namespace(object).map(str::to_owned);
         Some(Self { kind: OwnerKind::of(object)?, namespace, name: json::name(object).to_owned() })
     }
@@ -90,7 +90,7 @@ impl GitOpsOwner {
     }
 
     pub fn is(&self, object: &Value) -> bool {
-        json::name(object) == self.name && Self::identity(object).is_some_and(|identity| self.matches(&identity))
+        json::name(object) == self.name && Self::from_object(object).is_some_and(|identity| self.matches(&identity))
     }
 }
 
@@ -116,7 +116,7 @@ pub struct LiveSource {
 
 impl LiveSource {
     pub fn owner(&self) -> Option<GitOpsOwner> {
-        GitOpsOwner::of(&self.workload)
+        GitOpsOwner::owner_of(&self.workload)
     }
 
     pub fn object(&self, owner: &GitOpsOwner) -> Option<&Value> {

@@ -16,7 +16,7 @@ mod json;
 pub mod live;
 mod render;
 
-use self::config::{ChartEntry, FILE, RepositoryConfig};
+use self::config::{CONFIG_FILE, ChartEntry, RepositoryConfig};
 use self::discovery::catalog::Catalog;
 use self::discovery::select::Lookup;
 use self::edit::generated::ScriptOutputs;
@@ -54,7 +54,7 @@ pub struct PlacementOptions {
 
 impl PlacementOptions {
     /// The path given with `--values-file` or, failing that, with `--file`.
-    fn path(&self) -> Option<&str> {
+    fn named_file(&self) -> Option<&str> {
         self.values_file.as_deref().or(self.file.as_deref())
     }
 }
@@ -82,9 +82,9 @@ impl Repository {
     ) -> Result<Placement, PlacementError> {
         check_values_paths(workload, live, desired, options)?;
         self.catalog.renderer.trim_cache();
-        let config_text = self.snapshot().text(FILE);
+        let config_text = self.snapshot().text(CONFIG_FILE);
         let config = RepositoryConfig::read(config_text.as_deref().unwrap_or_default())
-            .map_err(|error| PlacementError::uneditable(error, FILE))?;
+            .map_err(|error| PlacementError::uneditable(error, CONFIG_FILE))?;
         let mut entry = ChartEntry {
             namespace: workload.namespace.clone(),
             workload: workload.to_string(),
@@ -92,7 +92,7 @@ impl Repository {
             owner: live.owner().map(|owner| owner.to_string()),
             ..ChartEntry::default()
         };
-        let saved = config.chart(&entry).cloned();
+        let saved = config.find_entry(&entry).cloned();
         let search = |options: &PlacementOptions| self.search(workload, live, desired, options);
         let search_entry = |chart: &ChartEntry| {
             let (values_file, values_paths) = (Some(chart.values_file.clone()), chart.values_paths.clone());
@@ -105,8 +105,10 @@ impl Repository {
                 entry.values_paths = earlier.into_iter().flatten().chain(options.values_paths.clone()).collect();
                 let mut placement = search_entry(&entry)?;
                 if saved != Some(&entry) && !placement.changes.is_empty() {
-                    placement.before.extend(config_text.map(|text| (FILE.to_owned(), text.into_owned())));
-                    placement.files.insert(FILE.to_owned(), config.with(entry));
+                    placement
+                        .original_files
+                        .extend(config_text.map(|text| (CONFIG_FILE.to_owned(), text.into_owned())));
+                    placement.files.insert(CONFIG_FILE.to_owned(), config.into_text_with_entry(entry));
                 }
                 placement
             }
@@ -173,7 +175,7 @@ fn check_values_paths(
     let present = names.chain(desired.keys().cloned()).collect::<BTreeSet<_>>();
     let Some(container) = options.values_paths.keys().find(|name| !present.contains(*name)) else { return Ok(()) };
     let (workload, container) = (workload.clone(), container.clone());
-    Err(PlacementError::UnknownContainer { workload, container, present: present.into_iter().collect() })
+    Err(PlacementError::UnknownValuesPathContainer { workload, container, present: present.into_iter().collect() })
 }
 
 /// Whether an owner or a Helm release identifies the workload's environment.
@@ -184,7 +186,7 @@ fn is_environment_known(live: &LiveSource) -> bool {
 /// For a placement from an entry without a cluster, which may belong to another environment.
 fn mark_unverified_if_environment_unknown(mut placement: Placement, live: &LiveSource) -> Placement {
     if !is_environment_known(live) {
-        placement.unverified.get_or_insert_with(|| format!("the entry in {FILE} names no cluster"));
+        placement.unverified.get_or_insert_with(|| format!("the entry in {CONFIG_FILE} names no cluster"));
     }
     placement
 }

@@ -34,7 +34,7 @@ impl InputError {
     /// Attaches the file's name and a snippet of its `content`.
     pub(crate) fn in_source(self, source: &str, content: &str) -> Diagnostic {
         let snippet = self.span.and_then(|span| snippet(content, span));
-        Diagnostic { source_name: clean(source), span: self.span, text: self.text, snippet }
+        Diagnostic { source_name: escape_unprintable(source), span: self.span, text: self.text, snippet }
     }
 }
 
@@ -119,7 +119,7 @@ fn is_unprintable(c: char) -> bool {
 }
 
 /// Escapes unsafe characters, as in `\u{1b}`.
-pub(crate) fn clean(text: &str) -> String {
+pub(crate) fn escape_unprintable(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         if is_unprintable(c) { out.extend(c.escape_debug()) } else { out.push(c) }
@@ -135,7 +135,7 @@ const MAX_QUOTED_LEN: usize = 60;
 pub(crate) fn quote(text: &str) -> String {
     let short = text.chars().take(MAX_QUOTED_LEN).collect::<String>();
     let ellipsis = if short.len() < text.len() { "..." } else { "" };
-    format!("\"{}{ellipsis}\"", clean(&short))
+    format!("\"{}{ellipsis}\"", escape_unprintable(&short))
 }
 
 #[cfg(test)]
@@ -190,7 +190,7 @@ mod tests {
     proptest! {
         #[test]
         fn no_control_character_survives(text in "\\PC*|[\\x00-\\x1f\\x7f-\\x9f\u{200b}-\u{206f}\u{e0001}a]*") {
-            prop_assert!(!clean(&text).chars().any(is_unprintable));
+            prop_assert!(!escape_unprintable(&text).chars().any(is_unprintable));
         }
 
         #[test]

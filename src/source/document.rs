@@ -121,7 +121,7 @@ pub(crate) fn read_function_config(
     }
     let parse = || {
         let Some(document) = documents(content).into_iter().next() else { return Ok(None) };
-        let list = document.read_first::<ResourceList<ObjectHeader>>()?;
+        let list = document.read_checking_syntax::<ResourceList<ObjectHeader>>()?;
         let Some(header) = list.function_config else { return Ok(None) };
         let span = document.span(header.referenced);
         let Kind::Recommendation = identify_kind(&document, &header, "functionConfig")? else {
@@ -141,7 +141,7 @@ fn read_document(
     contents: &mut SourceContents,
 ) -> Result<(), InputError> {
     let label = format!("document {}", document.number);
-    let Some(header) = document.read_first::<Option<Spanned<ObjectHeader>>>()? else { return Ok(()) };
+    let Some(header) = document.read_checking_syntax::<Option<Spanned<ObjectHeader>>>()? else { return Ok(()) };
     let objects = match identify_kind(document, &header, &label)? {
         Kind::Recommendation => vec![(document.span(header.referenced), Object::Recommendation(document.read()?))],
         Kind::Vpa => vec![(document.span(header.referenced), Object::Vpa(document.read()?))],
@@ -186,8 +186,8 @@ fn identify_kind(document: &Document<'_>, header: &Spanned<ObjectHeader>, label:
     match (version.value.as_str(), kind.value.as_str()) {
         (API_VERSION, KIND) => Ok(Kind::Recommendation),
         ("v1", "List") => Ok(Kind::List),
-        (version, vpa::KIND) if version.starts_with(vpa::GROUP) => Ok(Kind::Vpa),
-        (version, "VerticalPodAutoscalerList") if version.starts_with(vpa::GROUP) => Ok(Kind::List),
+        (version, vpa::KIND) if version.starts_with(vpa::API_VERSION_PREFIX) => Ok(Kind::Vpa),
+        (version, "VerticalPodAutoscalerList") if version.starts_with(vpa::API_VERSION_PREFIX) => Ok(Kind::List),
         (API_VERSION, other) => {
             let hint =
                 nearest(other, [KIND]).map_or_else(String::new, |closest| format!("; did you mean \"{closest}\"?"));
@@ -282,7 +282,7 @@ impl RecommendationFile {
             recommendation,
             policy,
             origin,
-            namespaced: namespace.is_some(),
+            has_namespace: namespace.is_some(),
             recommender_options: None,
         })
     }
@@ -291,7 +291,7 @@ impl RecommendationFile {
 impl Workload {
     fn kind(&self, document: &Document<'_>) -> Result<WorkloadKind, InputError> {
         let given = &self.kind.value;
-        let names = [&WorkloadKind::RECOMMENDED[..], &[WorkloadKind::Job]].concat();
+        let names = [&WorkloadKind::VPA_AND_KRR_KINDS[..], &[WorkloadKind::Job]].concat();
         let names = names.into_iter().map(WorkloadKind::name).collect::<Vec<_>>();
         let known = WorkloadKind::from_kind(given);
         // Report a wrong `apiVersion` first, because it may explain an unknown kind.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use super::diagnostic::clean;
+use super::diagnostic::escape_unprintable;
 use super::url::display_name;
 use super::{SourceError, text};
 
@@ -30,7 +30,7 @@ pub(crate) fn expand(argument: &str, recursive: bool) -> Result<Vec<PathBuf>, So
     let mut files = Vec::new();
     collect(path, if recursive { MAX_DIRECTORY_DEPTH } else { 0 }, &mut files)?;
     if files.is_empty() {
-        return Err(SourceError::EmptyDirectory { name: clean(argument) });
+        return Err(SourceError::EmptyDirectory { name: escape_unprintable(argument) });
     }
     Ok(files)
 }
@@ -58,7 +58,7 @@ pub(crate) fn read(path: &Path, notice: Notice) -> Result<String, SourceError> {
     let failed = |source| unreadable(&name, source);
     let metadata = fs::metadata(path).map_err(failed)?;
     if metadata.is_file() && metadata.len() > MAX_BYTES {
-        return Err(SourceError::TooLarge { name: clean(&name), size: format_mebibytes(metadata.len()) });
+        return Err(SourceError::TooLarge { name: escape_unprintable(&name), size: format_mebibytes(metadata.len()) });
     }
     if metadata.is_file() {
         return read_stream(&name, File::open(path).map_err(failed)?);
@@ -98,9 +98,9 @@ pub(crate) fn read_stream(name: &str, stream: impl Read) -> Result<String, Sourc
 /// Checks the size limit and decodes the bytes.
 pub(crate) fn decode(name: &str, bytes: Vec<u8>) -> Result<String, SourceError> {
     if bytes.len() as u64 > MAX_BYTES {
-        return Err(SourceError::TooLarge { name: clean(name), size: "more than 256.0 MiB".to_owned() });
+        return Err(SourceError::TooLarge { name: escape_unprintable(name), size: "more than 256.0 MiB".to_owned() });
     }
-    text::decode(bytes).map_err(|line| SourceError::NotText { name: clean(name), line })
+    text::decode(bytes).map_err(|line| SourceError::NotText { name: escape_unprintable(name), line })
 }
 
 /// Formats a size such as `5.2 MiB`. Rounds up, so that a size above the limit never displays as equal to it.

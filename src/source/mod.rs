@@ -19,7 +19,7 @@ use std::io::{self, Read};
 
 use serde::Serialize;
 
-use self::diagnostic::{Diagnostic, InputError, clean};
+use self::diagnostic::{Diagnostic, InputError, escape_unprintable};
 pub use self::files::Notice;
 pub(crate) use self::url::{UrlError, is_url};
 use crate::core::model::policy::PolicyPatch;
@@ -35,7 +35,7 @@ pub struct LoadedRecommendation {
     pub policy: PolicyPatch,
     pub origin: Origin,
     /// Whether the source specifies the namespace.
-    pub namespaced: bool,
+    pub has_namespace: bool,
     /// Set for a recommender's output, which must be fitted to the workload's template.
     pub recommender_options: Option<RecommenderOptions>,
 }
@@ -56,7 +56,7 @@ pub struct Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&clean(&self.source))?;
+        f.write_str(&escape_unprintable(&self.source))?;
         self.line.map_or(Ok(()), |line| write!(f, ":{line}"))
     }
 }
@@ -67,7 +67,7 @@ pub struct SourceScope {
     /// The default for recommendations without a namespace.
     pub namespace: String,
     /// Whether `-n` was given, which filters out other namespaces.
-    pub is_explicit: bool,
+    pub is_namespace_given: bool,
     /// The kubeconfig context.
     pub context: Option<String>,
 }
@@ -166,7 +166,7 @@ pub async fn load(
         let contents = read_text(name, text, sources)?;
         merged.recommendations.extend(contents.recommendations);
         merged.unusable.extend(contents.unusable);
-        names.push(clean(name));
+        names.push(escape_unprintable(name));
         Ok::<_, SourceError>(())
     };
     let mut stdin = Some(stdin);
@@ -197,7 +197,7 @@ pub(crate) fn from_set(texts: &[String], workload: WorkloadRef) -> Result<Loaded
         recommendation,
         policy: PolicyPatch::default(),
         origin,
-        namespaced: false,
+        has_namespace: false,
         recommender_options: None,
     })
 }
@@ -207,11 +207,11 @@ fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceCont
         .transpose()
         .unwrap_or_else(|| document::read(name, text, &sources.scope.namespace));
     let contents = match contents {
-        Err(_) if text::is_text_table(text) => return Err(SourceError::TextTable { name: clean(name) }),
+        Err(_) if text::is_text_table(text) => return Err(SourceError::TextTable { name: escape_unprintable(name) }),
         contents => contents.map_err(Box::new)?,
     };
     if contents.recommendations.is_empty() && contents.unusable.is_empty() {
-        return Err(SourceError::Empty { name: clean(name) });
+        return Err(SourceError::Empty { name: escape_unprintable(name) });
     }
     Ok(contents)
 }
@@ -224,10 +224,10 @@ fn select_in_scope(
     sources: &Sources<'_>,
 ) -> Result<Vec<LoadedRecommendation>, SourceError> {
     let SourceContents { mut recommendations, mut unusable } = contents;
-    let SourceScope { namespace, is_explicit, .. } = sources.scope;
+    let SourceScope { namespace, is_namespace_given, .. } = sources.scope;
     // The namespace and workload of each entry that -n excludes, usable or not.
     let mut excluded = BTreeSet::new();
-    if *is_explicit {
+    if *is_namespace_given {
         for loaded in recommendations.extract_if(.., |loaded| loaded.recommendation.workload.namespace != *namespace) {
             let workload = &loaded.recommendation.workload;
             excluded.insert((workload.namespace.clone(), workload.to_string()));
@@ -250,7 +250,7 @@ fn select_in_scope(
     if excluded.is_empty() {
         return Ok(recommendations);
     }
-    let others = excluded.iter().map(|(namespace, _)| clean(namespace)).collect::<BTreeSet<_>>();
+    let others = excluded.iter().map(|(namespace, _)| escape_unprintable(namespace)).collect::<BTreeSet<_>>();
     let others = others.into_iter().collect::<Vec<_>>().join(", ");
     if recommendations.is_empty() {
         return Err(SourceError::OtherNamespaces { name: name.to_owned(), namespace: namespace.clone(), others });

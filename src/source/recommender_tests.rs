@@ -140,12 +140,12 @@ fn report(entries: &[String]) -> String {
 
 /// The scope without `-n`, in context `eu`.
 fn default_namespace(namespace: &str) -> SourceScope {
-    SourceScope { namespace: namespace.into(), is_explicit: false, context: Some("eu".into()) }
+    SourceScope { namespace: namespace.into(), is_namespace_given: false, context: Some("eu".into()) }
 }
 
 /// The scope with `-n`, in context `eu`.
 fn explicit_namespace(namespace: &str) -> SourceScope {
-    SourceScope { is_explicit: true, ..default_namespace(namespace) }
+    SourceScope { is_namespace_given: true, ..default_namespace(namespace) }
 }
 
 fn in_context(context: &str) -> SourceScope {

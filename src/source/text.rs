@@ -11,7 +11,7 @@ use serde_saphyr::{
     with_deserializer_from_str_with_options,
 };
 
-use super::diagnostic::{InputError, SourceSpan, clean, quote};
+use super::diagnostic::{InputError, SourceSpan, escape_unprintable, quote};
 use crate::core::did_you_mean::nearest;
 
 /// Maximum nesting depth, well above that of a recommendation in a list.
@@ -170,7 +170,7 @@ fn split_yaml(text: &str) -> Vec<Range<usize>> {
 
 impl Document<'_> {
     /// Like [`Self::read`], but prefixes syntax errors with "not valid YAML". Use it for the first parse.
-    pub(crate) fn read_first<T: DeserializeOwned>(&self) -> Result<T, InputError> {
+    pub(crate) fn read_checking_syntax<T: DeserializeOwned>(&self) -> Result<T, InputError> {
         from_str_with_options(self.text, options()).map_err(|error| {
             let input_error = self.input_error(&error);
             let is_syntax =
@@ -292,7 +292,7 @@ fn error_message(error: &Error) -> String {
         other => {
             let text = other.to_string();
             // Drop the parser's position, which is relative to the document.
-            clean(text.rsplit_once(" at line ").map_or(&text, |(text, _)| text))
+            escape_unprintable(text.rsplit_once(" at line ").map_or(&text, |(text, _)| text))
         }
     }
 }
@@ -365,7 +365,7 @@ mod tests {
     #[case::in_a_block_scalar("a: |\n\tb\n", (2, 1))]
     #[case::in_a_later_document("a: 1\n---\na: 1\n\tb: 2\n", (4, 1))]
     fn a_tab_in_the_indentation_is_reported_at_the_tab(#[case] text: &str, #[case] want: (usize, usize)) {
-        let error = documents(text).last().unwrap().read_first::<IgnoredAny>().unwrap_err();
+        let error = documents(text).last().unwrap().read_checking_syntax::<IgnoredAny>().unwrap_err();
         assert_eq!(error.span.map(|span| (span.line, span.column)), Some(want), "{}", error.text);
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use reqwest::{Client, Response, Url, header, redirect};
 
 use super::SourceError;
-use super::diagnostic::clean;
+use super::diagnostic::escape_unprintable;
 use super::files::{MAX_BYTES, decode};
 use crate::core::url::{split_scheme, without_credentials};
 
@@ -49,7 +49,7 @@ pub(crate) fn redacted(url: &Url) -> String {
         url.set_query(Some("..."));
     }
     url.set_fragment(None);
-    clean(url.as_str())
+    escape_unprintable(url.as_str())
 }
 
 /// A `-f` argument for display. Anything after `//` is redacted as a URL, because the scheme may be mistyped.
@@ -59,9 +59,9 @@ pub(crate) fn display_name(argument: &str) -> String {
             let address = without_credentials(rest);
             // Mark removed credentials, unless the whole address was replaced with "...".
             let marker = if rest.contains('@') && address != "..." { "...@" } else { "" };
-            clean(&format!("{scheme}//{marker}{address}"))
+            escape_unprintable(&format!("{scheme}//{marker}{address}"))
         }
-        None => clean(argument),
+        None => escape_unprintable(argument),
     }
 }
 

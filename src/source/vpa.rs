@@ -16,7 +16,7 @@ use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
 
 /// The prefix of every `apiVersion` of the VPA.
-pub(crate) const GROUP: &str = "autoscaling.k8s.io/";
+pub(crate) const API_VERSION_PREFIX: &str = "autoscaling.k8s.io/";
 pub(crate) const KIND: &str = "VerticalPodAutoscaler";
 
 /// The fields that kapr reads. Unknown fields are allowed.
@@ -96,12 +96,12 @@ impl VpaObject {
         let Target { api_version, kind, name } = self.spec.target_ref;
         let workload_label = format!("{}/{name}", kind.to_lowercase());
         let namespace = self.metadata.and_then(|metadata| metadata.namespace);
-        let namespaced = namespace.is_some();
+        let has_namespace = namespace.is_some();
         let namespace = namespace.unwrap_or_else(|| default_namespace.to_owned());
         let unusable = |error| UnusableEntry { workload: workload_label.clone(), namespace: namespace.clone(), error };
         let invalid = |text: String| unusable(InputError::at_line(origin.line.unwrap_or(1), text));
-        let version = api_version.as_deref().unwrap_or(WorkloadKind::API_VERSION);
-        let known = WorkloadKind::RECOMMENDED.into_iter().find(|known| known.name() == kind);
+        let version = api_version.as_deref().unwrap_or(WorkloadKind::APPS_API_VERSION);
+        let known = WorkloadKind::VPA_AND_KRR_KINDS.into_iter().find(|known| known.name() == kind);
         let Some(kind) = known.filter(|kind| version == kind.api_version()) else {
             return Err(invalid(format!("a {} of {} cannot be resized", quote(&kind), quote(version))));
         };
@@ -129,7 +129,7 @@ impl VpaObject {
             recommendation,
             policy: PolicyPatch::default(),
             origin,
-            namespaced,
+            has_namespace,
             recommender_options,
         })
     }

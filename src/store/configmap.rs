@@ -288,7 +288,7 @@ fn decode_record(owner: &RecordOwner, map: ConfigMap) -> Result<StoredRecord, St
 
 /// Classifies a failed write.
 pub(super) fn write_error(operation: &str, error: &kube::Error) -> StoreError {
-    let (operation, reason) = (operation.to_owned(), errors::explain(error));
+    let (operation, reason) = (operation.to_owned(), errors::format_error(error));
     let kube::Error::Api(status) = error else { return StoreError::Unknown { operation, reason } };
     match ApiErrorClass::of(status) {
         ApiErrorClass::Unauthorized => StoreError::Forbidden { operation, reason },
@@ -305,7 +305,7 @@ pub(super) fn write_error(operation: &str, error: &kube::Error) -> StoreError {
 
 /// Classifies a failed read. Reads skip admission, so a 401 or 403 always means a missing permission.
 pub(super) fn read_error(operation: &str, error: &kube::Error) -> StoreError {
-    let (operation, reason) = (operation.to_owned(), errors::explain(error));
+    let (operation, reason) = (operation.to_owned(), errors::format_error(error));
     match error {
         kube::Error::Api(status) if matches!(status.code, 401 | 403) => StoreError::Forbidden { operation, reason },
         _ => StoreError::Unknown { operation, reason },

@@ -22,7 +22,7 @@ fn hook_input() -> HookInput {
             target: target.clone(),
             version: "1".into(),
             node: Some("node-a".into()),
-            owner_uid: None,
+            direct_controller_uid: None,
             controller: None,
             job: None,
             empty_dirs: Vec::new(),
@@ -48,7 +48,7 @@ fn hook_input() -> HookInput {
             conditions: Conditions::default(),
             requesters: Vec::new(),
             responders: Vec::new(),
-            drivers: std::collections::BTreeSet::new(),
+            driver_writes: std::collections::BTreeSet::new(),
         },
         attempt: 2,
     }

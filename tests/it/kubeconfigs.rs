@@ -14,7 +14,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use kapr::cluster::client::connection::{Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
-use kapr::cluster::errors::explain;
+use kapr::cluster::errors::format_error;
 use kapr::commands::args::global::KubeFlags;
 use rstest::rstest;
 use rustls::pki_types::CertificateDer;
@@ -134,7 +134,7 @@ async fn run_kapr(files: &[std::path::PathBuf], args: &str) -> Result<String, St
     let connection = Connection::open(options, environment, Invocation::default()).await;
     let connection = connection.map_err(|error| error.to_string())?;
     let request = Request::get("/who").body(Vec::new()).unwrap();
-    connection.write.request_text(request).await.map_err(|error| explain(&error))
+    connection.write.request_text(request).await.map_err(|error| format_error(&error))
 }
 
 /// The server's echo of kubectl's request, or kubectl's error. `None` if kubectl is missing or too old.

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kapr::cluster::client::connection::{ConnectError, ConnectOptions, Connection, Impersonation, Invocation};
 use kapr::cluster::client::environment::Environment;
 use kapr::cluster::client::middleware::Hooks;
-use kapr::cluster::errors::{explain, request_error};
+use kapr::cluster::errors::{format_error, request_error};
 use kube::Api;
 use kube::api::{ListParams, PostParams};
 use serde_json::json;
@@ -92,7 +92,7 @@ async fn a_write_is_not_retried() {
     let connection = open(options(&server.uri()), Invocation::default()).await;
     let config_maps: Api<ConfigMap> = Api::namespaced(connection.write, "shop");
     let error = config_maps.create(&PostParams::default(), &ConfigMap::default()).await.unwrap_err();
-    assert_eq!(explain(&error), "too busy");
+    assert_eq!(format_error(&error), "too busy");
     assert_eq!(server.received_requests().await.unwrap().len(), 1);
 }
 
@@ -135,7 +135,7 @@ async fn a_retry_after_beyond_the_deadline_returns_the_response_at_once() {
     options.request_timeout = Some(Duration::from_secs(2));
     let connection = open(options, Invocation::default()).await;
     let error = pods(&connection.read).get("web-0").await.unwrap_err();
-    assert_eq!(explain(&error), "too busy");
+    assert_eq!(format_error(&error), "too busy");
     assert_eq!(server.received_requests().await.unwrap().len(), 1);
 }
 
@@ -151,7 +151,7 @@ async fn an_unresponsive_server_times_out() {
             "the API server {} did not answer GET /api/v1/namespaces/shop/pods/web-0 within 100ms",
             server.uri()
         );
-        assert_eq!(explain(&error), expected);
+        assert_eq!(format_error(&error), expected);
         assert!(request_error(&error).unwrap().may_have_applied());
     }
 }
@@ -170,7 +170,7 @@ async fn a_stalled_body_times_out() {
     options.request_timeout = Some(Duration::from_millis(100));
     let connection = open(options, Invocation::default()).await;
     let error = pods(&connection.read).get("web-0").await.unwrap_err();
-    assert!(explain(&error).ends_with("within 100ms"), "{}", explain(&error));
+    assert!(format_error(&error).ends_with("within 100ms"), "{}", format_error(&error));
     serving.abort();
 }
 
@@ -184,12 +184,12 @@ async fn a_broken_connection_differs_from_an_unreachable_server() {
         stream.read_exact(&mut [0; 1]).await.unwrap();
     });
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
-    assert!(request_error(&error).unwrap().may_have_applied(), "{}", explain(&error));
+    assert!(request_error(&error).unwrap().may_have_applied(), "{}", format_error(&error));
     serving.await.unwrap();
 
     // The listener is now closed.
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
-    assert_eq!(explain(&error), format!("cannot reach the API server http://{address}: connection refused"));
+    assert_eq!(format_error(&error), format!("cannot reach the API server http://{address}: connection refused"));
     assert!(!request_error(&error).unwrap().may_have_applied());
 }
 
@@ -248,7 +248,7 @@ async fn an_html_response_is_reported_as_a_web_page() {
             mock_server(ResponseTemplate::new(status).set_body_raw(page.clone(), "text/html; charset=utf-8")).await;
         let connection = open(options(&server.uri()), Invocation::default()).await;
         let error = pods(&connection.read).list(&ListParams::default()).await.unwrap_err();
-        let text = explain(&error);
+        let text = format_error(&error);
         assert!(text.contains("answered GET /api/v1/namespaces/shop/pods with a web page (HTTP"), "{text}");
         assert!(text.len() < 250, "{text}");
         assert_eq!(request_error(&error).unwrap().may_have_applied(), status == 502);
@@ -379,7 +379,7 @@ async fn rejected_credentials_are_refreshed_only_once() {
     let connection = open(options, Invocation::default()).await;
     for _ in 0..3 {
         let error = pods(&connection.write).get("web-0").await.unwrap_err();
-        assert_eq!(explain(&error), "the API server does not accept the credentials (Unauthorized)");
+        assert_eq!(format_error(&error), "the API server does not accept the credentials (Unauthorized)");
     }
     assert_eq!(server.received_requests().await.unwrap().len(), 4, "three requests and one retry");
 }
@@ -395,7 +395,7 @@ async fn a_refresh_rejects_a_changed_server() {
     let error = connection.reconnect().await.unwrap_err();
     assert!(matches!(error, ConnectError::ServerChanged { .. }));
     let error = pods(&connection.write).get("web-0").await.unwrap_err();
-    assert!(explain(&error).contains("now points to https://other:6443"), "{}", explain(&error));
+    assert!(format_error(&error).contains("now points to https://other:6443"), "{}", format_error(&error));
 }
 
 /// Connects with `script` as the credential plugin.

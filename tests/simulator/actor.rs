@@ -125,7 +125,7 @@ impl Actor {
             },
             current_wait: CurrentWait::default(),
             scenario: scenario.clone(),
-            version: ServerVersion { major: 1, minor: scenario.minor, git: format!("v1.{}.0", scenario.minor) },
+            version: ServerVersion { major: 1, minor: scenario.minor, git_version: format!("v1.{}.0", scenario.minor) },
             name,
             connection,
         }
@@ -174,7 +174,7 @@ impl Actor {
             self.store.read(&RecordOwner::of(&workload)).await.map_err(|error| RunError::Engine(error.into()))?;
         let mut supersede = stored.record.active().map(|run| run.started.revision.clone());
         let (mut initial_command, mut cached_record) = (None, None);
-        let decide: FirstEntriesFn<'_, String> = match invocation {
+        let first_entries: FirstEntriesFn<'_, String> = match invocation {
             Invocation::Rollout(change) => {
                 cached_record = Some(stored);
                 self.preflight_rollout(reference, change).await?
@@ -204,7 +204,7 @@ impl Actor {
             cluster: &self.cluster,
             store: &self.store,
             clock: &self.clock,
-            holder: &self.holder,
+            process: &self.holder,
             server_minor: self.scenario.minor,
             context: None,
         };
@@ -212,7 +212,7 @@ impl Actor {
             workload,
             read_at: None,
             cached_record,
-            decide,
+            first_entries,
             initial_command,
             commands,
             deadline: None,
@@ -259,7 +259,7 @@ impl Actor {
             return Err(RunError::Declined("nothing to do".to_owned()));
         }
         let (reason, kapr_version) = (None, "test");
-        let (start, reference) = (facts.start(&spec, reason, kapr_version), reference.clone());
+        let (start, reference) = (facts.run_started_entry(&spec, reason, kapr_version), reference.clone());
         Ok(Box::new(move |record, _| first_entries(record, &reference, &start).map_err(|error| error.to_string())))
     }
 
@@ -272,12 +272,13 @@ impl Actor {
 
     async fn preflight_adopt(&self, flags: AdoptFlags) -> Result<FirstEntriesFn<'_, String>, RunError<String>> {
         let until = flags.hold.then(|| self.clock.now() + HOLD_TIMEOUT);
-        let options = AdoptOptions { until, verify_startup: flags.verify_startup, allow_unhealthy: false };
+        let options =
+            AdoptOptions { manifest_deadline: until, verify_startup: flags.verify_startup, allow_unhealthy: false };
         let reference = reference(&self.scenario);
         let adoptable = self.preflight().check_adoption(&reference, options).await.map_err(preflight_failure)?;
         let validated = adoptable.validated;
-        let is_in_template = adoptable.workload.new_pods_have(&validated.target);
-        if is_in_template && flags.verify_startup.is_none() {
+        let new_pods_have_values = adoptable.workload.new_pods_have(&validated.target);
+        if new_pods_have_values && flags.verify_startup.is_none() {
             return Err(RunError::Declined("nothing to do".to_owned()));
         }
         Ok(Box::new(move |record, _| {
@@ -285,7 +286,7 @@ impl Actor {
             if current != validated {
                 return Err("the record has changed".to_owned());
             }
-            Ok(options.entries(record, current, is_in_template))
+            Ok(options.entries(record, current, new_pods_have_values))
         }))
     }
 

@@ -49,7 +49,7 @@ impl FleetScenario {
         let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x000f_1ee7);
         let size = rng.pick(&[2, 3, 5, 8]);
         let contexts = vec![None; size];
-        let waves = rng.pick(&["100%", "1,100%", "25%,50%,100%"]).parse::<Waves>().unwrap().of(&contexts);
+        let waves = rng.pick(&["100%", "1,100%", "25%,50%,100%"]).parse::<Waves>().unwrap().assign(&contexts);
         let harmed_percent = rng.pick(&[0, 20, 50]);
         let member = |(index, wave)| Member {
             name: format!("app{index}"),
@@ -74,7 +74,7 @@ impl FleetScenario {
             },
             members,
             parallel: rng.pick(&[1, 2, 4]),
-            max_failed: rng.pick(&["0", "1", "50%"]).parse::<MaxFailed>().unwrap().of(size),
+            max_failed: rng.pick(&["0", "1", "50%"]).parse::<MaxFailed>().unwrap().resolve(size),
             kill_after: (rng.below(2) == 0).then(|| Duration::from_millis(rng.below(30_000))),
         }
     }

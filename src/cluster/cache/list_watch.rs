@@ -95,7 +95,7 @@ fn error_event<T>(error: &watcher::Error) -> WatchEvent<T> {
         watcher::Error::InitialListFailed(error)
         | watcher::Error::WatchStartFailed(error)
         | watcher::Error::WatchFailed(error) => {
-            let reason = errors::explain(error);
+            let reason = errors::format_error(error);
             if errors::is_auth_error(error) { WatchEvent::Forbidden(reason) } else { WatchEvent::Disconnected(reason) }
         }
         watcher::Error::WatchError(status) => WatchEvent::Disconnected(errors::one_line(&status.message)),

@@ -11,7 +11,7 @@ use kube::api::{ListParams, WatchParams};
 use tokio::time::Instant;
 
 use crate::cluster::client::auth_grace::AUTH_GRACE_PERIOD;
-use crate::cluster::errors::{explain, is_auth_error, one_line};
+use crate::cluster::errors::{format_error, is_auth_error, one_line};
 use crate::cluster::wire::partial_pod::{PartialPod, StringInterner};
 use crate::cluster::wire::pods_api::PodsApi;
 use crate::cluster::wire::watch_events::{Event, Events};
@@ -148,8 +148,8 @@ impl<P: Send + 'static> Watch<P> {
                 State::Watching { version, events, opened_at: Instant::now() }
             }
             Err(kube::Error::Api(status)) if status.code == 410 => self.on_expired(),
-            Err(error) if is_auth_error(&error) => self.on_forbidden(explain(&error), State::Open { version }),
-            Err(error) => self.on_disconnected(explain(&error), State::Open { version }),
+            Err(error) if is_auth_error(&error) => self.on_forbidden(format_error(&error), State::Open { version }),
+            Err(error) => self.on_disconnected(format_error(&error), State::Open { version }),
         }
     }
 
@@ -238,8 +238,8 @@ pub(crate) async fn list_pods<P: Send + 'static>(
     let first_params = ListParams::default().labels(selector).limit(FIRST_PAGE_SIZE);
     let list_error = |error: kube::Error| ClusterError::of("cannot list pods", &error);
     let mut pods = Vec::new();
-    let mut page = api.page(&first_params).await.map_err(list_error)?;
-    let shrink_factor = u32::try_from(page.bytes().div_ceil(MAX_PAGE_BYTES)).unwrap_or(FIRST_PAGE_SIZE).max(1);
+    let mut page = api.list_raw(&first_params).await.map_err(list_error)?;
+    let shrink_factor = u32::try_from(page.body_len().div_ceil(MAX_PAGE_BYTES)).unwrap_or(FIRST_PAGE_SIZE).max(1);
     let later_params = first_params.limit(FIRST_PAGE_SIZE.div_ceil(shrink_factor));
     loop {
         let metadata = page.metadata().map_err(list_error)?;
@@ -250,7 +250,7 @@ pub(crate) async fn list_pods<P: Send + 'static>(
             return Ok(PodListing { pods, version: metadata.resource_version.unwrap_or_default() });
         };
         let next_params = later_params.clone().continue_token(&token);
-        let (next_page, decoded) = tokio::join!(api.page(&next_params), tokio::task::spawn_blocking(decode));
+        let (next_page, decoded) = tokio::join!(api.list_raw(&next_params), tokio::task::spawn_blocking(decode));
         pods.extend(decoded.expect("decoding a page does not panic").map_err(list_error)?);
         page = next_page.map_err(list_error)?;
     }

@@ -26,7 +26,7 @@ impl WorkloadInformer {
     /// A cached Deployment. `None` if it does not exist or the cache is not synced.
     pub(crate) async fn deployment(&self, name: &str) -> Option<WorkloadView> {
         let view = self.deployments.list(|view| view.reference.name == name).await?.pop()?;
-        let replica_sets = self.replica_sets.list(|set| set.owner == view.uid).await?;
+        let replica_sets = self.replica_sets.list(|set| set.owner_uid == view.uid).await?;
         Some(with_replica_sets(view, replica_sets))
     }
 }

@@ -93,7 +93,7 @@ fn configure_tls(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> R
 
 fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
     let mut config =
-        kube::Config::incluster().map_err(|error| ConnectError::InCluster { reason: errors::chain(&error) })?;
+        kube::Config::incluster().map_err(|error| ConnectError::InCluster { reason: errors::format_chain(&error) })?;
     config.proxy_url = proxy::choose(&config.cluster_url, None, environment)?;
     credentials::override_user(&mut config.auth_info, options);
     credentials::validate_user(&config.auth_info, "the flags")?;
@@ -236,8 +236,8 @@ pub(crate) fn connect_error(error: &kube::Error, resolved: &ResolvedConfig) -> C
     let user = resolved.credential_owner.clone();
     match error {
         kube::Error::InferKubeconfig(error) => kubeconfig_error(error, &user),
-        kube::Error::Auth(error) => ConnectError::Credentials { user, reason: errors::explain_auth(error) },
-        other => ConnectError::Client { server: resolved.server_url.clone(), reason: errors::explain(other) },
+        kube::Error::Auth(error) => ConnectError::Credentials { user, reason: errors::format_auth_error(error) },
+        other => ConnectError::Client { server: resolved.server_url.clone(), reason: errors::format_error(other) },
     }
 }
 
@@ -246,7 +246,7 @@ fn kubeconfig_error(error: &KubeconfigError, owner: &str) -> ConnectError {
         KubeconfigError::LoadClientCertificate(load_error) => ("client certificate", load_error),
         KubeconfigError::LoadClientKey(load_error) => ("client key", load_error),
         KubeconfigError::LoadCertificateAuthority(load_error) => ("certificate authority", load_error),
-        other => return bad_data("configuration", owner, &format!("is not valid: {}", errors::chain(other))),
+        other => return bad_data("configuration", owner, &format!("is not valid: {}", errors::format_chain(other))),
     };
     match load_error {
         LoadDataError::ReadFile(source, path) => ConnectError::File {

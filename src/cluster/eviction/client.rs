@@ -80,7 +80,7 @@ impl KubeLifecycle {
         match self.write.request::<Value>(request).await {
             Ok(_) => EvictResponse::Accepted,
             Err(kube::Error::Api(status)) => classify_eviction_error(&status),
-            Err(error) => EvictResponse::Refused { message: errors::explain(&error), retry_after: None },
+            Err(error) => EvictResponse::Retryable { message: errors::format_error(&error), retry_after: None },
         }
     }
 }
@@ -141,7 +141,9 @@ impl Lifecycle for KubeLifecycle {
                 let patch = Patch::Apply(convert::request_status_json(request, *observed_generation, conditions));
                 request_result(&requests.patch_status(&request.name, &as_controller(request), &patch).await)
             }
-            Write::Evict(target) => LifecycleWriteResult::Evicted(self.evict(namespace, target, WriteMode::Real).await),
+            Write::Evict(target) => {
+                LifecycleWriteResult::EvictResponse(self.evict(namespace, target, WriteMode::Real).await)
+            }
             Write::Report { eviction, report } => self.report(namespace, eviction, report, EVICTOR_MANAGER).await,
         }
     }
@@ -211,7 +213,7 @@ fn eviction_result(response: &kube::Result<Eviction>) -> LifecycleWriteResult {
 }
 
 fn error_result(error: &kube::Error) -> LifecycleWriteResult {
-    let message = errors::explain(error);
+    let message = errors::format_error(error);
     let kube::Error::Api(status) = error else { return LifecycleWriteResult::Unknown { message } };
     let causes = status.details.iter().flat_map(|details| &details.causes);
     match ApiErrorClass::of(status) {
@@ -251,6 +253,6 @@ fn classify_eviction_error(status: &Status) -> EvictResponse {
         ApiErrorClass::NotFound | ApiErrorClass::Conflict | ApiErrorClass::NamespaceTerminating => EvictResponse::Gone,
         // A denial with 429 is retryable: a webhook returns it while it migrates the workload.
         ApiErrorClass::Denied if status.code != 429 => EvictResponse::Denied { message },
-        _ => EvictResponse::Refused { message, retry_after },
+        _ => EvictResponse::Retryable { message, retry_after },
     }
 }

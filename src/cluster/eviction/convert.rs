@@ -13,7 +13,7 @@ use super::partial_pod::Pod;
 use crate::cluster::wire::partial_pod::ContainerStatus;
 use crate::core::eviction::conditions::{Condition, Conditions};
 use crate::core::eviction::objects::{
-    ControllerRef, Driver, EvictionView, Intent, Owner, PodTermination, RequestView, Requester, ResponderState,
+    ControllerRef, DriverWrite, EvictionView, Intent, Owner, PodTermination, RequestView, Requester, ResponderState,
     ResponderView, Target, TargetPod,
 };
 use crate::core::eviction::order::{EVICTOR, Responder};
@@ -47,7 +47,7 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
         target: Target { name: meta.name.as_deref()?.into(), uid: PodUid::new(meta.uid.as_deref()?) },
         version: or_empty(meta.resource_version.as_ref()),
         node: spec.node_name.as_deref().map(Into::into),
-        owner_uid: owner.map(|owner| owner.uid.as_str().into()),
+        direct_controller_uid: owner.map(|owner| owner.uid.as_str().into()),
         controller: owner.and_then(|owner| controller_ref(meta, owner)),
         job: owner.filter(|owner| runs_to_completion(owner)).map(|owner| owner.name.as_str().into()),
         empty_dirs: empty_dirs.map(|volume| volume.name.as_str().into()).collect(),
@@ -73,7 +73,7 @@ fn runs_to_completion(owner: &OwnerReference) -> bool {
 fn controller_ref(meta: &ObjectMeta, owner: &OwnerReference) -> Option<ControllerRef> {
     let namespace = meta.namespace.as_deref().unwrap_or_default().into();
     // Check the API version too, because other API groups use the same kind names.
-    let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::API_VERSION);
+    let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::APPS_API_VERSION);
     // A Deployment's ReplicaSet is named `DEPLOYMENT-HASH`.
     let hash = meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
     let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
@@ -158,7 +158,7 @@ pub(crate) fn eviction_view(eviction: &Eviction) -> Option<EvictionView> {
             .map(|requester| Requester { name: requester.name.as_str().into(), intent: intent(&requester.intent) })
             .collect(),
         responders: responders(eviction),
-        drivers: drivers(&uid, meta.managed_fields.as_deref().unwrap_or_default()),
+        driver_writes: driver_writes(&uid, meta.managed_fields.as_deref().unwrap_or_default()),
         uid,
     })
 }
@@ -191,7 +191,7 @@ fn responders(eviction: &Eviction) -> Vec<ResponderView> {
 }
 
 /// The field managers that own the responder states or the evictor's message.
-fn drivers(eviction_uid: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver> {
+fn driver_writes(eviction_uid: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<DriverWrite> {
     let evictor_key = format!("k:{{\"name\":\"{EVICTOR}\"}}");
     let is_driver = |entry: &ManagedFieldsEntry| {
         let status = entry.fields_v1.as_ref().and_then(|fields| fields.0.get("f:status"));
@@ -199,7 +199,7 @@ fn drivers(eviction_uid: &str, fields: &[ManagedFieldsEntry]) -> BTreeSet<Driver
         status.get("f:targetResponders").is_some()
             || status.get("f:responders").and_then(|entries| entries.get(&evictor_key)?.get("f:message")).is_some()
     };
-    let driver = |entry: &ManagedFieldsEntry| Driver {
+    let driver = |entry: &ManagedFieldsEntry| DriverWrite {
         eviction: eviction_uid.into(),
         manager: or_empty(entry.manager.as_ref()),
         wrote_at: entry.time.as_ref().map(|time| time.0),

@@ -84,5 +84,5 @@ pub enum LifecycleWriteResult {
     /// The outcome is unknown, or the API server is busy.
     Unknown { message: String },
     /// The response to `Write::Evict`, which may be a rejection.
-    Evicted(EvictResponse),
+    EvictResponse(EvictResponse),
 }

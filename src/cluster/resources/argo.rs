@@ -39,7 +39,7 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
         template_hash: status.current_pod_hash,
         pod_owners,
         is_paused,
-        stale_hash: required_collision_count,
+        required_collision_count,
         ..with_replica_sets(view, sets)
     }))
 }

@@ -131,7 +131,7 @@ async fn read_node(
     }
     let allowed = |pdb: &PodDisruptionBudget| pdb.status.as_ref().and_then(|status| status.disruptions_allowed);
     let disruptions_allowed = pdbs.iter().map(|pdb| allowed(pdb).unwrap_or_default().into()).collect();
-    Some(NodeCapacity { pods: node_pods, has_all_pods, budgets: disruptions_allowed, ..node })
+    Some(NodeCapacity { pods: node_pods, has_all_pods, disruptions_allowed, ..node })
 }
 
 /// Converts a node, without its pods.
@@ -200,7 +200,7 @@ pub(crate) fn node_pod(pod: &PartialPod, pdbs: &[PodDisruptionBudget]) -> Option
         priority: spec.priority.unwrap_or(0),
         requests: pod_requests.combine(overhead, u64::saturating_add),
         started_at: status.and_then(|status| status.start_time),
-        budgets: pdb_indexes,
+        pdb_indexes,
         is_nominated: false,
     })
 }

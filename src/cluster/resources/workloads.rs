@@ -149,7 +149,7 @@ pub(crate) async fn list_replica_sets(
     let sets = api.list(&ListParams::default().labels(&workload.selector)).await;
     let sets =
         sets.map_err(|e| ClusterError::of(format!("cannot list the ReplicaSets of {}", workload.reference), &e))?;
-    Ok(sets.items.iter().filter_map(ReplicaSetInfo::of).filter(|set| set.owner == workload.uid).collect())
+    Ok(sets.items.iter().filter_map(ReplicaSetInfo::of).filter(|set| set.owner_uid == workload.uid).collect())
 }
 
 /// Converts a Deployment, without its ReplicaSets.
@@ -163,7 +163,7 @@ pub(crate) fn deployment_view(object: &PartialWorkload) -> Option<WorkloadView> 
 pub(crate) struct ReplicaSetInfo {
     pub uid: String,
     /// The UID of its controller.
-    pub owner: String,
+    pub owner_uid: String,
     name: String,
     is_scaled_up: bool,
     revision: u64,
@@ -178,7 +178,7 @@ impl ReplicaSetInfo {
         let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))?;
         Some(Self {
             uid: meta.uid.clone()?,
-            owner: owner.uid.clone(),
+            owner_uid: owner.uid.clone(),
             name: meta.name.clone()?,
             is_scaled_up: set.spec.replicas != Some(0),
             revision: revision_number(meta),
@@ -260,7 +260,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         pod_labels: template_meta.and_then(|meta| meta.labels.clone()).unwrap_or_default(),
         conflicting_controllers: operator_conflicts(meta),
         related: Vec::new(),
-        stale_hash: None,
+        required_collision_count: None,
         is_paused: spec.paused == Some(true),
         managed_by: ManagedBy::of(&json!(meta)),
     }

@@ -60,11 +60,11 @@ impl PodsApi {
 
     /// Fetches and decodes one page. It is the whole list unless `params` sets a limit.
     pub(crate) async fn list(&self, params: &ListParams) -> kube::Result<Page> {
-        self.page(params).await?.decode(PAGE)
+        self.list_raw(params).await?.decode(PAGE)
     }
 
     /// Fetches one page without decoding it.
-    pub(crate) async fn page(&self, params: &ListParams) -> kube::Result<RawResponse> {
+    pub(crate) async fn list_raw(&self, params: &ListParams) -> kube::Result<RawResponse> {
         self.fetch(with_operation("list", self.requests.list(params))?).await
     }
 
@@ -131,7 +131,7 @@ impl RawResponse {
     }
 
     /// The size of the body in bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn body_len(&self) -> usize {
         self.0.body().len()
     }
 

@@ -135,7 +135,7 @@ impl<'a> DeployCommand<'a> {
         }
         let mut exit = Exit::Done;
         for (session, reference, pod_values) in unchanged.iter().filter(|_| !self.command.is_empty()) {
-            let workload = session.find(reference).await?.filter(|live| !live.new_pods_have(pod_values));
+            let workload = session.find_workload(reference).await?.filter(|live| !live.new_pods_have(pod_values));
             let Some(workload) = workload else { continue };
             let template_values = restrict_to_keys(&workload.template, pod_values);
             let changes = changes(&template_values, std::slice::from_ref(pod_values), "→").join("; ");

@@ -68,7 +68,7 @@ pub struct AdoptArgs {
     #[arg(short = 'R', long, requires = "filename")]
     pub recursive: bool,
     #[command(flatten)]
-    pub clusters: ContextsArg,
+    pub contexts_arg: ContextsArg,
     /// Change this many workloads at a time
     ///
     /// With --hold or COMMAND, a workload does not count against this limit once it is held.
@@ -116,7 +116,7 @@ impl AdoptArgs {
     fn options(&self, now: Timestamp) -> AdoptOptions {
         let until = now.checked_add(SignedDuration::try_from(self.hold_timeout).unwrap_or(SignedDuration::MAX));
         AdoptOptions {
-            until: self.waits_for_manifest().then(|| until.unwrap_or(Timestamp::MAX)),
+            manifest_deadline: self.waits_for_manifest().then(|| until.unwrap_or(Timestamp::MAX)),
             verify_startup: self.verify_startup,
             allow_unhealthy: self.allow_unhealthy,
         }
@@ -124,14 +124,19 @@ impl AdoptArgs {
 }
 
 pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    formats::expect(&output.output, "adopt")?;
+    formats::validate(&output.output, "adopt")?;
     // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.
     if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
     }
-    let Clusters { sessions, is_partial } = if args.clusters.is_set() {
-        Clusters::open(&args.clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, "adopt")
-            .await?
+    let Clusters { sessions, is_partial } = if args.contexts_arg.is_set() {
+        Clusters::connect_contexts(
+            &args.contexts_arg.contexts.iter().cloned().map(Some).collect::<Vec<_>>(),
+            kube,
+            output,
+            "adopt",
+        )
+        .await?
     } else {
         Clusters::single(Session::open(kube, output, "adopt").await?)
     };
@@ -153,7 +158,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     }
     let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command);
-    let slots = Semaphore::new(args.parallel.of(targets.len()).min(targets.len()));
+    let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
     let adoptions = targets.into_iter().zip(&gates).map(|(target, gate)| {
         let (slots, stop) = (&slots, deploy.stop_signal());
         async move {
@@ -187,7 +192,7 @@ async fn check_all<'a>(
         }
         let label = label(args, session, &reference);
         let adoptable = result.map_err(|error| match CommandError::from(error) {
-            error if args.clusters.is_set() => error.hint(format!("the affected workload is {label}")),
+            error if args.contexts_arg.is_set() => error.hint(format!("the affected workload is {label}")),
             error => error,
         })?;
         Ok::<_, CommandError>(AdoptTarget { session, label, adoptable })
@@ -221,7 +226,7 @@ fn context_name(session: &Session) -> &str {
 
 /// The name of a workload in the output, with its context and namespace if the selection may span several.
 fn label(args: &AdoptArgs, session: &Session, workload: &WorkloadRef) -> String {
-    let context = args.clusters.is_set().then(|| format!("context {}", context_name(session)));
+    let context = args.contexts_arg.is_set().then(|| format!("context {}", context_name(session)));
     let namespace =
         (workload.namespace != session.connection.namespace).then(|| format!("namespace {}", workload.namespace));
     let scope = context.into_iter().chain(namespace).collect::<Vec<_>>().join(", ");
@@ -291,7 +296,7 @@ async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandRes
         loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
     };
     let has_run = |reference: WorkloadRef| async move {
-        let Some(workload) = session.find(&reference).await? else { return Ok((reference, false)) };
+        let Some(workload) = session.find_workload(&reference).await? else { return Ok((reference, false)) };
         Ok::<_, CommandError>((reference, session.store.read(&RecordOwner::of(&workload)).await?.record.run.is_some()))
     };
     let (mut checks, mut workloads) = (iter(named).map(has_run).buffered(PREFLIGHT_CONCURRENCY), Vec::new());
@@ -351,14 +356,14 @@ async fn adopt(
             Screen::new(Box::new(AdoptReporter::new(label, session.streams(), stderr_columns())), session.clock)
         }
     };
-    let is_in_template = adoptable.is_in_template();
+    let new_pods_have_values = adoptable.is_in_template();
     let decide = move |record: &Record| {
         let validated = preflight::adoptable_values(record, &reference)?;
         if validated != confirmed {
             let message = format!("another command has changed {reference} since the confirmation; run adopt again");
             return Err(CommandError::refused(message));
         }
-        Ok(options.entries(record, validated, is_in_template))
+        Ok(options.entries(record, validated, new_pods_have_values))
     };
     let task = RunTask {
         revision: adoptable.validated.revision.clone(),

@@ -14,7 +14,7 @@ pub struct FleetArgs {
     #[arg(long, value_name = "N|P%")]
     pub max_failed: Option<MaxFailed>,
     #[command(flatten)]
-    pub clusters: ContextsArg,
+    pub contexts_arg: ContextsArg,
     /// Finish each wave before the next: contexts such as staging,eu, or shares of the workloads such as 10%,100%
     #[arg(long, value_name = "WAVES")]
     pub waves: Option<Waves>,
@@ -35,12 +35,12 @@ impl ContextsArg {
 
 impl FleetArgs {
     pub(crate) const fn is_set(&self) -> bool {
-        self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.clusters.is_set()
+        self.parallel.is_some() || self.max_failed.is_some() || self.waves.is_some() || self.contexts_arg.is_set()
     }
 
     /// The contexts to connect to, from `--contexts` or else `--waves`. A `None` element is the current context.
     pub fn contexts(&self) -> Vec<Option<String>> {
-        match (&self.clusters.contexts[..], &self.waves) {
+        match (&self.contexts_arg.contexts[..], &self.waves) {
             ([], Some(Waves::Contexts(names))) => names.iter().cloned().map(Some).collect(),
             ([], _) => vec![None],
             (names, _) => names.iter().cloned().map(Some).collect(),

@@ -40,6 +40,6 @@ pub(crate) fn of(command: &str) -> &'static [&'static str] {
 }
 
 /// Rejects a format that the command does not support.
-pub(crate) fn expect(output: &OutputFormat, command: &str) -> CommandResult<()> {
+pub(crate) fn validate(output: &OutputFormat, command: &str) -> CommandResult<()> {
     output.expect_one_of(of(command)).map_err(CommandError::usage)
 }

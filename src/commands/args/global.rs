@@ -182,12 +182,12 @@ pub struct OutputFlags {
 
 impl OutputFlags {
     /// Applies `--no-headers` to a rendered table.
-    pub fn list(&self, table: String) -> String {
+    pub fn apply_no_headers(&self, table: String) -> String {
         if self.no_headers { table.split_inclusive('\n').skip(1).collect() } else { table }
     }
 
     /// The verbosity: `-v` counts 1, `-vv` 2, `-v=6` 6.
-    pub fn level(&self) -> u8 {
+    pub fn verbosity_level(&self) -> u8 {
         self.verbosity.iter().fold(0, |sum, each| sum.saturating_add(*each))
     }
 }
@@ -378,7 +378,7 @@ mod tests {
     #[case("rollout x --v=6", 6)]
     #[case("rollout x --v", 1)]
     fn verbosity(#[case] line: &str, #[case] level: u8) {
-        assert_eq!(parse(line).unwrap().output.level(), level);
+        assert_eq!(parse(line).unwrap().output.verbosity_level(), level);
     }
 
     #[rstest]

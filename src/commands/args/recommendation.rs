@@ -54,7 +54,7 @@ pub struct SourceArgs {
     ///
     /// If the workload has several containers, prefix the container name: app=requests.cpu=250m. Repeat the flag for
     /// each container.
-    #[arg(long, value_name = "VALUES", add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::values))]
+    #[arg(long, value_name = "VALUES", add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::set_values))]
     pub set: Vec<String>,
     #[command(flatten)]
     pub resources: ResourceFlags,
@@ -105,7 +105,7 @@ impl SourceArgs {
         let has_several = named.is_none() && recommendations.len() > 1;
         for mut loaded in recommendations {
             let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
-            match fit(&mut loaded, session, notify).await {
+            match fit_to_workload(&mut loaded, session, notify).await {
                 Ok(()) => fitted.push(loaded),
                 Err(error) if is_skippable && error.exit == Exit::Refused => {
                     notify(&format!("skipped from {}: {}", loaded.origin, error.error));
@@ -138,7 +138,7 @@ impl SourceArgs {
         match (self.filename.as_slice(), self.set.as_slice(), &self.from) {
             ([], [], None) if self.resources.is_set() => {
                 let workload = require_workload("--requests or --limits")?;
-                Ok(vec![from_set(&self.resources.to_set(&workload, session).await?, workload)?])
+                Ok(vec![from_set(&self.resources.to_set_values(&workload, session).await?, workload)?])
             }
             _ if self.resources.is_set() => Err(CommandError::usage(
                 "--requests, --limits and --containers cannot be used with -f, --set or --from",
@@ -263,7 +263,11 @@ async fn from_cluster(
 }
 
 /// Fits a recommender's output to the workload's containers and HPAs, and to the namespace's `LimitRange`s.
-pub(crate) async fn fit(loaded: &mut LoadedRecommendation, session: &Session, notify: fn(&str)) -> CommandResult<()> {
+pub(crate) async fn fit_to_workload(
+    loaded: &mut LoadedRecommendation,
+    session: &Session,
+    notify: fn(&str),
+) -> CommandResult<()> {
     let Some(options) = loaded.recommender_options.take() else { return Ok(()) };
     let workload = session.workload(&loaded.recommendation.workload).await?;
     let (origin, reference) = (loaded.origin.to_string(), &workload.reference);

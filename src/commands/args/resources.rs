@@ -29,7 +29,11 @@ impl ResourceFlags {
     }
 
     /// Converts the flags to `--set` values, one per container. Wildcards are matched against the pod template.
-    pub(crate) async fn to_set(&self, workload: &WorkloadRef, session: Option<&Session>) -> CommandResult<Vec<String>> {
+    pub(crate) async fn to_set_values(
+        &self,
+        workload: &WorkloadRef,
+        session: Option<&Session>,
+    ) -> CommandResult<Vec<String>> {
         let resources = self.resources().map_err(CommandError::usage)?;
         let has_wildcard = self.containers.is_empty() || self.containers.iter().any(|name| name.contains('*'));
         let containers = match session {

@@ -11,7 +11,7 @@ use crate::cluster::service_client::ServiceClient;
 use crate::commands::args::analysis::PrometheusFlags;
 use crate::core::analysis::evaluator::{NAMES, evaluators};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
-use crate::core::analysis::preflight::window;
+use crate::core::analysis::preflight::query_range;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::PrometheusSource;
 use crate::engine::preflight::{find_http_source, skew};
@@ -71,14 +71,15 @@ async fn available_metrics_check(
     let namespace = &connection.namespace;
     let selected = NAMES.iter().map(|name| EvaluatorSpec { name: (*name).to_owned(), threshold: None });
     let policy = AnalysisPolicy { evaluators: selected.collect(), ..AnalysisPolicy::default() };
-    let selector = SeriesSelector { scope: SelectorScope::Namespace(namespace), source, lookback: window(&policy) };
+    let selector =
+        SeriesSelector { scope: SelectorScope::Namespace(namespace), source, lookback: query_range(&policy) };
     let query_failed = |error: &MetricsError| {
         let hint = "a rollout with --analyze runs the same query and would be refused";
         Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)
     };
     let (mut available, mut unavailable) = (Vec::new(), Vec::new());
     // Evaluators without fixed metric names are skipped. HTTP metrics are checked below.
-    for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.metrics().is_empty()) {
+    for evaluator in evaluators(&policy).iter().filter(|evaluator| !evaluator.required_metrics().is_empty()) {
         let response = match server.query_all(&evaluator.queries(&selector), now).await {
             Ok(response) => response,
             Err(error) => return query_failed(&error),
@@ -87,7 +88,7 @@ async fn available_metrics_check(
             let mut label_sets = response.series.iter().map(|series| &series.labels);
             label_sets.any(|set| *set.metric == **metric && !set.pod.is_empty() && !set.container.is_empty())
         };
-        let is_available = evaluator.metrics().iter().all(has_container_series);
+        let is_available = evaluator.required_metrics().iter().all(has_container_series);
         let names = if is_available { &mut available } else { &mut unavailable };
         names.push(evaluator.name());
     }

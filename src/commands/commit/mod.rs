@@ -84,7 +84,7 @@ pub struct CommitArgs {
 }
 
 pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "commit")?;
+    formats::validate(&session.output.output, "commit")?;
     if args.values_file.is_some() && parse_all(&args.workloads, &session.connection.namespace)?.len() != 1 {
         return Err(CommandError::usage("--values-file requires exactly one workload, as TYPE/NAME"));
     }
@@ -325,7 +325,8 @@ async fn commit_all(
         };
         // Plan again if a file differs from what the edit expects: a git hook may have reformatted it in an earlier
         // commit.
-        if commits > 0 && item.placement.before.iter().any(|(file, text)| git.read(file).as_ref() != Some(text)) {
+        if commits > 0 && item.placement.original_files.iter().any(|(file, text)| git.read(file).as_ref() != Some(text))
+        {
             let placement = planner.place(session, &item.recommendation, signals).await?;
             item.placement = placement.map_err(|error| failed(error.into()))?;
         }
@@ -356,7 +357,7 @@ async fn commit_placement(
     message: &str,
     signals: &mut Signals,
 ) -> (Result<String, GitError>, Option<i32>) {
-    let before = |file: &String| placement.before.get(file).map(String::as_str);
+    let before = |file: &String| placement.original_files.get(file).map(String::as_str);
     let writes =
         placement.files.iter().map(|(file, after)| Write { file, before: before(file), after }).collect::<Vec<_>>();
     let mut work = Box::pin(git.commit(&writes, message));

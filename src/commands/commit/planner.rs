@@ -109,7 +109,8 @@ impl Planner {
         let owner = live.owner();
         if let Some(owner) = &owner {
             live.owners.extend(owner_object(session, owner).await);
-            let parent = live.owners.first().filter(|_| owner.kind == OwnerKind::HelmRelease).and_then(GitOpsOwner::of);
+            let parent =
+                live.owners.first().filter(|_| owner.kind == OwnerKind::HelmRelease).and_then(GitOpsOwner::owner_of);
             if let Some(parent) = parent {
                 live.owners.extend(owner_object(session, &parent).await);
             }
@@ -131,7 +132,9 @@ impl Planner {
 async fn owner_object(session: &Session, owner: &GitOpsOwner) -> Option<Value> {
     for version in owner.kind.versions() {
         let gvk = [owner.kind.group(), version, owner.kind.kind()];
-        if let Some(object) = gitops::object(&session.connection, gvk, owner.namespace.as_deref(), &owner.name).await {
+        if let Some(object) =
+            gitops::get_custom_resource(&session.connection, gvk, owner.namespace.as_deref(), &owner.name).await
+        {
             return Some(object);
         }
     }

@@ -53,7 +53,7 @@ pub(crate) fn pods(prefix: &OsStr) -> Vec<CompletionCandidate> {
 }
 
 /// `app=`, then `app=requests.cpu=`, for `--set`.
-pub(crate) fn values(prefix: &OsStr) -> Vec<CompletionCandidate> {
+pub(crate) fn set_values(prefix: &OsStr) -> Vec<CompletionCandidate> {
     let prefix = prefix.to_string_lossy();
     let list_containers = async |connection: Connection| {
         let args = typed_args(std::env::args()).collect::<Vec<_>>();

@@ -48,7 +48,7 @@ fn reason_and_remedy(block: BudgetBlock<'_>) -> (String, &'static str) {
             format!("PodDisruptionBudget {name} allows no disruptions ({sync_error})"),
             if budget.lacks_scale_subresource() { " Set minAvailable to an integer." } else { "" },
         ),
-        BudgetBlock::NeverAllows(budget @ BudgetView { name, needed, expected, .. }) => (
+        BudgetBlock::AlwaysBlocks(budget @ BudgetView { name, needed, expected, .. }) => (
             format!("PodDisruptionBudget {name} can never allow an eviction (it needs {needed} healthy of {expected})"),
             if budget.has_integer_min_available { " Add a replica." } else { " Use maxUnavailable: 1 instead." },
         ),

@@ -13,7 +13,7 @@ pub(super) async fn delete_orphaned_requests(session: &Session, lifecycle: &Kube
     let namespace = &session.connection.namespace;
     let Ok(requests) = lifecycle.requests(namespace).await else { return };
     // With an empty pod list, this yields all of the user's requests. Each one's pod is then looked up.
-    for request in orphaned_requests(&requests, &[], &session.holder.operator) {
+    for request in orphaned_requests(&requests, &[], &session.process.operator) {
         if !targets.contains(&request.target) && is_pod_gone(lifecycle, namespace, request).await {
             let _ = lifecycle.write(namespace, &Write::delete_request(request)).await;
         }

@@ -13,7 +13,7 @@ use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
-use crate::core::eviction::order::{EVICTOR, Responder, in_order};
+use crate::core::eviction::order::{EVICTOR, Responder, activation_order};
 use crate::error::CommandResult;
 use crate::render::term::table::{Column, Table, TruncateAt};
 
@@ -56,7 +56,7 @@ pub(super) async fn print_plan(
             write_stderr("no pod to evict\n");
             return String::new();
         }
-        session.output.list(table(&rows, wide, width))
+        session.output.apply_no_headers(table(&rows, wide, width))
     };
     show(session, plan, text)
 }
@@ -73,7 +73,7 @@ async fn read_rows(
     let mut rows = Vec::new();
     for target in &selected.targets {
         let Some(pod) = selected.pods.iter().find(|pod| pod.target == *target).cloned() else { continue };
-        let responders = in_order(if mode == Mode::Api { &[] } else { &pod.responders });
+        let responders = activation_order(if mode == Mode::Api { &[] } else { &pod.responders });
         let budgets = pdbs.as_ref().map(|pdbs| pdbs.covering(&pod.labels)).map_err(Clone::clone);
         let response = match dry_run {
             DryRun::Server => Some(lifecycle.evict(namespace, target, WriteMode::DryRun).await),
@@ -99,7 +99,7 @@ impl Row {
             None => String::new(),
             Some(EvictResponse::Accepted) => "would be deleted".to_owned(),
             Some(EvictResponse::Gone) => "is gone".to_owned(),
-            Some(EvictResponse::Refused { message, .. } | EvictResponse::Denied { message }) => message.clone(),
+            Some(EvictResponse::Retryable { message, .. } | EvictResponse::Denied { message }) => message.clone(),
         }
     }
 
@@ -111,7 +111,7 @@ impl Row {
         let is_exhausted = self.budgets.iter().flatten().any(|budget| budget.allowed <= 0);
         let response = match &self.response {
             // The BUDGETS column already explains the rejection.
-            Some(EvictResponse::Refused { .. }) if is_exhausted && !wide => "blocked".to_owned(),
+            Some(EvictResponse::Retryable { .. }) if is_exhausted && !wide => "blocked".to_owned(),
             _ => or_dash(self.response_text()),
         };
         [self.pod.target.name.to_string(), node, responders, self.budget_text(), response]
@@ -167,7 +167,7 @@ mod tests {
             target: Target { name: name.into(), uid: PodUid::new(name) },
             version: "1".into(),
             node: Some("node-a".into()),
-            owner_uid: None,
+            direct_controller_uid: None,
             controller: None,
             job: None,
             empty_dirs: Vec::new(),
@@ -181,7 +181,7 @@ mod tests {
             responders: declared.to_vec(),
             has_scheduling_group: false,
         };
-        Row { pod, responders: in_order(declared), budgets, response }
+        Row { pod, responders: activation_order(declared), budgets, response }
     }
 
     fn exhausted_budget() -> BudgetView {
@@ -189,11 +189,11 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_fits_the_terminal_and_leaves_out_what_says_nothing() {
+    fn a_plan_fits_the_terminal_and_hides_empty_columns() {
         let names = ["web-7d4b9c6f5-abcde", "web-7d4b9c6f5-fghij"];
         let plain = names.map(|name| row(name, &[], Ok(vec![exhausted_budget()]), None));
         let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
-        let response = Some(EvictResponse::Refused { message, retry_after: None });
+        let response = Some(EvictResponse::Retryable { message, retry_after: None });
         let responder = Responder { name: "a.example.com/move".into(), priority: 1000 };
         let with_response = [
             row(names[0], &[responder], Ok(vec![exhausted_budget()]), response),

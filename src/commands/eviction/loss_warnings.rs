@@ -41,7 +41,7 @@ fn empty_dir_and_bare_pod_warnings(pods: &[&TargetPod]) -> Vec<String> {
     };
     let empty_dir_warning = names_where(|pod| !pod.empty_dirs.is_empty())
         .map(|names| format!("The data in emptyDir volumes is lost: {names}."));
-    let bare_pod_warning = names_where(|pod| pod.owner_uid.is_none())
+    let bare_pod_warning = names_where(|pod| pod.direct_controller_uid.is_none())
         .map(|names| format!("These pods have no controller and will not be recreated: {names}."));
     empty_dir_warning.into_iter().chain(bare_pod_warning).collect()
 }

@@ -109,7 +109,7 @@ pub enum ModeFlag {
 }
 
 pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "evict")?;
+    formats::validate(&session.output.output, "evict")?;
     let lifecycle = KubeLifecycle::new(&session.connection, &session.field_manager);
     let (resolved, selected) =
         progress::during(session.mode(), "planning", None, plan(args, session, &lifecycle)).await?;
@@ -201,7 +201,7 @@ async fn execute(
 ) -> CommandResult {
     let screen = session.screen(reporter);
     let (stop_sender, stops) = mpsc::unbounded_channel();
-    let operator = session.holder.operator.clone();
+    let operator = session.process.operator.clone();
     let request_names = selected.targets.iter().map(|target| request_name(target, &operator));
     let second_signal_message = match resolved.mode {
         Mode::Api => "stopped at once".to_owned(),

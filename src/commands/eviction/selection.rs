@@ -115,7 +115,7 @@ async fn by_name(
     let filter = TargetPodFilter { labels: String::new(), name };
     let pods = lifecycle.targets(namespace, &filter).await?;
     let requests = if mode == Mode::Api { Vec::new() } else { lifecycle.requests(namespace).await? };
-    let resolved = selection::by_name(names, &pods, &requests, &session.holder.operator, session.clock.now());
+    let resolved = selection::by_name(names, &pods, &requests, &session.process.operator, session.clock.now());
     let selection::ResolvedPodNames { targets, replaced } = resolved.map_err(|missing| {
         let message = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
         CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
@@ -137,7 +137,8 @@ async fn by_workload(
     let workload = session.workload(reference).await?;
     let filter = TargetPodFilter { labels: workload.selector.clone(), name: None };
     let pods = lifecycle.targets(&reference.namespace, &filter).await?;
-    let is_owned = |pod: &TargetPod| pod.owner_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
+    let is_owned =
+        |pod: &TargetPod| pod.direct_controller_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
     let pods = pods.into_iter().filter(is_owned).collect::<Vec<_>>();
     let mut targets = selection::all(&pods);
     if !args.off_target {
@@ -166,12 +167,12 @@ fn off_target_error(error: OffTargetError, reference: &WorkloadRef) -> CommandEr
             let message = format!("--off-target requires an active or validated run, and {reference} has neither");
             CommandError::refused(message).hint(command("history", reference))
         }
-        OffTargetError::TemplateLacksValues { differences, next_verb } => {
+        OffTargetError::TemplateLacksValues { differences, next_subcommand } => {
             let message =
                 format!("the template of {reference} has {differences}: replacement pods would also be off target");
             CommandError::refused(message)
                 .hint("put the values into the template first")
-                .hint(command(next_verb, reference))
+                .hint(command(next_subcommand, reference))
         }
         OffTargetError::StaleTemplate(error) => (*error).into(),
     }

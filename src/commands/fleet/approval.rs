@@ -3,7 +3,7 @@
 use futures::stream::{StreamExt as _, iter};
 
 use super::survey::{Surveyed, failed};
-use crate::commands::args::recommendation::fit;
+use crate::commands::args::recommendation::fit_to_workload;
 use crate::commands::pipeline::{Operation, Target};
 use crate::commands::session::CONCURRENT_READS;
 use crate::commands::ui::progress;
@@ -54,7 +54,7 @@ async fn assess(Target { session, operation }: &Target<'_>) -> CommandResult<Opt
     let workload = session.workload(&target.workload).await?;
     let mut loaded = target.recommendation.clone();
     if let Some(loaded) = &mut loaded {
-        match fit(loaded, session, |_| {}).await {
+        match fit_to_workload(loaded, session, |_| {}).await {
             // `rollout` skips an entry of a recommender's report that cannot be fitted, so it has no run to complete.
             Err(error) if error.exit == Exit::Refused => return Ok(None),
             result => result?,

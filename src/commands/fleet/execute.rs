@@ -63,12 +63,13 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
     };
     let (began, screen) = (session.clock.now(), fleet_screen(session));
     let contexts = workloads.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
-    let wave_by_member = options.waves.map_or_else(|| vec![0; workloads.len()], |waves| waves.of(&contexts));
+    let wave_by_member = options.waves.map_or_else(|| vec![0; workloads.len()], |waves| waves.assign(&contexts));
     // A cluster is identified by the index of its first workload.
     let cluster = |context| contexts.iter().position(|other| other == context).unwrap_or_default();
     let slots =
         wave_by_member.iter().zip(&contexts).map(|(&wave, context)| ScheduleSlot { wave, cluster: cluster(context) });
-    let mut scheduler = FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.of(workloads.len()));
+    let mut scheduler =
+        FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.resolve(workloads.len()));
     screen.report_now(&FleetEvent::Started(start_event));
     let mut outcomes = workloads.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
     for member in 0..workloads.len() {

@@ -79,7 +79,7 @@ impl<'a> Options<'a> {
     fn start_event(self, workloads: &[Surveyed<'_>]) -> FleetStarted {
         FleetStarted {
             members: workloads.iter().map(|surveyed| surveyed.member.clone()).collect(),
-            parallel: self.parallel.of(workloads.iter().filter(|surveyed| surveyed.is_pending()).count()),
+            parallel: self.parallel.resolve(workloads.iter().filter(|surveyed| surveyed.is_pending()).count()),
             max_failed: self.max_failed,
         }
     }
@@ -138,7 +138,7 @@ pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters)
 
 /// Puts the pending workloads first, lowest risk first.
 fn sort_for_execution(workloads: &mut [Surveyed<'_>]) {
-    workloads.sort_by(|a, b| (!a.is_pending(), a.member.order()).cmp(&(!b.is_pending(), b.member.order())));
+    workloads.sort_by(|a, b| (!a.is_pending(), a.member.sort_key()).cmp(&(!b.is_pending(), b.member.sort_key())));
 }
 
 fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
@@ -170,7 +170,7 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     let more =
         (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
     Prompt::new(title)
-        .field("parallel", format!("{} at a time{failure_budget}", options.parallel.of(pending.len())))
+        .field("parallel", format!("{} at a time{failure_budget}", options.parallel.resolve(pending.len())))
         .fields("skipped", skipped)
         .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more))
         .warnings(fleet_warnings(pending.iter().copied()))

@@ -81,7 +81,7 @@ async fn survey_rollout(
     history: HistoryResult,
     member: &mut FleetMember,
 ) -> CommandResult<SurveyResult> {
-    let report = match plan::inspect(session, args, spec, history).await {
+    let report = match plan::read_only_preflight(session, args, spec, history).await {
         Err(PreflightFailure::NotFound(reason)) => return Ok(SurveyResult::NotFound(reason.into())),
         report => report?,
     };
@@ -89,7 +89,7 @@ async fn survey_rollout(
     *member = FleetMember::planned(&report, spec, changes, member.context.take());
     if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
         // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.
-        args.guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
+        args.credential_guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
     match report.errors(spec).into_iter().next() {
         Some(first) => Err(first.into()),
@@ -104,7 +104,7 @@ async fn survey_control(
     member: &mut FleetMember,
 ) -> CommandResult<SurveyResult> {
     require_permissions(session, &member.workload).await?;
-    let Some(workload) = session.find(&member.workload).await? else {
+    let Some(workload) = session.find_workload(&member.workload).await? else {
         return Ok(SurveyResult::NotFound(session.preflight().not_found_error(&member.workload).await.into()));
     };
     let record = session.record(&workload).await?;

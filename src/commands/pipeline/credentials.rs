@@ -20,7 +20,7 @@ static TRUSTED: LazyLock<TrustStore> = LazyLock::new(|| TrustStore::new(std::env
 pub(crate) struct CredentialGuard<'a> {
     pub session: &'a Session,
     /// The settings that the user named in flags or in a local file. They need no confirmation.
-    pub named: Option<&'a PrometheusSource>,
+    pub trusted_source: Option<&'a PrometheusSource>,
     /// `--yes` suppresses the prompt but confirms nothing, so an unconfirmed destination is refused.
     pub yes: bool,
     pub warn: Warn<'a>,
@@ -45,8 +45,8 @@ impl CredentialGuard<'_> {
     /// Passes if the user has named or confirmed each credential together with its destination, now or earlier.
     /// `origin` tells the user where `source` comes from.
     pub(crate) fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
-        let uses = |source| credential_uses(source, self.named, &self.session.connection.server_url);
-        let (required, named) = (uses(source), self.named.map(uses).unwrap_or_default());
+        let uses = |source| credential_uses(source, self.trusted_source, &self.session.connection.server_url);
+        let (required, named) = (uses(source), self.trusted_source.map(uses).unwrap_or_default());
         let untrusted = required.iter().filter(|usage| !named.contains(usage) && !TRUSTED.contains(usage));
         let unconfirmed = untrusted.map(|usage| usage.credential.as_str()).collect::<Vec<_>>().join(", ");
         // All uses have the same destination.

@@ -115,7 +115,7 @@ pub(crate) async fn execute_run_in(
         workload: task.workload,
         read_at: task.read_at,
         cached_record: task.record,
-        decide: Box::new(move |record, holder| {
+        first_entries: Box::new(move |record, holder| {
             expect_confirmed_holder(&task.confirmation, holder, &reference)?;
             (task.decide)(record)
         }),
@@ -126,7 +126,7 @@ pub(crate) async fn execute_run_in(
     };
     let mut on_event = |at: Timestamp, event: &Event| {
         screen.event(at, event);
-        if let Some(WorkloadEvent { is_warning, reason, message }) = WorkloadEvent::of(event, &session.holder.operator)
+        if let Some(WorkloadEvent { is_warning, reason, message }) = WorkloadEvent::of(event, &session.process.operator)
         {
             recorder.record(at, is_warning, reason, message);
         }
@@ -172,7 +172,7 @@ fn runner<'a>(
         store: &session.store,
         clock: &session.clock,
         metrics,
-        holder: &session.holder,
+        process: &session.process,
         server_minor: session.version.minor,
         context: session.connection.context.clone(),
     }
@@ -202,7 +202,7 @@ fn eviction_tasks(session: &Session, screen: &Screen, namespace: &str) -> Evicti
         lifecycle: KubeLifecycle::new(&session.connection, &session.field_manager),
         clock: Arc::new(ServerClock(session.connection.clone())),
         namespace: namespace.to_owned(),
-        operator: session.holder.operator.clone(),
+        operator: session.process.operator.clone(),
         on_event: Arc::new(move |at, event| {
             if let Some(message) = eviction::notice(event) {
                 screen.event(at, &Event::Notice { level: Level::Info, message });

@@ -47,7 +47,7 @@ impl Clusters {
     ) -> CommandResult<Self> {
         let mut clusters = match fleet {
             None => Self::single(Session::open(kube, output, verb).await?),
-            Some(fleet) => match Self::open(&fleet.contexts(), kube, output, verb).await {
+            Some(fleet) => match Self::connect_contexts(&fleet.contexts(), kube, output, verb).await {
                 Err(error) if matches!(fleet.waves, Some(Waves::Contexts(_))) => return Err(error.hint(WAVES_HINT)),
                 opened => opened?,
             },
@@ -74,7 +74,7 @@ impl Clusters {
 
     /// Connects to all contexts concurrently and skips the unreachable ones. `None` is the current context. Unlike
     /// [`Self::connect`], does not require in-place resize.
-    pub(crate) async fn open(
+    pub(crate) async fn connect_contexts(
         contexts: &[Option<String>],
         kube: &KubeFlags,
         output: &OutputFlags,

@@ -49,7 +49,7 @@ async fn supersede_on_change(
                 let (origin, revision) = (&next.origin, next.revision());
                 run.notice(format!("{origin} now recommends revision {revision}: superseding this run"));
                 newer.get_or_init(|| next);
-                run.send(Command::Supersede { by: session.holder.operator.clone() });
+                run.send(Command::Supersede { by: session.process.operator.clone() });
                 return;
             }
             // The source may be half written or briefly missing, so the run continues.

@@ -50,8 +50,8 @@ impl RolloutArgs {
     pub async fn load(&self, session: &Session) -> CommandResult<Vec<RunSpec>> {
         let specs = self.recommendation.read(&session.source_scope(), Some(session)).await?;
         for spec in specs.iter().filter(|spec| spec.policy.queries_prometheus() || self.history.is_some()) {
-            let guard = self.guard(session, spec, &warn);
-            if guard.named.is_none() {
+            let guard = self.credential_guard(session, spec, &warn);
+            if guard.trusted_source.is_none() {
                 guard.authorize(&spec.policy.analysis.prometheus, &spec.origin)?;
             }
         }
@@ -59,10 +59,20 @@ impl RolloutArgs {
     }
 
     /// The guard for the Prometheus credentials of `spec`. Flags and local files are trusted; downloads are not.
-    pub(crate) fn guard<'a>(&self, session: &'a Session, spec: &'a RunSpec, warn: Warn<'a>) -> CredentialGuard<'a> {
+    pub(crate) fn credential_guard<'a>(
+        &self,
+        session: &'a Session,
+        spec: &'a RunSpec,
+        warn: Warn<'a>,
+    ) -> CredentialGuard<'a> {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
         let is_trusted = !is_url(&spec.origin) || self.recommendation.policy.analysis.prometheus.source().is_some();
-        CredentialGuard { session, named: is_trusted.then_some(&spec.policy.analysis.prometheus), yes: self.yes, warn }
+        CredentialGuard {
+            session,
+            trusted_source: is_trusted.then_some(&spec.policy.analysis.prometheus),
+            yes: self.yes,
+            warn,
+        }
     }
 
     pub fn target<'a>(&'a self, session: &'a Session, spec: RunSpec) -> Target<'a> {
@@ -71,7 +81,7 @@ impl RolloutArgs {
 }
 
 pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    formats::expect(&output.output, "rollout")?;
+    formats::validate(&output.output, "rollout")?;
     if args.follow && args.fleet.is_set() {
         return Err(CommandError::usage("--follow takes one workload and no fleet flags"));
     }
@@ -110,7 +120,7 @@ pub(crate) async fn preflight(
     } else {
         inform(&report.notices);
     }
-    warn(&report.warnings);
+    warn(&report.input_warnings);
     if let Some(first) = report.errors(spec).into_iter().next() {
         return Err(first.into());
     }
@@ -124,7 +134,7 @@ pub(crate) async fn preflight(
         return Ok(Preflight::Unchanged);
     }
     let reference = spec.recommendation.workload.clone();
-    let metrics = args.guard(session, spec, warn).metrics(&report.analysis(spec), &reference)?;
+    let metrics = args.credential_guard(session, spec, warn).metrics(&report.analysis(spec), &reference)?;
     if let StartDecision::Resume(run) = report.start_decision(spec)
         && run.started.policy != report.policy(spec).for_record()
     {
@@ -134,7 +144,7 @@ pub(crate) async fn preflight(
         )]);
     }
     let (prompt, warnings) = (prompt(session, spec, &report), report.prompt_warnings(spec));
-    let start = report.start(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
+    let start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
     let task = RunTask {
         workload: report.workload,
         read_at,
@@ -169,7 +179,7 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
     let min_duration = Some(plan.min_duration(policy)).filter(|duration| !duration.is_zero());
     Prompt::new(format!("{action} {workload} in namespace {} of context {context}.", workload.namespace))
         .fields("change", changes)
-        .field("pods", format!("{} of {} (after each step: {steps})", plan.to_change(), plan.pods.len()))
+        .field("pods", format!("{} of {} (after each step: {steps})", plan.to_resize_count(), plan.pods.len()))
         .fields("pause", (policy.pause == Pause::Manual).then(|| plan_view::MANUAL_PAUSE.to_owned()))
         .fields("startup", policy.verify_startup.map(|mode| description(mode).to_owned()))
         .fields("then", persistence.map(str::to_owned))

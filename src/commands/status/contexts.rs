@@ -13,7 +13,7 @@ pub(crate) async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputF
     if args.watch {
         return Err(CommandError::usage("-w follows one cluster at a time: use --context"));
     }
-    let clusters = open(&args.clusters, kube, output, "status").await?;
+    let clusters = open(&args.contexts_arg, kube, output, "status").await?;
     if args.workload.workload.is_empty() {
         let exit = super::list(args, &clusters.sessions).await?;
         return Ok(if clusters.is_partial { Exit::PartiallyDone } else { exit });
@@ -22,7 +22,7 @@ pub(crate) async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputF
 }
 
 pub(crate) async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
-    let clusters = open(&args.clusters, kube, output, "history").await?;
+    let clusters = open(&args.contexts_arg, kube, output, "history").await?;
     let show = async |session: &Session| {
         if let "table" | "wide" = session.output.output.name() {
             print(&format!("context {}\n", session.connection.context.as_deref().unwrap_or("none")))?;
@@ -32,8 +32,14 @@ pub(crate) async fn history(args: &HistoryArgs, kube: &KubeFlags, output: &Outpu
     show_each(&clusters, show).await
 }
 
-async fn open(clusters: &ContextsArg, kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Clusters> {
-    Clusters::open(&clusters.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb).await
+async fn open(
+    contexts_arg: &ContextsArg,
+    kube: &KubeFlags,
+    output: &OutputFlags,
+    verb: &str,
+) -> CommandResult<Clusters> {
+    Clusters::connect_contexts(&contexts_arg.contexts.iter().cloned().map(Some).collect::<Vec<_>>(), kube, output, verb)
+        .await
 }
 
 async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandResult) -> CommandResult {

@@ -34,11 +34,11 @@ pub struct HistoryArgs {
     #[arg(long, value_name = "N")]
     pub run: Option<u32>,
     #[command(flatten)]
-    pub clusters: ContextsArg,
+    pub contexts_arg: ContextsArg,
 }
 
 pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "history")?;
+    formats::validate(&session.output.output, "history")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         if args.run.is_some() {
             return Err(CommandError::usage("--run requires a workload: specify TYPE/NAME"));
@@ -69,7 +69,7 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
             let columns = if wide { usize::MAX } else { columns };
             history::detail(&reference, entry, &record, columns, now)
         }
-        (None, Some(_)) => session.output.list(history::table(&entries, wide, columns, now)),
+        (None, Some(_)) => session.output.apply_no_headers(history::table(&entries, wide, columns, now)),
     };
     show_verbatim(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), text)
 }
@@ -95,7 +95,7 @@ async fn list_all_runs(session: &Session) -> CommandResult {
             write_stderr(&format!("{}\n", none_recorded(session, all_namespaces)));
             return String::new();
         }
-        session.output.list(history::table_of_all(&runs, wide, columns, now))
+        session.output.apply_no_headers(history::table_of_all(&runs, wide, columns, now))
     };
     show_verbatim(session, || history::json_of_all(context, &runs, &records), table)
 }
@@ -108,7 +108,7 @@ pub(crate) struct WorkloadRecord {
 
 /// Reads the record, with a notice if its workload was deleted. Fails if neither exists.
 pub(crate) async fn read_workload_record(session: &Session, reference: &WorkloadRef) -> CommandResult<WorkloadRecord> {
-    let Some(workload) = session.find(reference).await? else {
+    let Some(workload) = session.find_workload(reference).await? else {
         let records = session.store.list(Some(&reference.namespace)).await?;
         let orphaned = records.into_iter().find(|(owner, _)| owner.workload == *reference);
         let Some((_, stored)) = orphaned else { return Err(not_found(session, reference).await) };

@@ -14,13 +14,13 @@ use super::args::formats;
 use super::args::global::OutputFormat;
 use super::args::workload::{OptionalWorkloadArg, full_name};
 use super::session::{CONCURRENT_READS, Session, write_stderr};
-use super::ui::printer::{columns, show};
+use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::clock::Clock;
 use crate::cluster::{Cluster as _, KubeCluster};
 use crate::core::exit::Exit;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::status::{Status, next_verbs};
+use crate::core::status::{Status, next_subcommands};
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::json;
@@ -44,11 +44,11 @@ pub struct StatusArgs {
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
     #[command(flatten)]
-    pub clusters: ContextsArg,
+    pub contexts_arg: ContextsArg,
 }
 
 pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
-    formats::expect(&session.output.output, "status")?;
+    formats::validate(&session.output.output, "status")?;
     let Some(reference) = args.workload.resolve(&session.connection.namespace)? else {
         return if args.watch {
             watch::watch_records(session, args.all_namespaces).await
@@ -60,7 +60,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
         return Err(CommandError::usage("-A cannot be used with a workload name"));
     }
     let reader = reader(session);
-    let Some(workload) = session.find(&reference).await? else {
+    let Some(workload) = session.find_workload(&reference).await? else {
         let deleted = reader.get_deleted(&reference).await?;
         let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
         return print_status(session, &status);
@@ -108,7 +108,7 @@ fn name_line(workload: &WorkloadRef) -> String {
 pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResult {
     // All sessions have the same output flags.
     let first = &sessions[0];
-    formats::expect(&first.output.output, "status")?;
+    formats::validate(&first.output.output, "status")?;
     let (mut all_rows, mut failed) = (Vec::new(), Vec::new());
     let reads = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
@@ -117,7 +117,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     }));
     let results = progress::during(first.mode(), "reading records", None, reads).await;
     for (session, result) in sessions.iter().zip(results) {
-        let context = session.connection.context.clone().filter(|_| args.clusters.contexts.len() > 1);
+        let context = session.connection.context.clone().filter(|_| args.contexts_arg.contexts.len() > 1);
         match result {
             Ok(rows) => all_rows.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
             Err(error) if sessions.len() > 1 => {
@@ -151,7 +151,7 @@ pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
 
 fn table(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {
     let wide = session.output.output.name() == "wide";
-    session.output.list(list::table(rows, all_namespaces, wide, columns(), session.clock.now()))
+    session.output.apply_no_headers(list::table(rows, all_namespaces, wide, stdout_columns(), session.clock.now()))
 }
 
 /// A row for every record. The lease holder is read only for records with an unfinished run.
@@ -178,7 +178,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
 async fn fill_managed_by(session: &Session, rows: &mut [StatusRow]) {
     let suggests_adopt = |row: &&mut StatusRow| {
         let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());
-        run.is_some_and(|run| next_verbs(&row.workload, None, run, &row.holder).contains(&"adopt"))
+        run.is_some_and(|run| next_subcommands(&row.workload, None, run, &row.holder).contains(&"adopt"))
     };
     let reads = iter(rows.iter_mut().filter(suggests_adopt)).for_each_concurrent(CONCURRENT_READS, |row| async move {
         row.managed_by =

@@ -28,7 +28,7 @@ pub(crate) fn show_verbatim<'a, D: Into<Document<'a>>>(
     text: impl FnOnce(bool, usize) -> String,
 ) -> CommandResult {
     let format = &session.output.output;
-    let output = document(format, value)?.unwrap_or_else(|| text(format.name() == "wide", columns()));
+    let output = document(format, value)?.unwrap_or_else(|| text(format.name() == "wide", stdout_columns()));
     print(&output)?;
     Ok(Exit::Done)
 }
@@ -70,9 +70,9 @@ pub(crate) fn yaml(value: &Document<'_>) -> CommandResult<String> {
 }
 
 /// The writer for a run's summary. Lines are wrapped only on a terminal.
-pub(crate) fn summary_out(format: &OutputFormat) -> Box<dyn Write + Send> {
+pub(crate) fn summary_writer(format: &OutputFormat) -> Box<dyn Write + Send> {
     // A width of `usize::MAX` means that stdout is not a terminal.
-    match (format, columns()) {
+    match (format, stdout_columns()) {
         (OutputFormat::Json, _) | (_, usize::MAX) => Box::new(io::stdout()),
         (_, columns) => Box::new(WrappingWriter { columns }),
     }
@@ -95,7 +95,7 @@ impl Write for WrappingWriter {
 }
 
 /// The width of stdout. Unlimited if it is not a terminal, so piped output is never truncated.
-pub(crate) fn columns() -> usize {
+pub(crate) fn stdout_columns() -> usize {
     if !io::stdout().is_terminal() {
         return usize::MAX;
     }

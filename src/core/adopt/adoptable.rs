@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use super::options::AdoptOptions;
-use super::preflight::{AdoptableValues, check_pods, hold_warnings, is_created_since};
+use super::preflight::{AdoptableValues, count_pods_to_resize, hold_warnings, is_created_since};
 use crate::core::evidence::preflight::{has_passed_startup, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::journal::Record;
@@ -47,14 +47,14 @@ impl Adoptable {
         let plan = plan(&workload, healthy.clone(), target, &Policy::default(), server_minor);
         let created_since_run = healthy.filter(|pod| is_created_since(record, pod));
         let new_uids = created_since_run.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
-        let new_pods = check_pods(&plan, reference, &validated, |uid| new_uids.contains(uid))?;
+        let new_pods = count_pods_to_resize(&plan, reference, &validated, |uid| new_uids.contains(uid))?;
         let was_verified_by_run = options.verify_startup.is_none() && has_passed_startup(record, &validated.revision);
         let startup_warning =
             startup::warning(options.verify_startup, &workload, target, pods).filter(|_| !was_verified_by_run);
         let mut warnings = startup_warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
-        let waits_for_external_apply = options.until.is_some();
+        let waits_for_external_apply = options.manifest_deadline.is_some();
         if waits_for_external_apply {
-            warnings.extend(hold_warnings(&workload, &validated.values, pods));
+            warnings.extend(hold_warnings(&workload, &validated.target_with_earlier_values, pods));
         }
         Ok(Self { workload, validated, new_pods, warnings })
     }
@@ -67,7 +67,7 @@ impl Adoptable {
     /// Whether there is nothing to write, record or verify.
     pub(crate) fn is_already_adopted(&self, verify_startup: Option<StartupMode>) -> bool {
         // After a rollback (`new_run`), restored values that the template already has need no entry either.
-        let needs_no_entry = self.validated.is_persisted || self.validated.new_run.is_some();
+        let needs_no_entry = self.validated.ended_as_persisted || self.validated.new_run.is_some();
         self.is_in_template() && needs_no_entry && verify_startup.is_none()
     }
 }

@@ -10,7 +10,7 @@ use crate::core::startup::{StartupCheck, StartupMode};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AdoptOptions {
     /// The deadline for another tool to apply the manifest; `None` if kapr patches the template itself.
-    pub until: Option<Timestamp>,
+    pub manifest_deadline: Option<Timestamp>,
     pub verify_startup: Option<StartupMode>,
     pub allow_unhealthy: bool,
 }
@@ -21,10 +21,11 @@ impl AdoptOptions {
         let check = self.verify_startup.map(|mode| Entry::Startup { check: StartupCheck::Pending { mode } });
         let has_finished_adoption =
             record.run.as_ref().is_some_and(|run| matches!(run.adoption, Some(AdoptionState::Finished(_))));
-        let is_still_in_effect = adoptable.is_persisted && new_pods_have_values;
+        let is_still_in_effect = adoptable.ended_as_persisted && new_pods_have_values;
         // Repeating an adoption would overwrite the recorded old template, which a rollback needs.
         let is_repeat = has_finished_adoption && is_still_in_effect;
-        let adopt = (!is_repeat).then_some(Entry::Adopt { until: self.until, allow_unhealthy: self.allow_unhealthy });
+        let adopt = (!is_repeat)
+            .then_some(Entry::Adopt { until: self.manifest_deadline, allow_unhealthy: self.allow_unhealthy });
         [adoptable.new_run.map(Entry::RunStarted), adopt, check].into_iter().flatten().collect()
     }
 }

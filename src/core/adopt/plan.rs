@@ -38,7 +38,7 @@ pub(crate) fn plan_adoption(
             return AdoptionPlan::Refused(format!("has no container {name} in its template"));
         };
         previous.insert(name.clone(), block.clone());
-        desired.insert(name.clone(), block.with(container_values));
+        desired.insert(name.clone(), block.with_values(container_values));
     }
     plan_change(snapshot, desired, previous, manifest_deadline)
 }

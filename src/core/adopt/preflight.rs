@@ -24,12 +24,12 @@ pub struct AdoptableValues {
     /// The values that the run set, or that its rollback restored.
     pub target: ContainerResources,
     /// `target`, plus the values that earlier runs left on the same containers.
-    pub values: ContainerResources,
+    pub target_with_earlier_values: ContainerResources,
     pub revision: Revision,
     /// The number of the last run.
     pub run: u32,
     /// Whether the run ended with the values in the template.
-    pub is_persisted: bool,
+    pub ended_as_persisted: bool,
     /// Set if the run was rolled back: the new run to record for the restored values.
     pub new_run: Option<Box<RunStarted>>,
 }
@@ -48,15 +48,23 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         return refuse(AdoptionError::RunUnfinished { workload: workload.clone(), run: number });
     };
     let (target, revision) = (started.target.clone(), started.revision.clone());
-    let is_persisted = *outcome == RunOutcome::Persisted;
-    let values = with_earlier_values(&target, &run.distinct_baselines(), &record.values_left_on_pods());
-    let adoptable = AdoptableValues { target, values, revision, run: number, is_persisted, new_run: None };
+    let ended_as_persisted = *outcome == RunOutcome::Persisted;
+    let target_with_earlier_values =
+        with_earlier_values(&target, &run.distinct_baselines(), &record.values_left_on_pods());
+    let adoptable = AdoptableValues {
+        target,
+        target_with_earlier_values,
+        revision,
+        run: number,
+        ended_as_persisted,
+        new_run: None,
+    };
     if outcome.is_validated() {
         return Ok(adoptable);
     }
     let restored = matches!(outcome, RunOutcome::RolledBack { .. }).then(|| restored_values(run, record)).flatten();
     if let Some(values) = &restored
-        && let Some(unvalidated_run) = record.unvalidated_run(values)
+        && let Some(unvalidated_run) = record.aborted_run_that_set(values)
     {
         let (workload, values) = (workload.clone(), values.clone());
         return refuse(AdoptionError::RestoredValuesNotValidated { workload, run: unvalidated_run, values });
@@ -80,7 +88,13 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         has_pod_level_resources: false,
         ..started.clone()
     };
-    Ok(AdoptableValues { values: target.clone(), target, revision, new_run: Some(Box::new(new_run)), ..adoptable })
+    Ok(AdoptableValues {
+        target_with_earlier_values: target.clone(),
+        target,
+        revision,
+        new_run: Some(Box::new(new_run)),
+        ..adoptable
+    })
 }
 
 /// The values that a rollback restored, for the keys that this run or earlier ones changed. `None` if the pods differ.
@@ -102,7 +116,7 @@ pub(crate) fn is_created_since(record: &Record, pod: &PodView) -> bool {
 
 /// The number of pods that were created since the run and have to be resized first. Any other pod without the values is
 /// an error: it would count as up to date and keep its old values.
-pub(crate) fn check_pods(
+pub(crate) fn count_pods_to_resize(
     plan: &Plan,
     workload: &WorkloadRef,
     adoptable: &AdoptableValues,
@@ -111,7 +125,7 @@ pub(crate) fn check_pods(
     let outdated = plan.eligible().filter(|(_, eligible)| !eligible.at_target || eligible.is_pending);
     // The reopened run sets only `target`, so it cannot give a new pod the values of earlier runs.
     let is_resizable = |(pod, eligible): &(&PodPlan, &Eligible)| {
-        is_new(&pod.uid) && !eligible.is_pending && adoptable.values == adoptable.target
+        is_new(&pod.uid) && !eligible.is_pending && adoptable.target_with_earlier_values == adoptable.target
     };
     let (resizable, blocking): (Vec<_>, Vec<_>) = outdated.partition(is_resizable);
     let ineligible = plan.ineligible().map(|(pod, reason)| (pod, Some(reason)));
@@ -119,7 +133,7 @@ pub(crate) fn check_pods(
     let Some((pod, reason)) = lacking.next() else { return Ok(resizable.len()) };
     Err(PreflightError::Adoption(AdoptionError::PodsLackValues {
         workload: workload.clone(),
-        values: adoptable.values.clone(),
+        values: adoptable.target_with_earlier_values.clone(),
         pod: pod.name.clone(),
         reason: reason.cloned().map(Box::new),
         count: 1 + lacking.count(),

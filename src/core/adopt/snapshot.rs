@@ -198,7 +198,7 @@ impl ReplicaSet {
         let current = TemplateResources::of(&self.0);
         adopted.keys().all(|name| {
             let blocks = current.as_ref().and_then(|current| current.get(name)).zip(template.get(name));
-            blocks.is_some_and(|(current, block)| current.is_same(block))
+            blocks.is_some_and(|(current, block)| current.is_equivalent(block))
         })
     }
 }

@@ -19,8 +19,8 @@ pub struct AdoptionRequest {
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionTask {
-    /// Plan the adoption. `until` is the deadline for another tool to apply the manifest.
-    Plan { until: Option<Timestamp> },
+    /// Plan the adoption. `manifest_deadline` is set if another tool applies the manifest.
+    Plan { manifest_deadline: Option<Timestamp> },
     /// Plan to undo a finished adoption.
     PlanUndo(Adoption),
     /// Carry out a recorded plan.
@@ -35,12 +35,11 @@ pub enum AdoptionOutcome {
     NothingToUndo,
     /// The template has the desired values, and no pod was replaced.
     Done,
-    /// The workload is released and a normal rollout replaces its pods. `has_values` is set if the template has the
-    /// values.
-    NormalRollout { why: String, has_values: bool },
-    /// An undo could not finish, so the workload was released as it is. `has_values` is set if the template has the old
-    /// values.
-    Released { why: String, has_values: bool },
+    /// The workload is released and a normal rollout replaces its pods. `has_desired_values` refers to the template.
+    NormalRollout { why: String, has_desired_values: bool },
+    /// An undo could not finish, so the workload was released as it is. `has_desired_values` is set if the template
+    /// has the old values.
+    Released { why: String, has_desired_values: bool },
     /// Refused before any change.
     Refused(String),
     /// Cannot continue; the workload may still be held.

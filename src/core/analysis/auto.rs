@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::decimal::Decimal;
 use super::evaluator::Evaluator;
-use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, requests, restarts};
+use super::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom, restarts};
 use super::http::HttpSource;
 use super::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::model::resources::ResourceKey;
@@ -69,8 +69,8 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
         if_lowered(ResourceKey::RequestsCpu, cpu_pressure::NAME, None, "CPU contention"),
         if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, None, "memory headroom").or(Some(kills_only)),
         // Latency needs a control group, because it has no meaningful default threshold.
-        has_control.then(|| candidate(requests::LATENCY, None, "latency", None)),
-        Some(candidate(requests::ERRORS, None, "errors", None)),
+        has_control.then(|| candidate(http_requests::LATENCY, None, "latency", None)),
+        Some(candidate(http_requests::ERRORS, None, "errors", None)),
     ];
     candidates.into_iter().flatten().filter(|candidate| !policy.selects(&candidate.spec.name)).collect()
 }
@@ -104,11 +104,11 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
     let selected = |name: &str| evaluators.iter().any(|spec| spec.name == name);
     let has_no_metrics = evaluators.iter().all(|spec| spec.name == restarts::NAME);
     // Latency can substitute for the missing metric of a lowered limit.
-    if has_no_metrics || (has_unchecked_limit && !selected(requests::LATENCY)) {
+    if has_no_metrics || (has_unchecked_limit && !selected(http_requests::LATENCY)) {
         return Err(format!("--analyze auto found no usable metrics for this change; {}", warnings.join("; ")));
     }
     let source = policy.http_metrics.as_ref().and_then(HttpSource::from_stored);
-    let source = source.filter(|_| selected(requests::LATENCY) || selected(requests::ERRORS));
+    let source = source.filter(|_| selected(http_requests::LATENCY) || selected(http_requests::ERRORS));
     let source_note =
         source.map(|source| format!("; request metrics: {} ({})", source.preset.histogram, source.preset.name));
     if !selected(restarts::NAME) {

@@ -62,7 +62,7 @@ pub(crate) struct ControlStats {
     /// Current and baseline CPU usage of those pods, in millicores.
     pub usage: Option<(u64, u64)>,
     /// The number of control pods that had enough load to be measured.
-    pub busy: usize,
+    pub measured_pods: usize,
 }
 
 /// The comparison of canary and control pods in one measurement.
@@ -232,8 +232,8 @@ impl ControlStats {
     fn of(samples: ComparisonSamples<'_>, baselines: &BTreeMap<&PodUid, &SampleValue>) -> Self {
         let control = || samples.current.iter().filter(|sample| sample.group == AnalysisGroup::Control);
         let count = |class| control().filter(|sample| sample.state.class() == class).count();
-        let busy = count(SampleClass::Measured);
-        let (known, unknown) = (busy + count(SampleClass::Idle), count(SampleClass::Unknown));
+        let measured_pods = count(SampleClass::Measured);
+        let (known, unknown) = (measured_pods + count(SampleClass::Idle), count(SampleClass::Unknown));
         if known < unknown {
             return Self::default();
         }
@@ -247,7 +247,7 @@ impl ControlStats {
             mean: Decimal::mean(control().filter_map(|sample| sample.state.value())).or(idle_mean),
             drift: Decimal::mean(paired.iter().map(|(now, baseline)| now.value.minus(baseline.value))),
             usage: paired_usage(paired.into_iter()),
-            busy,
+            measured_pods,
         }
     }
 }

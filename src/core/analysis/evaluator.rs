@@ -9,7 +9,7 @@ use jiff::Timestamp;
 
 use super::auto;
 use super::decimal::Decimal;
-use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, promql, requests, restarts};
+use super::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom, promql, restarts};
 use super::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use super::policy::{AnalysisPolicy, EvaluatorSpec};
 use super::sample::{PodSample, SampleState};
@@ -23,8 +23,8 @@ const REGISTRY: &[(&str, EvaluatorConstructor)] = &[
     (cpu_throttling::NAME, cpu_throttling::make),
     (cpu_pressure::NAME, cpu_pressure::make),
     (memory_headroom::NAME, memory_headroom::make),
-    (requests::LATENCY, requests::make),
-    (requests::ERRORS, requests::make),
+    (http_requests::LATENCY, http_requests::make),
+    (http_requests::ERRORS, http_requests::make),
     (restarts::NAME, restarts::make),
     (promql::NAME, promql::make),
 ];
@@ -120,8 +120,9 @@ pub trait Evaluator: Send + Sync {
         &labels.pod
     }
 
-    /// Further preflight checks of the series, once [`Self::metrics`] exist. `Err` is the reason why no measurement can
-    /// be judged; `Ok(Some(_))` is the reason why measurements would be inconclusive at the current load.
+    /// Further preflight checks of the series, once [`Self::required_metrics`] exist. `Err` is the reason why no
+    /// measurement can be judged; `Ok(Some(_))` is the reason why measurements would be inconclusive at the current
+    /// load.
     fn check_series(
         &self,
         _expected: &ExpectedPods,
@@ -137,7 +138,7 @@ pub trait Evaluator: Send + Sync {
     }
 
     /// Metrics that preflight requires to exist.
-    fn metrics(&self) -> &'static [&'static str] {
+    fn required_metrics(&self) -> &'static [&'static str] {
         &[]
     }
 }

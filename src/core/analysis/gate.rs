@@ -41,7 +41,8 @@ pub struct SettleGate {
     /// When the gate opens if nothing changes; `None` while a pod is unsettled.
     pub opens: Option<Timestamp>,
     /// The pod that the gate waits for longest, with the reason if it is unsettled.
-    pub last: Option<(Box<str>, Option<Unsettled>)>,
+    #[serde(rename = "last")]
+    pub slowest_pod: Option<(Box<str>, Option<Unsettled>)>,
 }
 
 /// The settle time: lookback + collection lag + scrape interval + clock skew.
@@ -80,7 +81,7 @@ impl SettleGate {
         let mut latest: Option<(Box<str>, Timestamp)> = None;
         for (name, settled) in pods {
             match settled {
-                Err(why) => return Self { opens: None, last: Some((name, Some(why))) },
+                Err(why) => return Self { opens: None, slowest_pod: Some((name, Some(why))) },
                 Ok(since) if latest.as_ref().is_none_or(|(_, latest_since)| since > *latest_since) => {
                     latest = Some((name, since));
                 }
@@ -90,7 +91,7 @@ impl SettleGate {
         let (name, since) = latest.unzip();
         Self {
             opens: Some(since.map_or(Timestamp::MIN, |since| after(since, settle_duration))),
-            last: name.map(|name| (name, None)),
+            slowest_pod: name.map(|name| (name, None)),
         }
     }
 
@@ -126,7 +127,7 @@ mod tests {
         let settle_duration = settle_time(&AnalysisPolicy::default(), &server);
         assert_eq!(settle_duration, Duration::from_secs(300 + 30 + 15 + 2));
         let gate = SettleGate::new([("a".into(), Ok(at(100))), ("b".into(), Ok(at(130)))], settle_duration);
-        assert_eq!(gate, SettleGate { opens: Some(at(477)), last: Some(("b".into(), None)) });
+        assert_eq!(gate, SettleGate { opens: Some(at(477)), slowest_pod: Some(("b".into(), None)) });
         assert!(!gate.is_open(at(476)));
         assert!(gate.is_open(at(477)));
     }
@@ -144,7 +145,7 @@ mod tests {
             SettleGate::new([("a".into(), Ok(at(1))), ("b".into(), Err(Unsettled::NotAtTarget))], Duration::ZERO);
         assert_eq!(gate.opens, None);
         assert!(!gate.is_open(Timestamp::MAX));
-        assert_eq!(gate.last, Some(("b".into(), Some(Unsettled::NotAtTarget))));
+        assert_eq!(gate.slowest_pod, Some(("b".into(), Some(Unsettled::NotAtTarget))));
     }
 
     #[test]

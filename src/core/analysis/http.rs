@@ -139,7 +139,7 @@ impl HttpSource {
     }
 
     pub(crate) fn counter_query(self, selector: &SeriesSelector<'_>) -> String {
-        format!("{}[{}]", self.probe_query(selector), selector.window())
+        format!("{}[{}]", self.probe_query(selector), selector.lookback_text())
     }
 
     /// Each pod's cumulative bucket counts and total duration in the window.
@@ -147,7 +147,7 @@ impl HttpSource {
         let (_, pod) = self.label_names(selector);
         [("bucket", ",le"), ("sum", "")].map(|(suffix, grouping)| {
             let series = self.series_selector(&format!("{}_{suffix}", self.preset.histogram), selector);
-            format!("sum by ({pod}{grouping}) (increase({series}[{}]))", selector.window())
+            format!("sum by ({pod}{grouping}) (increase({series}[{}]))", selector.lookback_text())
         })
     }
 

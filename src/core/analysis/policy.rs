@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::auto;
 use super::decimal::{Decimal, DecimalError};
 use super::evaluator::NAMES;
-use super::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, promql, requests, restarts};
+use super::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom, promql, restarts};
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::model::duration_text;
@@ -82,7 +82,7 @@ impl FromStr for EvaluatorSpec {
         }
         let parse = |text: &str| match name {
             auto::NAME => Err(EvaluatorSpecError::Auto),
-            requests::LATENCY => {
+            http_requests::LATENCY => {
                 let millis =
                     humantime::parse_duration(text).ok().and_then(|limit| u32::try_from(limit.as_millis()).ok());
                 millis.map(|millis| Decimal::from_integer(millis.into())).ok_or(EvaluatorSpecError::Latency)
@@ -97,7 +97,7 @@ impl FromStr for EvaluatorSpec {
 impl fmt::Display for EvaluatorSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
-        let unit = if self.name == requests::LATENCY { "ms" } else { "" };
+        let unit = if self.name == http_requests::LATENCY { "ms" } else { "" };
         self.threshold.map_or(Ok(()), |threshold| write!(f, ":{threshold}{unit}"))
     }
 }
@@ -206,7 +206,7 @@ impl AnalysisPolicy {
     }
 
     pub(crate) fn uses_request_metrics(&self) -> bool {
-        self.selects(requests::LATENCY) || self.selects(requests::ERRORS)
+        self.selects(http_requests::LATENCY) || self.selects(http_requests::ERRORS)
     }
 
     /// The first validation error, if any.
@@ -224,11 +224,13 @@ impl AnalysisPolicy {
         if let Some(error) = self.prometheus.label_names.validation_error() {
             return Some(format!("labelNames: {error}"));
         }
-        if self.control == ControlMode::None && spec(requests::LATENCY).is_some_and(|spec| spec.threshold.is_none()) {
+        if self.control == ControlMode::None
+            && spec(http_requests::LATENCY).is_some_and(|spec| spec.threshold.is_none())
+        {
             return Some("without a control group, latency requires a threshold, such as latency:250ms".to_owned());
         }
         let is_share = |threshold| (Decimal::ZERO..Decimal::ONE).contains(&threshold);
-        if spec(requests::ERRORS).is_some_and(|spec| !spec.threshold.is_none_or(is_share)) {
+        if spec(http_requests::ERRORS).is_some_and(|spec| !spec.threshold.is_none_or(is_share)) {
             return Some(
                 "the threshold of errors must be a share below 1, such as errors:0.05 or errors:5%".to_owned(),
             );

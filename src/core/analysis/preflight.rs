@@ -33,7 +33,7 @@ pub(crate) struct MetricsPreflight {
 
 /// The window of the preflight query: at least 5 minutes, to cover several scrapes even at a long scrape interval.
 /// Request metrics use only the lookback, because older traffic does not predict the current request rate.
-pub(crate) fn window(policy: &AnalysisPolicy) -> Duration {
+pub(crate) fn query_range(policy: &AnalysisPolicy) -> Duration {
     if policy.uses_request_metrics() { policy.lookback } else { policy.lookback.max(Duration::from_mins(5)) }
 }
 
@@ -56,7 +56,7 @@ impl MetricsPreflight {
     }
 }
 
-/// Checks the result of the evaluator's queries over [`window`]. `Err` is the message to refuse the run with.
+/// Checks the result of the evaluator's queries over [`query_range`]. `Err` is the message to refuse the run with.
 pub(crate) fn preflight(
     policy: &AnalysisPolicy,
     evaluator: &dyn Evaluator,
@@ -76,7 +76,7 @@ pub(crate) fn preflight(
         let series = result.series.iter().filter(|series| live_pods.contains(&*series.labels.pod));
         interval = median_interval(series).unwrap_or_default();
     }
-    let required_metrics: &[&str] = if pods.is_empty() { &[] } else { evaluator.metrics() };
+    let required_metrics: &[&str] = if pods.is_empty() { &[] } else { evaluator.required_metrics() };
     for metric in required_metrics {
         let series = result.series.iter().filter(|series| &*series.labels.metric == *metric);
         let series = series.filter(|series| pods.contains(evaluator.pod_name(&series.labels))).collect::<Vec<_>>();
@@ -98,7 +98,7 @@ pub(crate) fn preflight(
             warnings.push(format!("Prometheus has no {metric} series for {missing} of {total} pods"));
         }
         let Some(median) = median_interval(series.into_iter()) else {
-            let window = humantime::format_duration(window(policy));
+            let window = humantime::format_duration(query_range(policy));
             return Err(format!(
                 "every {metric} series has only one sample in {window}: the pods are too new, or the scrape interval is too long"
             ));

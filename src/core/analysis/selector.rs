@@ -30,7 +30,7 @@ impl SeriesSelector<'_> {
     }
 
     /// The workload name; empty for a namespace.
-    pub const fn name(&self) -> &str {
+    pub const fn workload_name(&self) -> &str {
         match self.scope {
             SelectorScope::Workload(workload) => workload.name.as_str(),
             SelectorScope::Namespace(_) => "",
@@ -59,14 +59,14 @@ impl SeriesSelector<'_> {
     }
 
     /// The lookback as a `PromQL` duration.
-    pub fn window(&self) -> String {
+    pub fn lookback_text(&self) -> String {
         let ms = self.lookback.as_millis();
         if ms.is_multiple_of(1000) { format!("{}s", ms / 1000) } else { format!("{ms}ms") }
     }
 
     /// One range query per metric: `a{…}[300s]`. Some servers only accept exact metric names.
-    pub fn range(&self, metrics: &[&str]) -> Vec<String> {
-        let (matchers, window) = (self.matchers(), self.window());
+    pub fn range_queries(&self, metrics: &[&str]) -> Vec<String> {
+        let (matchers, window) = (self.matchers(), self.lookback_text());
         metrics.iter().map(|metric| format!("{metric}{{{matchers}}}[{window}]")).collect()
     }
 }
@@ -104,6 +104,6 @@ mod tests {
         let workload = workload(WorkloadKind::StatefulSet, "db");
         let matchers = r#"{namespace="shop",pod_name=~"db-[0-9]+",container!="",cluster="prod\"1"}"#;
         let want = ["a_total", "b_total"].map(|metric| format!("{metric}{matchers}[300s]"));
-        assert_eq!(selector(&workload, &source).range(&["a_total", "b_total"]), want);
+        assert_eq!(selector(&workload, &source).range_queries(&["a_total", "b_total"]), want);
     }
 }

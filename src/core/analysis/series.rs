@@ -88,8 +88,7 @@ impl SeriesSummary {
         self.span_ms().checked_div(u64::from(self.samples - 1))
     }
 
-    /// The increase as an integer.
-    pub fn count(&self) -> u64 {
+    pub fn rounded_increase(&self) -> u64 {
         round_to_u64(self.increase)
     }
 
@@ -204,20 +203,20 @@ mod tests {
     #[test]
     fn a_counter_is_summarized() {
         let summary = summarize(&[(0, 10.0), (15, 20.0), (30, 20.0), (45, 35.0)]).unwrap();
-        assert_eq!((summary.samples, summary.refreshes, summary.resets, summary.count()), (4, 3, 0, 25));
+        assert_eq!((summary.samples, summary.refreshes, summary.resets, summary.rounded_increase()), (4, 3, 0, 25));
         assert_eq!((summary.span_ms(), summary.spacing_ms()), (45_000, Some(15_000)));
     }
 
     #[test]
     fn a_counter_reset_keeps_the_earlier_increase() {
         let summary = summarize(&[(0, 100.0), (15, 150.0), (30, 20.0), (45, 40.0)]).unwrap();
-        assert_eq!((summary.resets, summary.count()), (1, 90));
+        assert_eq!((summary.resets, summary.rounded_increase()), (1, 90));
     }
 
     #[test]
     fn non_finite_and_out_of_order_points_are_ignored() {
         let summary = summarize(&[(0, f64::NAN), (15, 1.0), (15, 2.0), (10, 7.0), (30, f64::INFINITY)]).unwrap();
-        assert_eq!((summary.samples, summary.count()), (1, 0));
+        assert_eq!((summary.samples, summary.rounded_increase()), (1, 0));
         assert_eq!(summarize(&[(0, f64::NAN)]), None);
     }
 

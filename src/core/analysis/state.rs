@@ -39,9 +39,11 @@ pub struct AnalysisState {
     #[serde(rename = "looks")]
     pub measurements: Vec<Measurement>,
     /// The state of each evaluator, by name.
-    pub progress: BTreeMap<String, EvaluatorState>,
+    #[serde(rename = "progress")]
+    pub evaluators: BTreeMap<String, EvaluatorState>,
     /// Time of the first measurement since the start or the last resume. The timeout counts from it.
-    pub open_since: Option<Timestamp>,
+    #[serde(rename = "openSince")]
+    pub first_measured_at: Option<Timestamp>,
     /// Consecutive rounds with a query error.
     pub errors: u32,
     /// Time of the last measurement, whatever its result.
@@ -54,8 +56,9 @@ pub struct AnalysisState {
 pub struct EvaluatorState {
     /// End times of the non-overlapping failed windows since the last pass.
     pub failed: Vec<Timestamp>,
-    /// The final result; `None` while the evaluator is pending. Unrelated to the settle gate.
-    pub settled: Option<EvaluatorResult>,
+    /// The final result; `None` while the evaluator is pending.
+    #[serde(rename = "settled")]
+    pub result: Option<EvaluatorResult>,
     /// Set if the last measurement was inconclusive or an error.
     #[serde(rename = "doubt")]
     pub undecided: Option<UndecidedReason>,
@@ -132,23 +135,30 @@ pub enum AnalysisDecision {
 
 impl AnalysisState {
     pub const fn new(began: Timestamp) -> Self {
-        Self { began, measurements: Vec::new(), progress: BTreeMap::new(), open_since: None, errors: 0, last_at: None }
+        Self {
+            began,
+            measurements: Vec::new(),
+            evaluators: BTreeMap::new(),
+            first_measured_at: None,
+            errors: 0,
+            last_at: None,
+        }
     }
 
     /// Handles a resume or takeover: keeps the measurements, and resets the timeout and the error count.
     pub fn resumed(&mut self, at: Timestamp) {
         self.began = self.began.max(at);
-        self.open_since = None;
+        self.first_measured_at = None;
         self.errors = 0;
         self.last_at = None;
-        for progress in self.progress.values_mut() {
+        for progress in self.evaluators.values_mut() {
             progress.undecided = None;
         }
     }
 
     /// Whether the measurement should be recorded. Repeats of the same error or inconclusive reason are not.
     pub(crate) fn should_record(&self, measurement: &Measurement) -> bool {
-        let last = self.progress.get(&measurement.evaluator).and_then(|progress| progress.undecided.as_ref());
+        let last = self.evaluators.get(&measurement.evaluator).and_then(|progress| progress.undecided.as_ref());
         match &measurement.outcome {
             MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => true,
             MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
@@ -173,10 +183,10 @@ impl AnalysisState {
             let evaluator = evaluators.iter().find(|evaluator| evaluator.name() == measurement.evaluator);
             let required_failures = evaluator.map_or(policy.looks, |evaluator| evaluator.rules().required_failures);
             has_errors |= matches!(measurement.outcome, MeasurementOutcome::Error { .. });
-            self.open_since = self.open_since.or(Some(measurement.at));
+            self.first_measured_at = self.first_measured_at.or(Some(measurement.at));
             self.last_at = self.last_at.max(Some(measurement.at));
             let should_record = self.should_record(&measurement);
-            self.progress.entry(measurement.evaluator.clone()).or_default().apply(&measurement, required_failures);
+            self.evaluators.entry(measurement.evaluator.clone()).or_default().apply(&measurement, required_failures);
             if should_record {
                 self.measurements.push(measurement);
             }
@@ -194,7 +204,7 @@ impl AnalysisState {
         now: Timestamp,
     ) -> AnalysisAction {
         let names = evaluators.iter().map(|evaluator| evaluator.name()).collect::<Vec<_>>();
-        let result = |name: &String| self.progress.get(name).and_then(|progress| progress.settled);
+        let result = |name: &String| self.evaluators.get(name).and_then(|progress| progress.result);
         if let Some(evaluator) = names.iter().find(|name| result(name) == Some(EvaluatorResult::Failed)) {
             return AnalysisAction::Conclude(AnalysisDecision::Fail { evaluator: evaluator.clone() });
         }
@@ -240,7 +250,7 @@ impl AnalysisState {
         now: Timestamp,
     ) -> AnalysisAction {
         let deadline = self.deadline(policy, server, pending);
-        let pod = gate.last.as_ref().map(|(pod, _)| pod.clone());
+        let pod = gate.slowest_pod.as_ref().map(|(pod, _)| pod.clone());
         if now >= deadline {
             let name = pending.first().map_or("", |(_, name)| name);
             let pod = pod.unwrap_or_default();
@@ -270,7 +280,7 @@ impl AnalysisState {
             }
         }
         let deadline = self.deadline(policy, server, pending);
-        let has_measured = self.last_at.is_some() && self.open_since.is_some();
+        let has_measured = self.last_at.is_some() && self.first_measured_at.is_some();
         if has_measured
             && now >= deadline
             && let Some((name, reason)) = self.worst_undecided(pending)
@@ -285,7 +295,7 @@ impl AnalysisState {
 
     /// When this evaluator's next measurement is due, and the wait reason until then.
     fn next_due(&self, policy: &AnalysisPolicy, server: &ServerTiming, name: &str) -> (Timestamp, AnalysisWait) {
-        let progress = self.progress.get(name);
+        let progress = self.evaluators.get(name);
         let confirmation =
             progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
         let reason = progress.and_then(|progress| progress.undecided.as_ref());
@@ -315,10 +325,10 @@ impl AnalysisState {
 
     /// The deadline: the timeout counts from when the first measurement, or a confirming one, became possible.
     fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, pending: &[(usize, &String)]) -> Timestamp {
-        let start = self.open_since.unwrap_or_else(|| after(self.began, settle_time(policy, server)));
+        let start = self.first_measured_at.unwrap_or_else(|| after(self.began, settle_time(policy, server)));
         let confirmation = pending
             .iter()
-            .filter_map(|(_, name)| self.progress.get(*name)?.failed.last())
+            .filter_map(|(_, name)| self.evaluators.get(*name)?.failed.last())
             .map(|failed| after(*failed, policy.lookback));
         after(confirmation.fold(start, Timestamp::max), policy.analysis_timeout)
     }
@@ -326,7 +336,7 @@ impl AnalysisState {
     /// The worst problem among undecided evaluators: permanent error, then transient error, then inconclusive.
     fn worst_undecided<'a>(&'a self, pending: &[(usize, &'a String)]) -> Option<(&'a String, &'a UndecidedReason)> {
         let reasons =
-            pending.iter().filter_map(|(_, name)| Some((*name, self.progress.get(*name)?.undecided.as_ref()?)));
+            pending.iter().filter_map(|(_, name)| Some((*name, self.evaluators.get(*name)?.undecided.as_ref()?)));
         reasons.min_by_key(|(_, reason)| match reason {
             UndecidedReason::PermanentError(_) => 0,
             UndecidedReason::Error(_) => 1,
@@ -347,9 +357,9 @@ impl EvaluatorState {
             // Earlier failures did not repeat, so they were noise.
             MeasurementOutcome::Judged(Verdict::Pass) => {
                 self.failed.clear();
-                self.settled = Some(EvaluatorResult::Passed);
+                self.result = Some(EvaluatorResult::Passed);
             }
-            MeasurementOutcome::Judged(Verdict::Skipped) => self.settled = Some(EvaluatorResult::Skipped),
+            MeasurementOutcome::Judged(Verdict::Skipped) => self.result = Some(EvaluatorResult::Skipped),
             MeasurementOutcome::Judged(Verdict::Fail) => {
                 let disjoint =
                     self.failed.last().is_none_or(|last| elapsed(*last, measurement.at) >= measurement.lookback);
@@ -359,7 +369,7 @@ impl EvaluatorState {
                 // An OOM kill is not noise, so it needs no confirmation.
                 let has_oom_kills = measurement.pods.iter().any(|pod| pod.oom_kills.is_some());
                 if has_oom_kills || self.failed.len() >= usize::from(required_failures) {
-                    self.settled = Some(EvaluatorResult::Failed);
+                    self.result = Some(EvaluatorResult::Failed);
                 }
             }
             MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {

@@ -1,7 +1,7 @@
 //! The unit of an evaluator's values, for display.
 
 use super::decimal::Decimal;
-use super::evaluators::requests;
+use super::evaluators::http_requests;
 use super::sample::SampleState;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -15,8 +15,8 @@ pub enum Unit {
 impl Unit {
     pub fn of(evaluator: &str) -> Self {
         match evaluator {
-            requests::LATENCY => Self::Milliseconds,
-            requests::ERRORS => Self::Percent,
+            http_requests::LATENCY => Self::Milliseconds,
+            http_requests::ERRORS => Self::Percent,
             _ => Self::Number,
         }
     }

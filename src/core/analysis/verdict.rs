@@ -239,7 +239,7 @@ fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> In
 fn too_few_requests(comparison: &Comparison<'_>) -> Option<InconclusiveReason> {
     let lacks_requests = |pod: &&JudgedPod<'_>| matches!(pod.sample.state, SampleState::TooFewRequests { .. });
     let pods = comparison.judged.iter().filter(lacks_requests).count();
-    let (expected, busy_control) = (comparison.judged.len(), comparison.control.busy);
+    let (expected, busy_control) = (comparison.judged.len(), comparison.control.measured_pods);
     let reason = InconclusiveReason::TooFewRequests { pods, expected, busy_control };
     (pods == comparison.count(SampleClass::Unknown)).then_some(reason)
 }
@@ -261,7 +261,7 @@ fn reason_to_withhold_pass(
         Aggregation::PercentageOfPods => measured * 2 >= expected,
     };
     if comparison.rules.requires_load && !has_load {
-        return Some(InconclusiveReason::NoLoad { idle, expected, busy_control: comparison.control.busy });
+        return Some(InconclusiveReason::NoLoad { idle, expected, busy_control: comparison.control.measured_pods });
     }
     if partial {
         return Some(InconclusiveReason::PartialResult);

@@ -97,7 +97,7 @@ impl<'a> SeriesIndex<'a> {
     }
 
     /// The series for this pod and container, excluding those whose cgroup path has another pod's UID.
-    pub fn of(&self, pod: &ExpectedPod, container: &str) -> ContainerSeries<'a> {
+    pub fn of_container(&self, pod: &ExpectedPod, container: &str) -> ContainerSeries<'a> {
         let candidates = self.by_container.get(&(&*pod.name, container)).map(Vec::as_slice).unwrap_or_default();
         let own = candidates.iter().filter(|series| cgroup_matches_pod(&series.labels.id, &pod.uid.0));
         ContainerSeries { series: own.copied().collect() }
@@ -110,7 +110,10 @@ impl<'a> SeriesIndex<'a> {
         sample: impl Fn(&ExpectedContainer, &ContainerSeries<'_>) -> Result<SampleValue, SampleState>,
     ) -> PodSample {
         let states = pod.containers.iter().map(|(name, container)| {
-            (&**name, sample(container, &self.of(pod, name)).map_or_else(|state| state, SampleState::Measured))
+            (
+                &**name,
+                sample(container, &self.of_container(pod, name)).map_or_else(|state| state, SampleState::Measured),
+            )
         });
         PodSample::of_containers(pod, &states.collect::<Vec<_>>())
     }

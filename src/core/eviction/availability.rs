@@ -149,7 +149,7 @@ impl Availability {
     }
 
     /// Whether every replacement pod exists and is scheduled or unschedulable.
-    pub(crate) fn is_scheduled(&self) -> bool {
+    pub(crate) fn is_scheduling_decided(&self) -> bool {
         self.workloads.values().all(WorkloadPods::is_scheduling_decided)
     }
 

@@ -59,7 +59,7 @@ pub enum BudgetBlock<'a> {
     /// The disruption controller cannot compute the budget's status.
     SyncFailed(&'a BudgetView),
     /// The budget allows no disruption even with all pods ready.
-    NeverAllows(&'a BudgetView),
+    AlwaysBlocks(&'a BudgetView),
     /// The budget allows no disruption now, but may once more pods are ready.
     Exhausted(&'a BudgetView),
 }
@@ -74,7 +74,7 @@ pub(crate) fn budget_block<'a>(pod: &TargetPod, budgets: &'a [BudgetView]) -> Op
         [budget] if budget.allowed > 0 || (!pod.ready && !budget.blocks_unhealthy()) => None,
         [budget] if !budget.sync_error.is_empty() => Some(BudgetBlock::SyncFailed(budget)),
         [budget] if !pod.ready => Some(BudgetBlock::UnhealthyPod(budget)),
-        [budget] if budget.always_blocks() => Some(BudgetBlock::NeverAllows(budget)),
+        [budget] if budget.always_blocks() => Some(BudgetBlock::AlwaysBlocks(budget)),
         [budget] => Some(BudgetBlock::Exhausted(budget)),
         _ => Some(BudgetBlock::MultipleBudgets(budgets)),
     }

@@ -11,8 +11,8 @@ use super::cache::EvictionObservation;
 use super::conditions::EvictionVerdict;
 use super::metadata::{new_metadata, updated_metadata};
 use super::objects::{EvictionView, Intent, RequestView, Requester, ResponderState, ResponderView, Target};
-use super::order::{EVICTOR, in_order};
-use super::requester::other_drivers;
+use super::order::{EVICTOR, activation_order};
+use super::requester::other_driver_writes;
 use super::write::{EvictionAction, EvictionStatusPatch, Write};
 use crate::core::time::{after, elapsed};
 
@@ -30,7 +30,7 @@ const EVICTION_GENERATION: i64 = 1;
 
 /// The next write for this pod.
 pub(crate) fn next(target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
-    let relevant = relevant(observation.evictions);
+    let relevant = relevant_eviction(observation.evictions);
     let invalid = invalid_verdict(observation);
     let is_in_progress_or_evicted = relevant.is_some_and(|eviction| !eviction.conditions.has_failed());
     if observation.is_requested() && !is_in_progress_or_evicted && invalid.is_none() {
@@ -65,12 +65,14 @@ pub(crate) fn is_stalled(observation: &EvictionObservation<'_>) -> bool {
         active.completed_at.is_some() || is_silent_evictor
     };
     let mut open = observation.open_evictions().peekable();
-    let is_driven_only_by_kapr = open.peek().is_some() && other_drivers(observation).is_empty();
-    has_unobserved_request || is_driven_only_by_kapr || open.filter_map(EvictionView::active).any(awaits_controller)
+    let is_driven_only_by_kapr = open.peek().is_some() && other_driver_writes(observation).is_empty();
+    has_unobserved_request
+        || is_driven_only_by_kapr
+        || open.filter_map(EvictionView::active_responder).any(awaits_controller)
 }
 
 /// The `Eviction` that represents the pod: a successful one, else the oldest in progress, else the latest failed one.
-pub(crate) fn relevant(evictions: &[EvictionView]) -> Option<&EvictionView> {
+pub(crate) fn relevant_eviction(evictions: &[EvictionView]) -> Option<&EvictionView> {
     let succeeded = evictions.iter().filter(|eviction| eviction.conditions.is_evicted());
     let in_progress = evictions.iter().filter(|eviction| !eviction.is_final());
     let failed = evictions.iter().filter(|eviction| eviction.conditions.has_failed());
@@ -117,7 +119,7 @@ fn advance(eviction: &EvictionView, observation: &EvictionObservation<'_>) -> Ev
         (_, Some(invalid)) => (invalid, None),
         (None, None) => (EvictionVerdict::Deleted, None),
         (Some(pod), None) => {
-            responders = in_order(&pod.responders).into_iter().map(ResponderView::new).collect();
+            responders = activation_order(&pod.responders).into_iter().map(ResponderView::new).collect();
             transition(&mut responders, observation)
         }
     };

@@ -31,8 +31,8 @@ pub enum EvictResponse {
     Accepted,
     /// The pod no longer exists.
     Gone,
-    /// A retryable rejection, by a PDB or an error.
-    Refused { message: String, retry_after: Option<Duration> },
+    /// Rejected by a PDB, or failed with an error.
+    Retryable { message: String, retry_after: Option<Duration> },
     /// Denied by an admission webhook or policy.
     Denied { message: String },
 }
@@ -109,7 +109,7 @@ impl Evictor {
             // Not retried: the requester withdraws.
             EvictResponse::Denied { .. } => {}
             EvictResponse::Gone => self.next_try = Some(after(observation.now, GONE_RETRY_DELAY)),
-            EvictResponse::Refused { message, retry_after } => {
+            EvictResponse::Retryable { message, retry_after } => {
                 let last_message = self.pending_message.as_deref().or(reported_message(observation));
                 let count = last_message.and_then(attempts).unwrap_or(0).saturating_add(1);
                 self.next_try = Some(after(observation.now, backoff_after(count).max(retry_after.unwrap_or_default())));
@@ -134,7 +134,7 @@ pub(super) fn attempts(message: &str) -> Option<u32> {
 
 /// The `Eviction` in which the evictor is active and has not completed, and the evictor's status entry.
 fn active_entry<'a>(observation: &EvictionObservation<'a>) -> Option<(&'a EvictionView, &'a ResponderView)> {
-    let mut active = observation.open_evictions().filter_map(|eviction| Some((eviction, eviction.active()?)));
+    let mut active = observation.open_evictions().filter_map(|eviction| Some((eviction, eviction.active_responder()?)));
     active.find(|(_, entry)| &*entry.name == EVICTOR && entry.completed_at.is_none())
 }
 

@@ -96,7 +96,7 @@ fn new_eviction(metadata: &EvictionMetadata, uid: Box<str>, now: Timestamp) -> E
         conditions: Conditions::default(),
         requesters: Vec::new(),
         responders: Vec::new(),
-        drivers: BTreeSet::new(),
+        driver_writes: BTreeSet::new(),
     }
 }
 

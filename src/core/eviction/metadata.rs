@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::cache::{EvictionCache, EvictionObservation};
 use super::objects::{EvictionView, Owner, RequestView, Target};
-use super::order::in_order;
+use super::order::activation_order;
 use super::write::EvictionMetadata;
 use crate::core::digest::MAX_NAME_LEN;
 
@@ -44,7 +44,9 @@ pub(crate) fn updated_metadata(
 /// One label per requester and responder. Once the pod is gone, the responders are read from the existing labels.
 fn labels(observation: &EvictionObservation<'_>, eviction: Option<&EvictionView>) -> BTreeMap<String, String> {
     let responders = match (observation.pod, eviction) {
-        (Some(pod), _) => in_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect(),
+        (Some(pod), _) => {
+            activation_order(&pod.responders).into_iter().map(|responder| responder.name.into()).collect()
+        }
         (None, Some(eviction)) => {
             let responder_labels =
                 eviction.labels.iter().filter(|(_, value)| [RESPONDER_ROLE, BOTH_ROLES].contains(&value.as_str()));

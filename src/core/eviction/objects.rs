@@ -27,7 +27,7 @@ pub struct TargetPod {
     pub version: Box<str>,
     pub node: Option<Arc<str>>,
     /// UID of its direct controller, such as a ReplicaSet.
-    pub owner_uid: Option<Arc<str>>,
+    pub direct_controller_uid: Option<Arc<str>>,
     /// The controller that replaces it. `None` for a bare pod, and for a Job's pod: a finished Job replaces none.
     pub controller: Option<ControllerRef>,
     /// Name of the owning Job.
@@ -126,12 +126,12 @@ pub struct EvictionView {
     /// `status.targetResponders`, in order, joined with `status.responders`.
     pub responders: Vec<ResponderView>,
     /// The field managers that wrote responder states or the evictor's message.
-    pub drivers: BTreeSet<Driver>,
+    pub driver_writes: BTreeSet<DriverWrite>,
 }
 
 /// A field manager that acts as the evictionrequest-controller or the evictor, with the time of its last write.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Driver {
+pub struct DriverWrite {
     /// UID of the `Eviction`.
     pub eviction: Box<str>,
     pub manager: Box<str>,
@@ -208,7 +208,7 @@ impl EvictionView {
         self.conditions.is_final()
     }
 
-    pub fn active(&self) -> Option<&ResponderView> {
+    pub fn active_responder(&self) -> Option<&ResponderView> {
         self.responders.iter().find(|responder| responder.state == ResponderState::Active)
     }
 

@@ -19,7 +19,7 @@ pub struct Responder {
 }
 
 /// A pod's responders and the evictor, in activation order.
-pub(crate) fn in_order(declared: &[Responder]) -> Vec<Responder> {
+pub(crate) fn activation_order(declared: &[Responder]) -> Vec<Responder> {
     let mut responders = declared.to_vec();
     if !responders.iter().any(|responder| &*responder.name == EVICTOR) {
         responders.push(Responder { name: EVICTOR.into(), priority: EVICTOR_PRIORITY });
@@ -46,7 +46,7 @@ mod tests {
 
     fn order(list: &[(&str, i32)]) -> Vec<String> {
         let declared = list.iter().map(|(name, priority)| Responder { name: (*name).into(), priority: *priority });
-        in_order(&declared.collect::<Vec<_>>()).into_iter().map(|responder| responder.name.into()).collect()
+        activation_order(&declared.collect::<Vec<_>>()).into_iter().map(|responder| responder.name.into()).collect()
     }
 
     #[rstest]

@@ -8,15 +8,15 @@ use crate::core::model::resources::{ContainerResources, Resources, contains_valu
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::stale_template_error;
-use crate::core::status::{LeaseHolder, command, persist_verb};
+use crate::core::status::{LeaseHolder, command, persist_subcommand};
 
 /// Why `--off-target` cannot bring pods to the values of a run.
 #[derive(PartialEq, Debug)]
 pub(crate) enum OffTargetError {
     /// The workload has neither an active nor a validated run.
     NoRun,
-    /// Replacement pods would get `differences` instead of the values. `next_verb` is the subcommand to suggest.
-    TemplateLacksValues { differences: String, next_verb: &'static str },
+    /// Replacement pods would get `differences` instead of the values. `next_subcommand` is the subcommand to suggest.
+    TemplateLacksValues { differences: String, next_subcommand: &'static str },
     /// Replacement pods could be created from an older template.
     StaleTemplate(Box<PreflightError>),
 }
@@ -33,9 +33,12 @@ pub(crate) fn require_on_target(
     target: &ContainerResources,
 ) -> Result<(), OffTargetError> {
     if let Some(differences) = replacement_differences(workload, record, target) {
-        let next_verb =
-            if record.active().is_some() { "status" } else { persist_verb(&workload.reference, workload.managed_by) };
-        return Err(OffTargetError::TemplateLacksValues { differences, next_verb });
+        let next_subcommand = if record.active().is_some() {
+            "status"
+        } else {
+            persist_subcommand(&workload.reference, workload.managed_by)
+        };
+        return Err(OffTargetError::TemplateLacksValues { differences, next_subcommand });
     }
     // Values that an admission policy sets on new pods do not depend on the template.
     if record.new_pod_overrides().is_some_and(|overrides| contains_values(overrides, target)) {
@@ -113,7 +116,7 @@ pub(crate) fn warnings(
             )
         }
         (None, _) => {
-            let persist = command(persist_verb(reference, workload.managed_by), reference);
+            let persist = command(persist_subcommand(reference, workload.managed_by), reference);
             format!("replacement pods lose the validated values of run {}. `{persist}` keeps them.", started.run)
         }
     };

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::cache::EvictionObservation;
 use super::controller;
 use super::evictor::{EvictResponse, Evictor};
-use super::objects::{Driver, EvictionView, Intent, RequestView, Target, TargetPod};
+use super::objects::{DriverWrite, EvictionView, Intent, RequestView, Target, TargetPod};
 use super::outcome::PodEvictionOutcome;
 use super::status::EvictionAttempts;
 use super::write::{EvictionAction, Write};
@@ -60,7 +60,7 @@ pub(crate) struct PodEviction {
     evictor: Evictor,
     /// The writes that other drivers made before kapr began to drive; `None` unless kapr is driving. kapr stops driving
     /// when it sees any other write of theirs.
-    prior_drivers: Option<BTreeSet<Driver>>,
+    prior_writes: Option<BTreeSet<DriverWrite>>,
     /// UID of our request once observed. If that request disappears, the eviction was withdrawn externally.
     request_uid: Option<Box<str>>,
     /// UID of the request we tried to delete. A new process may since have created another with the same name.
@@ -83,7 +83,7 @@ impl PodEviction {
             desired: DesiredEviction::Queued,
             attempts: None,
             evictor: Evictor::default(),
-            prior_drivers: None,
+            prior_writes: None,
             request_uid: None,
             deleted_request_uid: None,
         }
@@ -106,16 +106,16 @@ impl PodEviction {
     }
 
     const fn is_driving(&self) -> bool {
-        self.prior_drivers.is_some()
+        self.prior_writes.is_some()
     }
 
     /// Starts acting as the controllers for this pod.
     pub(crate) fn drive(&mut self, observation: &EvictionObservation<'_>) {
-        self.prior_drivers = Some(other_drivers(observation));
+        self.prior_writes = Some(other_driver_writes(observation));
     }
 
     pub(crate) fn stop_driving(&mut self) {
-        self.prior_drivers = None;
+        self.prior_writes = None;
     }
 
     /// Withdraws the eviction, unless it is already withdrawn or finished.
@@ -148,10 +148,10 @@ impl PodEviction {
         self.attempts = EvictionAttempts::updated(self.attempts.take(), observation);
         self.evictor.observe(observation);
         let mut yielded_to = None;
-        if let Some(prior) = &self.prior_drivers
-            && let Some(other) = other_drivers(observation).into_iter().find(|driver| !prior.contains(driver))
+        if let Some(prior) = &self.prior_writes
+            && let Some(other) = other_driver_writes(observation).into_iter().find(|driver| !prior.contains(driver))
         {
-            self.prior_drivers = None;
+            self.prior_writes = None;
             yielded_to = Some(other.manager);
         }
         let request = observation.requests.iter().find(|request| request.name == self.request_name);
@@ -216,8 +216,8 @@ impl PodEviction {
     ) -> EvictionAction {
         let terminated_at = observation.terminated_at.unwrap_or(observation.now);
         let waited = elapsed(terminated_at, observation.now);
-        let is_reported =
-            controller::relevant(observation.evictions).is_none_or(|eviction| eviction.conditions.is_evicted());
+        let is_reported = controller::relevant_eviction(observation.evictions)
+            .is_none_or(|eviction| eviction.conditions.is_evicted());
         let next = self.next_evictor_or_controller_write(observation);
         if next.write.is_some() {
             return next;
@@ -341,9 +341,9 @@ fn invalid_reason(request: &RequestView, observation: &EvictionObservation<'_>) 
 }
 
 /// The field managers, other than kapr's, that have driven this pod's evictions.
-pub(crate) fn other_drivers(observation: &EvictionObservation<'_>) -> BTreeSet<Driver> {
-    let drivers = observation.evictions.iter().flat_map(|eviction| &eviction.drivers);
-    drivers.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
+pub(crate) fn other_driver_writes(observation: &EvictionObservation<'_>) -> BTreeSet<DriverWrite> {
+    let driver_writes = observation.evictions.iter().flat_map(|eviction| &eviction.driver_writes);
+    driver_writes.filter(|driver| ![CONTROLLER_MANAGER, EVICTOR_MANAGER].contains(&&*driver.manager)).cloned().collect()
 }
 
 /// `kapr-POD-HASH`, unique per pod and operator.

@@ -39,7 +39,10 @@ impl EvictionAttempts {
 }
 
 fn active_evictor<'a>(observation: &EvictionObservation<'a>) -> Option<&'a ResponderView> {
-    observation.open_evictions().filter_map(EvictionView::active).find(|responder| &*responder.name == EVICTOR)
+    observation
+        .open_evictions()
+        .filter_map(EvictionView::active_responder)
+        .find(|responder| &*responder.name == EVICTOR)
 }
 
 /// The pod's status event. Its `since` is carried over from `last`, the previous event, while the state is unchanged.
@@ -51,7 +54,7 @@ pub(crate) fn pod_event(
 ) -> PodEvent {
     let state = state(pod_eviction, observation);
     let since = last.filter(|last| last.state == state).map_or(observation.now, |last| last.since);
-    let eviction = controller::relevant(observation.evictions);
+    let eviction = controller::relevant_eviction(observation.evictions);
     // Keep the last responder status after the objects are garbage collected.
     let responders = match (eviction, last) {
         (None, Some(last)) if pod_eviction.is_finished() => last.responders.clone(),
@@ -98,7 +101,7 @@ fn state(pod_eviction: &PodEviction, observation: &EvictionObservation<'_>) -> P
         DesiredEviction::Withdraw { .. } => PodState::Withdrawing,
         DesiredEviction::Finished(outcome) => outcome.state(),
         DesiredEviction::Evict if !observation.pod.is_some_and(TargetPod::is_active) => PodState::Terminating,
-        DesiredEviction::Evict => match observation.open_evictions().find_map(EvictionView::active) {
+        DesiredEviction::Evict => match observation.open_evictions().find_map(EvictionView::active_responder) {
             None => PodState::Requested,
             Some(active) if &*active.name != EVICTOR => PodState::Responding,
             Some(_) if pod_eviction.attempts.is_some() => PodState::Blocked,

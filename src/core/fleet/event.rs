@@ -93,7 +93,7 @@ impl FleetMember {
         Self {
             workload: preflight.workload.reference.clone(),
             context,
-            pods: preflight.plan.to_change(),
+            pods: preflight.plan.to_resize_count(),
             changes,
             requests_delta,
             history: preflight.usage_history.clone(),
@@ -108,7 +108,7 @@ impl FleetMember {
 
     /// The sort key, lowest risk first: increases before decreases, then fewer pods. An increase that lacks capacity
     /// comes after the decreases.
-    pub(crate) fn order(&self) -> impl Ord {
+    pub(crate) fn sort_key(&self) -> impl Ord {
         (self.lacks_capacity, self.requests_delta.shrinks(), self.pods, &self.workload)
     }
 

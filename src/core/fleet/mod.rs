@@ -28,7 +28,7 @@ pub enum Parallel {
 impl Parallel {
     /// The concurrency for a fleet of this size. `Auto` is only a tenth of it (4 to 32), so that a mistake common to
     /// all workloads is caught before most of them start.
-    pub fn of(self, workloads: usize) -> usize {
+    pub fn resolve(self, workloads: usize) -> usize {
         match self {
             Self::Auto => workloads.div_ceil(10).clamp(4, 32),
             Self::Count(count) => count,
@@ -63,7 +63,7 @@ impl Default for MaxFailed {
 
 impl MaxFailed {
     /// The number of failures that a fleet of this size tolerates. A percentage is rounded down.
-    pub fn of(self, workloads: usize) -> usize {
+    pub fn resolve(self, workloads: usize) -> usize {
         match self {
             Self::Count(count) => count,
             Self::Percent(percent) => workloads * usize::from(percent) / 100,
@@ -213,7 +213,7 @@ mod tests {
     #[case("auto", 5_000, 32)]
     #[case("7", 3, 7)]
     fn parallel_resolves_to_a_count(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
-        assert_eq!(text.parse::<Parallel>().unwrap().of(workloads), want);
+        assert_eq!(text.parse::<Parallel>().unwrap().resolve(workloads), want);
     }
 
     #[rstest]
@@ -222,7 +222,7 @@ mod tests {
     #[case("5%", 200, 10)]
     #[case("5%", 19, 0)]
     fn max_failed_resolves_to_a_count(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
-        assert_eq!(text.parse::<MaxFailed>().unwrap().of(workloads), want);
+        assert_eq!(text.parse::<MaxFailed>().unwrap().resolve(workloads), want);
     }
 
     #[test]

@@ -30,7 +30,7 @@ impl FromStr for Waves {
 impl Waves {
     /// The wave index of each workload. `contexts` has each workload's context, in start order. Workloads in no wave
     /// come last.
-    pub fn of(&self, contexts: &[Option<&str>]) -> Vec<usize> {
+    pub fn assign(&self, contexts: &[Option<&str>]) -> Vec<usize> {
         match self {
             Self::Contexts(order) => {
                 let wave = |context: Option<&str>| {
@@ -59,7 +59,7 @@ mod tests {
     #[case::numbers("1,3", &["a", "a", "a", "a"], &[0, 1, 1, 2])]
     fn each_workload_has_its_wave(#[case] text: &str, #[case] contexts: &[&str], #[case] want: &[usize]) {
         let contexts = contexts.iter().map(|name| Some(*name)).collect::<Vec<_>>();
-        assert_eq!(text.parse::<Waves>().unwrap().of(&contexts), want);
+        assert_eq!(text.parse::<Waves>().unwrap().assign(&contexts), want);
     }
 
     #[test]

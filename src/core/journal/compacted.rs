@@ -84,7 +84,8 @@ pub struct CompactedHistory {
     /// A snapshot of the last run, finished or not, whose entries were compacted. Set only in stored form: replay takes
     /// it and starts from it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub unfinished: Option<Box<RunSnapshot>>,
+    #[serde(rename = "unfinished")]
+    pub last_run: Option<Box<RunSnapshot>>,
 }
 
 /// The admission policies that may be active. Recorded before any is created.

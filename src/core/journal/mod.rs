@@ -77,7 +77,7 @@ impl Record {
         mut compacted: CompactedHistory,
         appends: impl IntoIterator<Item = Append>,
     ) -> Result<Self, JournalError> {
-        let run = compacted.unfinished.take().map(|snapshot| snapshot.into_run()).transpose()?;
+        let run = compacted.last_run.take().map(|snapshot| snapshot.into_run()).transpose()?;
         let record = Self { compacted, run, supersede_request: None, had_secrets: false };
         let mut record = appends.into_iter().try_fold(record, Self::append)?;
         record.redact_secrets();
@@ -177,7 +177,7 @@ impl Record {
     /// rewritten from it.
     pub(crate) fn snapshot(&self) -> CompactedHistory {
         CompactedHistory {
-            unfinished: self.run.as_ref().map(|run| Box::new(RunSnapshot::of(run))),
+            last_run: self.run.as_ref().map(|run| Box::new(RunSnapshot::of(run))),
             ..self.compacted.clone()
         }
     }

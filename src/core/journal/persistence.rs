@@ -60,7 +60,7 @@ impl Record {
 
     /// The number of an aborted run that changed a pod to one of these values, if no run has validated that value.
     /// Only compacted runs are searched for the abort.
-    pub(crate) fn unvalidated_run(&self, values: &ContainerResources) -> Option<u32> {
+    pub(crate) fn aborted_run_that_set(&self, values: &ContainerResources) -> Option<u32> {
         let value_of = |containers: &ContainerResources, name: &String, key: ResourceKey| {
             containers.get(name).and_then(|resources| resources.get(key))
         };

@@ -32,7 +32,7 @@ pub struct RecordedPod {
     pub restarts: Restarts,
     pub disposition: PodDisposition,
     /// When the pod was last recorded as at target and ready, and its generation at that time.
-    pub settled: Option<(Timestamp, i64)>,
+    pub ready_at_target: Option<(Timestamp, i64)>,
 }
 
 /// A pod's role in the run.
@@ -418,21 +418,21 @@ impl Run {
             }
             Stage::Stepping { .. } | Stage::Ended { .. } => {}
         }
-        for (settled, _) in self.pods.values_mut().filter_map(|recorded| recorded.settled.as_mut()) {
+        for (settled, _) in self.pods.values_mut().filter_map(|recorded| recorded.ready_at_target.as_mut()) {
             *settled = at.min(*settled);
         }
     }
 
-    /// Sets `settled` of every selected pod to `at` and its generation. A pod whose generation is unchanged keeps its
-    /// earlier time. Does nothing if `generations` is empty.
+    /// Sets `ready_at_target` of every selected pod to `at` and its generation. A pod whose generation is unchanged
+    /// keeps its earlier time. Does nothing if `generations` is empty.
     fn settle(&mut self, generations: &Generations, at: Timestamp) {
         if *generations == Generations::default() {
             return;
         }
         for (uid, recorded) in self.pods.iter_mut().filter(|(_, pod)| pod.disposition.is_selected()) {
             let generation = generations.get(uid);
-            if recorded.settled.is_none_or(|(_, settled_generation)| settled_generation != generation) {
-                recorded.settled = Some((at, generation));
+            if recorded.ready_at_target.is_none_or(|(_, settled_generation)| settled_generation != generation) {
+                recorded.ready_at_target = Some((at, generation));
             }
         }
     }
@@ -480,7 +480,8 @@ impl Run {
                 state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;
             let disposition = PodDisposition::Selected { step };
-            let recorded = RecordedPod { name: pod.name, baseline, restarts: pod.restarts, disposition, settled: None };
+            let recorded =
+                RecordedPod { name: pod.name, baseline, restarts: pod.restarts, disposition, ready_at_target: None };
             self.pods.insert(pod.uid, recorded);
         }
         Ok(())

@@ -81,7 +81,7 @@ impl RunSnapshot {
             baseline: index_of[&*recorded.baseline],
             restarts: recorded.restarts.clone(),
             disposition: recorded.disposition,
-            settled: recorded.settled,
+            settled: recorded.ready_at_target,
         });
         let pods = pods.collect();
         Self {
@@ -116,7 +116,7 @@ impl RunSnapshot {
                 state: format!("with pod {} referring to a missing baseline", pod.name),
             })?;
             let PodSnapshot { uid, name, restarts, disposition, settled, .. } = pod;
-            pods.insert(uid, RecordedPod { name, baseline, restarts, disposition, settled });
+            pods.insert(uid, RecordedPod { name, baseline, restarts, disposition, ready_at_target: settled });
         }
         Ok(Run {
             started: self.started,

@@ -207,7 +207,10 @@ impl PodView {
     }
 
     /// The [`effective_resources`] of the containers if they had the values from `resources_of`. Ignores `pod_level`.
-    pub(crate) fn footprint(&self, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
+    pub(crate) fn effective_container_resources(
+        &self,
+        resources_of: impl Fn(&str, &ContainerView) -> Resources,
+    ) -> Resources {
         let entry = |(name, view): (&Arc<str>, &ContainerView)| {
             (view.position, view.role, resources_of(name, view).with_implied_requests())
         };

@@ -10,7 +10,7 @@ use crate::core::preflight::ineligible::IneligibleReason;
 
 /// The pod-level resources after the containers change to the values from `resources_of`. Only defaulted values change.
 /// `template` is the pod template's `spec.resources`.
-pub(crate) fn after(
+pub(crate) fn after_resize(
     pod: &PodView,
     template: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,
@@ -44,7 +44,7 @@ pub(crate) fn effective(
     template: &Resources,
     resources_of: impl Fn(&str, &ContainerView) -> Resources,
 ) -> Resources {
-    pod.footprint(&resources_of).overlaid(&after(pod, template, &resources_of))
+    pod.effective_container_resources(&resources_of).overlaid(&after_resize(pod, template, &resources_of))
 }
 
 /// Checks that the containers would stay within the pod-level resources `pod_level`.
@@ -66,7 +66,7 @@ pub(crate) fn check_containers_fit(
             pod_value,
         })
     };
-    let sum = pod.footprint(&resources_of);
+    let sum = pod.effective_container_resources(&resources_of);
     // Each container's limit must be within the pod's limit, and the total requests within its request and its limit.
     for (request, limit) in ResourceKey::PAIRS {
         for (name, view) in &pod.containers {
@@ -80,7 +80,7 @@ pub(crate) fn check_containers_fit(
 
 /// The sum of the requests, and of each limit that every container sets.
 fn container_totals(pod: &PodView, resources_of: impl Fn(&str, &ContainerView) -> Resources) -> Resources {
-    let mut sum = pod.footprint(&resources_of);
+    let mut sum = pod.effective_container_resources(&resources_of);
     for (_, limit) in ResourceKey::PAIRS {
         if pod.containers.iter().any(|(name, view)| resources_of(name, view).get(limit).is_none()) {
             sum.set(limit, None);
@@ -121,14 +121,17 @@ mod tests {
         let resized = |name: &str, view: &ContainerView| {
             if name == "app" { testing::parse_resources("requests.cpu=40m,limits.cpu=150m") } else { view.desired }
         };
-        let grown = after(&pod, &testing::parse_resources(template), resized);
+        let grown = after_resize(&pod, &testing::parse_resources(template), resized);
         assert_eq!(grown, testing::parse_resources(want));
         // The rollback needs only the pod's current state.
         let mut pod = PodView { pod_level: grown, ..pod };
         let baseline = pod.containers["app"].desired;
         pod.containers.get_mut("app").unwrap().desired = testing::parse_resources("requests.cpu=40m,limits.cpu=150m");
         let restored = |name: &str, view: &ContainerView| if name == "app" { baseline } else { view.desired };
-        assert_eq!(after(&pod, &testing::parse_resources(template), restored), testing::parse_resources(pod_level));
+        assert_eq!(
+            after_resize(&pod, &testing::parse_resources(template), restored),
+            testing::parse_resources(pod_level)
+        );
     }
 
     #[test]
@@ -136,6 +139,6 @@ mod tests {
         let mut pod = testing::pod(&[("app", "requests.cpu=20m,limits.cpu=100m"), ("log", "requests.cpu=5m")]);
         pod.pod_level = testing::parse_resources("requests.cpu=100m,limits.cpu=100m");
         let resized = |_: &str, _: &ContainerView| testing::parse_resources("requests.cpu=20m,limits.cpu=90m");
-        assert_eq!(after(&pod, &Resources::default(), resized), pod.pod_level);
+        assert_eq!(after_resize(&pod, &Resources::default(), resized), pod.pod_level);
     }
 }

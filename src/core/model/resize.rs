@@ -79,7 +79,7 @@ pub(crate) fn runs_with(view: &PodView, target: &ContainerResources) -> bool {
 
 /// Whether the kubelet reports these values with no resize outstanding. Unlike [`runs_with`], this accepts a stopped
 /// container, which gets them at its next start.
-pub(crate) fn is_configured(view: &PodView, target: &ContainerResources) -> bool {
+pub(crate) fn kubelet_reports(view: &PodView, target: &ContainerResources) -> bool {
     let reports = |(name, resources): (&String, &Resources)| {
         let container = view.containers.get(name.as_str());
         container.is_some_and(|container| {

@@ -16,7 +16,7 @@ pub(crate) fn shorten_capacity_error(message: &str) -> String {
 }
 
 /// The kubelet's error for a failed resize. A refused memory decrease gets readable quantities and an explanation.
-pub(crate) fn resize_error(message: &str) -> String {
+pub(crate) fn explain_resize_error(message: &str) -> String {
     let explained = message.rsplit_once("attempting to set ").and_then(|(_, last_attempt)| {
         let (subject, rest) = last_attempt.split_once(" memory limit (")?;
         let (limit, rest) = rest.split_once(") below current usage (")?;
@@ -82,7 +82,7 @@ mod tests {
                        attempting to set container \"app\" memory limit (50331648) below current usage (94371840)]";
         let expected =
             "container \"app\" memory limit 48Mi is below current usage 90Mi. The kubelet counts page cache as usage";
-        assert!(resize_error(message).starts_with(expected), "{}", resize_error(message));
-        assert_eq!(resize_error("runtime error"), "runtime error");
+        assert!(explain_resize_error(message).starts_with(expected), "{}", explain_resize_error(message));
+        assert_eq!(explain_resize_error("runtime error"), "runtime error");
     }
 }

@@ -231,7 +231,7 @@ pub(crate) fn contains_values(template: &ContainerResources, target: &ContainerR
 }
 
 /// Flags to append to a command, each with a leading space: ` --set app=requests.cpu=250m` for each container.
-pub(crate) fn set_flags(values: &ContainerResources) -> String {
+pub(crate) fn format_set_flags(values: &ContainerResources) -> String {
     let format_container = |(name, resources): (&String, &Resources)| format!(" --set {name}={resources}");
     values.iter().map(format_container).collect::<Vec<_>>().concat()
 }

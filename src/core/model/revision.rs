@@ -21,7 +21,7 @@ const VERSION_TAG: &str = "kapr.dev/revision/v1";
 const FULL_LENGTH: usize = 64;
 
 /// The length of a short revision, in hex digits.
-pub(crate) const SHORT: usize = 10;
+pub(crate) const SHORT_LENGTH: usize = 10;
 
 impl Revision {
     pub fn of(recommendation: &Recommendation) -> Self {
@@ -30,7 +30,7 @@ impl Revision {
 
     /// The first ten hex digits, for display.
     pub fn short(&self) -> &str {
-        &self.0[..SHORT]
+        &self.0[..SHORT_LENGTH]
     }
 
     pub fn full(&self) -> &str {

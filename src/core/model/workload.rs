@@ -56,7 +56,7 @@ pub struct WorkloadView {
     pub related: Vec<RelatedWorkload>,
     /// The `status.collisionCount` that an Argo Rollout must be raised to. Set if its stable ReplicaSet was edited but
     /// still has the hash of the old template, so that applying the old manifest would not restore the old values.
-    pub stale_hash: Option<i64>,
+    pub required_collision_count: Option<i64>,
     /// New pods may come from an older template: a paused Deployment, a paused or updating Argo Rollout, or a
     /// StatefulSet with a `partition`.
     pub is_paused: bool,

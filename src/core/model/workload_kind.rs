@@ -22,20 +22,19 @@ pub enum WorkloadKind {
 impl WorkloadKind {
     pub(crate) const ALL: [Self; 6] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout, Self::Job];
-    /// The kinds that are accepted in VPA and KRR recommendations.
-    pub(crate) const RECOMMENDED: [Self; 5] =
+    pub(crate) const VPA_AND_KRR_KINDS: [Self; 5] =
         [Self::Deployment, Self::StatefulSet, Self::DaemonSet, Self::ReplicaSet, Self::Rollout];
     /// The `apiVersion` of every kind except Job and Rollout.
-    pub(crate) const API_VERSION: &'static str = "apps/v1";
+    pub(crate) const APPS_API_VERSION: &'static str = "apps/v1";
 
     /// The kind, singular, plural, short name and `apiVersion`, as in `kubectl api-resources`. Job has no short name,
     /// so its singular is repeated.
     const fn names(self) -> [&'static str; 5] {
         match self {
-            Self::Deployment => ["Deployment", "deployment", "deployments", "deploy", Self::API_VERSION],
-            Self::StatefulSet => ["StatefulSet", "statefulset", "statefulsets", "sts", Self::API_VERSION],
-            Self::DaemonSet => ["DaemonSet", "daemonset", "daemonsets", "ds", Self::API_VERSION],
-            Self::ReplicaSet => ["ReplicaSet", "replicaset", "replicasets", "rs", Self::API_VERSION],
+            Self::Deployment => ["Deployment", "deployment", "deployments", "deploy", Self::APPS_API_VERSION],
+            Self::StatefulSet => ["StatefulSet", "statefulset", "statefulsets", "sts", Self::APPS_API_VERSION],
+            Self::DaemonSet => ["DaemonSet", "daemonset", "daemonsets", "ds", Self::APPS_API_VERSION],
+            Self::ReplicaSet => ["ReplicaSet", "replicaset", "replicasets", "rs", Self::APPS_API_VERSION],
             Self::Job => ["Job", "job", "jobs", "job", "batch/v1"],
             Self::Rollout => ["Rollout", "rollout", "rollouts", "ro", "argoproj.io/v1alpha1"],
         }

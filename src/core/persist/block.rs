@@ -32,7 +32,7 @@ fn quantities<'de, D: Deserializer<'de>>(from: D) -> Result<BTreeMap<String, Str
 impl ResourceBlock {
     /// This block with `values` applied. An equal value keeps its existing form.
     #[must_use]
-    pub fn with(&self, values: &Resources) -> Self {
+    pub fn with_values(&self, values: &Resources) -> Self {
         let mut out = self.clone();
         for (key, value) in values.present() {
             if self.value(key) != Some(value) {
@@ -78,7 +78,7 @@ impl ResourceBlock {
     }
 
     /// Semantic equality, ignoring the form of quantities, as controllers compare templates.
-    pub(crate) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_equivalent(&self, other: &Self) -> bool {
         let extra_resources = |section: &BTreeMap<String, String>| {
             let extras = section.iter().filter(|(name, _)| !["cpu", "memory"].contains(&name.as_str()));
             extras
@@ -92,7 +92,7 @@ impl ResourceBlock {
     }
 
     /// Whether the block has all of these values, in any form.
-    pub fn has(&self, values: &Resources) -> bool {
+    pub fn has_values(&self, values: &Resources) -> bool {
         values.present().all(|(key, value)| self.value(key) == Some(value))
     }
 
@@ -156,11 +156,11 @@ mod tests {
     #[test]
     fn other_keys_and_quantity_forms_are_preserved() {
         let base = parse_block(r#"{"requests":{"cpu":"100m","memory":"67108864","ephemeral-storage":"1Gi"}}"#);
-        let got = base.with(&values("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
+        let got = base.with_values(&values("requests.cpu=250m,requests.memory=64Mi,limits.memory=128Mi"));
         let want =
             r#"{"requests":{"cpu":"250m","memory":"67108864","ephemeral-storage":"1Gi"},"limits":{"memory":"128Mi"}}"#;
         assert_eq!(got, parse_block(want));
-        assert!(got.has(&values("requests.memory=64Mi")) && !base.has(&values("limits.memory=128Mi")));
+        assert!(got.has_values(&values("requests.memory=64Mi")) && !base.has_values(&values("limits.memory=128Mi")));
     }
 
     #[test]

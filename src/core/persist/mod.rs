@@ -24,7 +24,7 @@ pub(crate) use self::managed_by::ManagedBy;
 pub use self::manifest::PolicyManifest;
 pub(crate) use self::manifest::{InstalledPolicy, PolicyType, policy_name};
 pub(crate) use self::policy_blocks::PolicyBlocks;
-pub(crate) use self::preconditions::{PersistRefusal, check_clear, run_to_persist};
+pub(crate) use self::preconditions::{PersistRefusal, check_can_clear, run_to_persist};
 pub use self::request::{PersistDecision, PersistRequest, decide};
 pub(crate) use self::request::{earlier_revision_policy, unsupported_reason, with_earlier_values};
 pub(crate) use block::{ResourceBlock, ResourceBlocks};

@@ -29,7 +29,7 @@ impl PolicyBlocks {
         let mut out = Self::default();
         for (name, values) in values {
             let current = template.get(name)?;
-            let want = current.with(values);
+            let want = current.with_values(values);
             let earlier = installed.and_then(|blocks| blocks.of_container(name)).filter(|(old_want, old_from, _)| {
                 // If the user has since set other values, the earlier blocks no longer apply.
                 *old_want == current || old_from.contains(current)

@@ -16,7 +16,7 @@ pub(crate) fn run_to_persist<'a>(record: &'a Record, workload: &WorkloadRef) -> 
 }
 
 /// Refuses `persist clear`, which removes the policies, while a run is active.
-pub(crate) fn check_clear(record: &Record, workload: &WorkloadRef) -> Result<(), PersistRefusal> {
+pub(crate) fn check_can_clear(record: &Record, workload: &WorkloadRef) -> Result<(), PersistRefusal> {
     let Some(run) = record.active() else { return Ok(()) };
     Err(PersistRefusal::RunUnfinished { workload: workload.clone(), run: run.started.run })
 }

@@ -68,8 +68,8 @@ impl TemplateResources {
     }
 
     /// Whether each named container has its values, in any form.
-    pub fn has(&self, values: &ContainerResources) -> bool {
-        values.iter().all(|(name, values)| self.get(name).is_some_and(|block| block.has(values)))
+    pub fn has_values(&self, values: &ContainerResources) -> bool {
+        values.iter().all(|(name, values)| self.get(name).is_some_and(|block| block.has_values(values)))
     }
 
     /// Whether each named container has exactly its block.
@@ -79,7 +79,7 @@ impl TemplateResources {
 
     /// Whether each named container has its block, in any form of its quantities.
     pub(crate) fn has_equivalent_blocks(&self, blocks: &ResourceBlocks) -> bool {
-        blocks.iter().all(|(name, block)| self.get(name).is_some_and(|current| current.is_same(block)))
+        blocks.iter().all(|(name, block)| self.get(name).is_some_and(|current| current.is_equivalent(block)))
     }
 
     /// Whether the manifest has the cpu and memory values of these blocks, so that no policy is needed. `None` if the
@@ -91,11 +91,11 @@ impl TemplateResources {
 
     /// The template with these values applied.
     #[must_use]
-    pub fn with(&self, values: &ContainerResources) -> Self {
+    pub fn with_values(&self, values: &ContainerResources) -> Self {
         let mut out = self.clone();
         for container in &mut out.containers {
             if let Some(values) = values.get(&container.name) {
-                container.block = container.block.with(values);
+                container.block = container.block.with_values(values);
             }
         }
         out

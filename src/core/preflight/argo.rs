@@ -25,10 +25,10 @@ pub(crate) fn unsupported_persistence(workload: &WorkloadRef, persist: Persist) 
 
 /// The `collisionCount` that repairs a Rollout's stale pod template hash, left by an adoption with an earlier kapr
 /// version. `None` unless a run is persisted: rolling an adoption back makes the hash correct again.
-pub(crate) fn stale_hash(observation: &Observation<'_>, record: &Record) -> Option<i64> {
+pub(crate) fn required_collision_count(observation: &Observation<'_>, record: &Record) -> Option<i64> {
     let ObservedWorkload::Present(workload) = observation.workload else { return None };
     workload
-        .stale_hash
+        .required_collision_count
         .filter(|_| record.summaries(observation.now).iter().any(|run| run.outcome == RunOutcome::Persisted))
 }
 

@@ -100,7 +100,7 @@ pub(crate) fn check_eligibility(
     let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
     changes.retain(|change| !change.patch.is_empty());
     changes.iter().try_for_each(check_limits)?;
-    let pod_level = pod_level::after(pod, &context.pod_level, resized(&changes));
+    let pod_level = pod_level::after_resize(pod, &context.pod_level, resized(&changes));
     if !changes.is_empty() {
         pod_level::check_containers_fit(pod, &pod_level, resized(&changes))?;
         check_qos(pod, &changes, &pod_level)?;
@@ -349,9 +349,9 @@ fn init_container_warnings(pod: &PodView, changes: &[ContainerChange<'_>]) -> Ve
         if view.role == ContainerRole::Init { Resources::default() } else { after(name, view) }
     };
     // The pod's effective resources, as the scheduler counts them.
-    let effective_before = pod.footprint(current);
-    let effective_after = pod.footprint(&after);
-    let without_init = pod.footprint(after_without_init);
+    let effective_before = pod.effective_container_resources(current);
+    let effective_after = pod.effective_container_resources(&after);
+    let without_init = pod.effective_container_resources(after_without_init);
     let warning_for = |key: ResourceKey| {
         let shrinks = changes.iter().any(|change| change.decreases(key));
         let value = effective_after.get(key).filter(|value| shrinks && Some(*value) > without_init.get(key))?;

@@ -40,7 +40,7 @@ pub enum PreflightError {
     /// A container would restart, and a PodDisruptionBudget never allows that. `reason` also stops an active run.
     RestartBlocked { pod: Box<str>, reason: String },
     /// A memory limit would be lowered below an explicit heap size.
-    HeapExceedsLimit { workload: WorkloadRef, runtime: Box<runtime::HeapCheck> },
+    HeapExceedsLimit { workload: WorkloadRef, check: Box<runtime::HeapCheck> },
     /// `--require-history` found usage above the memory limit, or too little data.
     HistoryRisk { workload: WorkloadRef, container: String, finding: String, exceeds_memory_limit: bool },
     /// The feature `needed_by` requires Prometheus, but none is configured, and `reason` says why discovery chose none.

@@ -59,7 +59,7 @@ pub struct PreflightReport {
     pub nodes: Vec<NodeCapacity>,
     pub quotas: Vec<QuotaUsage>,
     /// Heap settings of the containers whose memory limit changes.
-    pub runtimes: Vec<runtime::HeapCheck>,
+    pub heap_checks: Vec<runtime::HeapCheck>,
     pub oversized_volumes: BTreeSet<runtime::OversizedVolumes>,
     /// Set if no node can hold one more pod after the run.
     pub surge_warning: Option<String>,
@@ -74,13 +74,12 @@ pub struct PreflightReport {
     pub persist: Option<PersistPreflight>,
     pub safety: SafetyChecks,
     /// Prometheus's scrape interval and clock skew, for the analysis.
-    pub metrics: Result<Option<ServerTiming>, PreflightError>,
+    pub prometheus_timing: Result<Option<ServerTiming>, PreflightError>,
     /// The analysis settings with the discovered Prometheus and the evaluators that `auto` selected.
     pub resolved_analysis: Option<AnalysisPolicy>,
     /// What preflight chose on the user's behalf.
     pub notices: Vec<String>,
-    /// Warnings from gathering the inputs.
-    pub warnings: Vec<String>,
+    pub input_warnings: Vec<String>,
 }
 
 /// The server-side dry run of one pod's resize, which stands for all pods with the same resources and changes.
@@ -215,7 +214,7 @@ impl PreflightReport {
             errors.extend(missing.map(PreflightError::MissingPermissions));
             errors.extend(self.last_step_error(spec));
             errors.extend(self.persist.as_ref().and_then(|checked| persist_error(reference, checked)));
-            errors.extend(self.metrics.as_ref().err().cloned());
+            errors.extend(self.prometheus_timing.as_ref().err().cloned());
         }
         errors
     }
@@ -252,7 +251,7 @@ impl PreflightReport {
             .into_iter()
             .chain(argo::update_in_progress(reference, &self.plan))
             .chain(argo::unsupported_persistence(reference, spec.policy.persist))
-            .chain(runtime::heap_errors(&self.runtimes, reference))
+            .chain(runtime::heap_errors(&self.heap_checks, reference))
             .chain(self.history_errors(spec))
             .collect()
     }
@@ -260,7 +259,7 @@ impl PreflightReport {
     /// Quota, preemption and eviction errors, which a dry run of single pods does not reveal.
     pub(crate) fn capacity_errors(&self, spec: &RunSpec) -> Vec<PreflightError> {
         let reference = &self.workload.reference;
-        let quota = over_quota(&self.plan.changes(), &self.quotas).into_iter().next().map(Box::new);
+        let quota = over_quota(&self.plan.pod_resizes(), &self.quotas).into_iter().next().map(Box::new);
         let quota = quota.map(|shortage| PreflightError::QuotaExceeded { workload: reference.clone(), shortage });
         let preemption = self.preemption().filter(|_| !spec.policy.allow_preemption);
         let preemption =
@@ -270,7 +269,7 @@ impl PreflightReport {
 
     /// The pods that the scheduler would preempt, if any.
     fn preemption(&self) -> Option<Preemption> {
-        if self.can_preempt() { preemption::predict_preemption(&self.plan.changes(), &self.nodes) } else { None }
+        if self.can_preempt() { preemption::predict_preemption(&self.plan.pod_resizes(), &self.nodes) } else { None }
     }
 
     /// Whether the scheduler preempts pods for a resize.
@@ -279,7 +278,7 @@ impl PreflightReport {
     }
 
     /// Warnings about the run's consequences. Some apply only when a run starts, not when it is resumed.
-    pub fn notes(&self, spec: &RunSpec) -> Vec<String> {
+    pub fn side_effect_warnings(&self, spec: &RunSpec) -> Vec<String> {
         let (workload, target, mode) = (&self.workload, spec.recommendation.containers(), spec.policy.persist);
         let is_new_run = self.starts_new_run(spec);
         let mut notes = Vec::new();
@@ -287,7 +286,7 @@ impl PreflightReport {
             notes.extend(self.preemption().map(|victims| victims.message(&workload.reference)));
         }
         notes.extend(owner::unknown_owner_warning(workload).filter(|_| is_new_run));
-        notes.extend(runtime::heap_warnings(&self.runtimes));
+        notes.extend(runtime::heap_warnings(&self.heap_checks));
         notes.extend(self.oversized_volumes.iter().map(ToString::to_string));
         if is_new_run {
             notes.extend(oom_denials::warnings(&self.record, target));
@@ -295,7 +294,7 @@ impl PreflightReport {
             notes.extend(self.analysis_suggestion(spec));
             notes.extend(spec.policy.analysis.threshold_warnings());
         }
-        notes.extend(quota_surge_warnings(&self.plan.changes(), &self.quotas, &workload.template));
+        notes.extend(quota_surge_warnings(&self.plan.pod_resizes(), &self.quotas, &workload.template));
         notes.extend(self.surge_warning.clone());
         if is_new_run {
             notes.extend(persist::notes::notes(&self.record, workload, target, mode));
@@ -311,7 +310,7 @@ impl PreflightReport {
 
     /// A warning that other pods may take the capacity that a rollback needs.
     pub(crate) fn rollback_warning(&self) -> Option<String> {
-        rollback_capacity_warning(&self.plan.changes(), self.can_preempt())
+        rollback_capacity_warning(&self.plan.pod_resizes(), self.can_preempt())
     }
 
     /// The dry run's permanent rejections. Insufficient node capacity is excluded: the canary step detects it and
@@ -336,7 +335,7 @@ impl PreflightReport {
 
     /// Nodes that lack the capacity to resize all their pods.
     pub(crate) fn shortages(&self) -> Vec<Shortage> {
-        unresolved_shortages(&self.plan.changes(), &self.nodes, self.can_preempt())
+        unresolved_shortages(&self.plan.pod_resizes(), &self.nodes, self.can_preempt())
     }
 
     /// The settings of a new run. A resumed run uses those in the record.
@@ -349,7 +348,8 @@ impl PreflightReport {
     pub(crate) fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
         let steps = spec.policy.steps.warnings(self.plan.eligible().count());
         let shortages = self.shortages().into_iter().map(|shortage| shortage.to_string());
-        let cluster_warnings = self.too_large_warning(spec).into_iter().chain(shortages).chain(self.notes(spec));
+        let cluster_warnings =
+            self.too_large_warning(spec).into_iter().chain(shortages).chain(self.side_effect_warnings(spec));
         let history_warnings = self.usage_history.iter().flat_map(|history| {
             let warnings = history.findings().into_iter().filter(|(is_warning, _)| *is_warning);
             warnings.map(|(_, message)| format!("container {}: {message}", history.container))
@@ -394,7 +394,7 @@ impl PreflightReport {
     }
 
     /// The run's first entry. [`first_entries`] sets `run` and `supersedes`, which are only known under the lease.
-    pub fn start(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
+    pub fn run_started_entry(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
         RunStarted {
             run: 0,
             revision: spec.revision(),
@@ -405,7 +405,7 @@ impl PreflightReport {
             reason,
             origin: spec.origin.clone(),
             supersedes: None,
-            metrics: self.metrics.as_ref().ok().copied().flatten(),
+            metrics: self.prometheus_timing.as_ref().ok().copied().flatten(),
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             version: version.to_owned(),

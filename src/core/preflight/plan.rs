@@ -117,7 +117,7 @@ pub(super) fn effective_resources(
     };
     let before = pod_level::effective(pod, template, |_, container| container.desired);
     let pod_level_change = (!pod.pod_level.is_empty())
-        .then(|| BeforeAfter { before: pod.pod_level, after: pod_level::after(pod, template, after) });
+        .then(|| BeforeAfter { before: pod.pod_level, after: pod_level::after_resize(pod, template, after) });
     (BeforeAfter { before, after: pod_level::effective(pod, template, after) }, pod_level_change.map(Box::new))
 }
 
@@ -179,7 +179,7 @@ impl Plan {
     }
 
     /// The effective resources of each selected pod before and after the resize, for the capacity checks.
-    pub fn changes(&self) -> Vec<PodResize> {
+    pub fn pod_resizes(&self) -> Vec<PodResize> {
         let selected = self.eligible().map(|(pod, _)| pod).filter(|pod| pod.step.is_some());
         let change = |pod: &PodPlan| PodResize {
             uid: pod.uid.clone(),
@@ -191,7 +191,7 @@ impl Plan {
     }
 
     /// The number of selected pods whose spec does not have the target yet.
-    pub(crate) fn to_change(&self) -> usize {
+    pub(crate) fn to_resize_count(&self) -> usize {
         self.pods.iter().filter_map(PodPlan::to_resize).count()
     }
 
@@ -202,12 +202,12 @@ impl Plan {
 
     /// Whether a selected pod lacks the target in its spec or its status.
     pub(crate) fn has_changes(&self) -> bool {
-        self.to_change() + self.pending() > 0
+        self.to_resize_count() + self.pending() > 0
     }
 
     /// The number of eligible pods that need no change.
     pub(crate) fn at_target(&self) -> usize {
-        self.eligible().count() - self.to_change() - self.pending() - self.unselected()
+        self.eligible().count() - self.to_resize_count() - self.pending() - self.unselected()
     }
 
     /// The number of eligible pods that lack the target in their spec or status and that no step selects.

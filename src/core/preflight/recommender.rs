@@ -7,7 +7,7 @@ use super::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use super::limit_range::LimitRange;
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values, set_flags};
+use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags, format_values};
 use crate::core::model::workload::WorkloadView;
 use crate::core::status::command;
 
@@ -117,7 +117,7 @@ impl FitInputs<'_> {
         }
         let hpas = self.hpas.as_deref().unwrap_or_default();
         let Some(AutoscaledValues { values, by }) = exclude_autoscaled(hpas, recommended) else { return Ok(()) };
-        let hint = format!("to change it anyway: {}{}", command("plan", reference), set_flags(&values));
+        let hint = format!("to change it anyway: {}{}", command("plan", reference), format_set_flags(&values));
         let values = format_values(&values);
         if recommended.is_empty() {
             let message = format!("{by} scales {reference} on every value that {origin} recommends: {values}");

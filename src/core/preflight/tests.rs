@@ -97,7 +97,7 @@ fn preemption_requires_the_flag(#[case] minor: u32, #[case] allowed: bool, #[cas
     let preflight =
         PreflightReport { server_minor: minor, ..testing::preflight_report(testing::workload(""), &[pod], &spec) };
     assert_eq!(preflight.errors(&spec).len(), want_errors);
-    assert_eq!(preflight.notes(&spec).len(), usize::from(allowed));
+    assert_eq!(preflight.side_effect_warnings(&spec).len(), usize::from(allowed));
 }
 
 #[test]
@@ -131,5 +131,5 @@ fn the_prompt_has_the_plans_warnings() {
     ];
     assert_eq!(preflight.prompt_warnings(&spec), want);
     assert_eq!(preflight.plan.steps.iter().map(|step| step.pods).collect::<Vec<_>>(), [1, 3]);
-    assert_eq!(preflight.start(&spec, None, "test").policy.steps.to_string(), "1,50");
+    assert_eq!(preflight.run_started_entry(&spec, None, "test").policy.steps.to_string(), "1,50");
 }

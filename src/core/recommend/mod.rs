@@ -275,7 +275,7 @@ impl Candidate {
         self.pods.iter().filter(|_| !target.is_empty()).find_map(|pod| {
             let container =
                 pod.containers.iter().find_map(|(name, view)| ranges.container.violation(&after(name, view)));
-            container.or_else(|| ranges.pod.violation(&pod.footprint(after)))
+            container.or_else(|| ranges.pod.violation(&pod.effective_container_resources(after)))
         })
     }
 }
@@ -328,10 +328,10 @@ impl WorkloadRecommendation {
             return self;
         }
         self.requests_delta = RequestsDelta::of(&report.plan);
-        self.notes.extend(heap_warnings(&report.runtimes));
+        self.notes.extend(heap_warnings(&report.heap_checks));
         self.notes.extend(report.oversized_volumes.iter().map(ToString::to_string));
         self.notes.extend(report.plan.eligible().find_map(|(_, eligible)| eligible.restart_warning()));
-        self.notes.extend(report.warnings.iter().cloned());
+        self.notes.extend(report.input_warnings.iter().cloned());
         self
     }
 

@@ -95,7 +95,7 @@ impl Fixture {
         PreflightReport {
             plan: plan(workload, pods, target, &spec.policy, self.server_minor),
             record: self.record.clone(),
-            runtimes: limit.map(|limit| self.heap_checks(limit)).unwrap_or_default(),
+            heap_checks: limit.map(|limit| self.heap_checks(limit)).unwrap_or_default(),
             ..testing::preflight_report(workload.clone(), pods, spec)
         }
     }

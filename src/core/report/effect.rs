@@ -42,9 +42,9 @@ pub(crate) enum UnknownEffect {
     AbortedInFlight,
     /// The workload or its pods could not be read.
     PodsNotRead,
-    /// Only `at_target` of the `touched` pods with a baseline reached the target (others were deleted or skipped), and
+    /// Only `at_target` of the `selected` pods with a baseline reached the target (others were deleted or skipped), and
     /// the baselines differ between pods.
-    MixedBaselines { at_target: usize, touched: usize },
+    MixedBaselines { at_target: usize, selected: usize },
 }
 
 impl RunEffect {
@@ -122,17 +122,17 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
     if at_target == 0 {
         return RunEffect::Unchanged;
     }
-    let touched = run.baselines.iter().fold(0_usize, |sum, (_, pods)| sum.saturating_add(*pods));
+    let selected = run.baselines.iter().fold(0_usize, |sum, (_, pods)| sum.saturating_add(*pods));
     let target = &run.started.target;
     let change = |baseline: &ContainerResources, pods| RequestsChange::of_containers(baseline, target, pods);
     match &run.baselines[..] {
         // All pods had the same baseline, so it does not matter which ones remain.
         [(baseline, _)] => RunEffect::Changed(change(baseline, at_target)),
-        baselines if at_target == touched => {
+        baselines if at_target == selected => {
             let changes = baselines.iter().map(|(baseline, pods)| change(baseline, *pods));
             RunEffect::Changed(changes.fold(RequestsChange::default(), RequestsChange::plus))
         }
-        _ => RunEffect::Unknown(UnknownEffect::MixedBaselines { at_target, touched }),
+        _ => RunEffect::Unknown(UnknownEffect::MixedBaselines { at_target, selected }),
     }
 }
 

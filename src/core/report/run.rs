@@ -13,7 +13,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::rollout::types::outcome::RunOutcome;
 use crate::core::status::history::{HistoryEntry, history_entries};
-use crate::core::status::{LeaseHolder, command, next_verbs};
+use crate::core::status::{LeaseHolder, command, next_subcommands};
 
 /// The inputs for one workload's report.
 #[derive(Clone, Copy, Debug)]
@@ -123,10 +123,10 @@ pub(crate) enum NewPodValues {
     InTemplate,
     /// An admission policy writes the values at the next template update.
     WithNextDeploy,
-    /// New pods get the old values. `keep` is the command that persists the new ones.
+    /// New pods get the old values.
     OnThesePodsOnly {
         template_values: ContainerResources,
-        keep: String,
+        persist_command: String,
     },
 }
 
@@ -327,8 +327,11 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
         NewPodValues::WithNextDeploy
     } else {
         let template_values = resources::template_differences(&run.started.target, template);
-        let verb = next_verbs(inputs.workload, managed_by, run, inputs.holder).first().copied();
-        NewPodValues::OnThesePodsOnly { template_values, keep: command(verb.unwrap_or("adopt"), inputs.workload) }
+        let verb = next_subcommands(inputs.workload, managed_by, run, inputs.holder).first().copied();
+        NewPodValues::OnThesePodsOnly {
+            template_values,
+            persist_command: command(verb.unwrap_or("adopt"), inputs.workload),
+        }
     }
 }
 

@@ -88,9 +88,9 @@ impl Rollout {
                 self.adopting.adopted_at = Some(observation.connected_now);
                 return true;
             }
-            AdoptionOutcome::NormalRollout { why, has_values } => {
+            AdoptionOutcome::NormalRollout { why, has_desired_values } => {
                 out.warn(format!("{why}: a normal rollout replaces the pods"));
-                if has_values { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }
+                if has_desired_values { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }
             }
         };
         self.end(outcome, out);
@@ -240,14 +240,14 @@ impl Rollout {
         let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Some(false) };
         // kapr restores only a template that it patched itself, never one that another tool applied.
         let patched_by_kapr = Some(&adoption).filter(|adoption| adoption.manifest_deadline.is_none());
-        // In the result of an undo, `has_values` means that the template has its old values again.
+        // In the result of an undo, `has_desired_values` means that the template has its old values again.
         match response {
             AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption)),
             AdoptionOutcome::Stuck(message) => {
                 self.stop(StopReason::Refused { message }, observation);
                 return Some(false);
             }
-            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_values: true, .. } => {
+            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_desired_values: true, .. } => {
                 self.track_written_values();
                 self.end_undo(None, out);
                 let workload = &self.workload;
@@ -264,13 +264,13 @@ impl Rollout {
                 self.roll_back_new_pods(&adoption, observation, out);
             }
             // A stopping process does not retry failed requests, so it leaves the undo to the next process.
-            AdoptionOutcome::Released { has_values: false, .. } if self.adopting.deferred_stop.is_some() => {}
-            AdoptionOutcome::Released { why, has_values } => {
+            AdoptionOutcome::Released { has_desired_values: false, .. } if self.adopting.deferred_stop.is_some() => {}
+            AdoptionOutcome::Released { why, has_desired_values } => {
                 out.warn(forced_release_warning(&self.workload, &why));
-                if has_values {
+                if has_desired_values {
                     self.track_written_values();
                 }
-                self.end_undo(patched_by_kapr.filter(|_| !has_values), out);
+                self.end_undo(patched_by_kapr.filter(|_| !has_desired_values), out);
             }
             AdoptionOutcome::NothingToUndo | AdoptionOutcome::ManifestNotApplied => {
                 self.end_undo(None, out);
@@ -317,8 +317,8 @@ impl Rollout {
         if self.process == ProcessState::Running {
             self.process = ProcessState::AwaitingPersistence;
             let task = match self.run.adoption.clone() {
-                None => AdoptionTask::Plan { until: None },
-                Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { until },
+                None => AdoptionTask::Plan { manifest_deadline: None },
+                Some(AdoptionState::Requested { until }) => AdoptionTask::Plan { manifest_deadline: until },
                 Some(AdoptionState::Finished(adoption)) => AdoptionTask::PlanUndo(adoption),
                 Some(AdoptionState::InProgress(adoption)) if is_undoing && !adoption.is_undo => {
                     self.process = ProcessState::Running;

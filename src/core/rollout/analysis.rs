@@ -47,7 +47,7 @@ pub(super) enum AnalysisStep {
 }
 
 /// The event that announces the analysis of `step`.
-pub(super) fn started(run: &Run, step: usize) -> Event {
+pub(super) fn started_event(run: &Run, step: usize) -> Event {
     let evaluators = evaluators(&run.started.policy.analysis);
     Event::AnalysisStarted { step, evaluators: evaluators.iter().map(|evaluator| evaluator.name()).collect() }
 }
@@ -119,7 +119,7 @@ fn apply_results(
     let Some(measured) = &observation.measured else { return };
     let mut progress = current_progress(rollout, observation.now);
     let Some(queried_at) = progress.in_flight else { return };
-    if !measured.iter().any(|completed| !completed.query.is_baseline && completed.query.at == queried_at) {
+    if !measured.iter().any(|completed| !completed.query_set.is_baseline && completed.query_set.at == queried_at) {
         return;
     }
     progress.in_flight = None;
@@ -151,21 +151,21 @@ fn measurements_from(
     let measure = |evaluator: &dyn Evaluator| {
         let name = evaluator.name();
         let find_query = |is_baseline: bool| {
-            measured
-                .iter()
-                .find(|completed| completed.query.evaluator == name && completed.query.is_baseline == is_baseline)
+            measured.iter().find(|completed| {
+                completed.query_set.evaluator == name && completed.query_set.is_baseline == is_baseline
+            })
         };
         let current = find_query(false)?;
         let baseline =
-            find_query(true).map(|baseline| baseline.response.as_ref().map(|result| (baseline.query.at, result)));
+            find_query(true).map(|baseline| baseline.response.as_ref().map(|result| (baseline.query_set.at, result)));
         Some(match (&current.response, baseline.transpose()) {
             (Ok(result), Ok(baseline)) => {
                 let results = EvaluatorResults { current: result, baseline };
-                Measurement::new(policy, evaluator, &current.query, &expected, results, &server)
+                Measurement::new(policy, evaluator, &current.query_set, &expected, results, &server)
             }
             // A failed baseline query is an error, because judging without the baseline would change the comparison.
             (Err(failed), _) | (Ok(_), Err(failed)) => {
-                Measurement::error(policy, evaluator, &current.query, failed.message.clone(), failed.is_permanent)
+                Measurement::error(policy, evaluator, &current.query_set, failed.message.clone(), failed.is_permanent)
             }
         })
     };
@@ -194,7 +194,7 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
 
 fn failure_cause(progress: &AnalysisProgress, evaluator: String) -> Cause {
     let measurement = progress.state.measurements.iter().rev().find(|measurement| measurement.evaluator == evaluator);
-    let failed_at = progress.state.progress.get(&evaluator).map(|state| state.failed.clone()).unwrap_or_default();
+    let failed_at = progress.state.evaluators.get(&evaluator).map(|state| state.failed.clone()).unwrap_or_default();
     let message = measurement.map(failure_message).unwrap_or_default();
     let query = measurement.map(|measurement| measurement.query.clone()).unwrap_or_default();
     Cause::Analysis { evaluator, message, query, seen: failed_at }
@@ -232,8 +232,12 @@ fn at_target_since(
 ) -> Option<Timestamp> {
     let PodProgress::AtTarget { .. } = pod.progress else { return None };
     let (observed, generation) = (observation.wall_time(pod.since), observation.pods.get(uid)?.generation);
-    let recorded =
-        rollout.run.pods.get(uid)?.settled.filter(|(_, recorded_generation)| *recorded_generation == generation);
+    let recorded = rollout
+        .run
+        .pods
+        .get(uid)?
+        .ready_at_target
+        .filter(|(_, recorded_generation)| *recorded_generation == generation);
     Some(recorded.map_or(observed, |(at, _)| at.min(observed)))
 }
 

@@ -61,7 +61,7 @@ pub(super) fn current_wait(
         Stage::Persisting { since } if rollout.run.adoption.is_some() => Some(template_wait(rollout, *since)),
         Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
         Stage::RollingBack { since, .. } => {
-            let restores_admission_policy = rollout.removed_policy.as_ref().is_some_and(RemovedPolicy::is_due);
+            let restores_admission_policy = rollout.removed_policy.as_ref().is_some_and(RemovedPolicy::needs_restore);
             let persistence_wait = WaitingOn { reason: WaitReason::Persistence, since: *since, until: None };
             pod_wait()
                 .or_else(|| lost_patch_wait(rollout, observation))

@@ -96,7 +96,7 @@ pub(crate) fn inspect_run(
     let since = |recorded: &RecordedPod, pod: &TrackedRunPod| {
         let is_ready = pod.state() == Some(PodState::Ready);
         // For a ready pod, use the time at which its step was recorded as at target.
-        recorded.settled.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
+        recorded.ready_at_target.filter(|_| is_ready).map_or(wall(pod.since), |(at, _)| at)
     };
     let ready_time = |pod: &TrackedRunPod| {
         if let PodProgress::AtTarget { ready_since, .. } = pod.progress { ready_since.map(wall) } else { None }
@@ -233,7 +233,7 @@ mod tests {
             baseline,
             restarts: BTreeMap::new(),
             disposition: PodDisposition::Selected { step: 0 },
-            settled: None,
+            ready_at_target: None,
         };
         Run {
             started,

@@ -83,7 +83,7 @@ pub(super) enum RestoreState {
 
 impl RemovedPolicy {
     /// Whether the restore has yet to succeed or fail.
-    pub(crate) const fn is_due(&self) -> bool {
+    pub(crate) const fn needs_restore(&self) -> bool {
         matches!(self.state, RestoreState::Removed | RestoreState::Requested)
     }
 }
@@ -94,7 +94,8 @@ pub(super) fn restore_removed_policy(
     observation: &Observation<'_>,
     out: &mut PendingOutput,
 ) -> bool {
-    let Some(removed_policy) = rollout.removed_policy.as_mut().filter(|removed_policy| removed_policy.is_due()) else {
+    let Some(removed_policy) = rollout.removed_policy.as_mut().filter(|removed_policy| removed_policy.needs_restore())
+    else {
         return true;
     };
     if let ObservedWorkload::Gone(_) = observation.workload {

@@ -67,7 +67,7 @@ impl FakeCluster {
             pod_labels: BTreeMap::new(),
             conflicting_controllers: Vec::new(),
             related: Vec::new(),
-            stale_hash: None,
+            required_collision_count: None,
             is_paused: false,
             managed_by: None,
         };

@@ -19,7 +19,7 @@ use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_
 use crate::core::model::pod::PodUid;
 use crate::core::model::policy::OnDeferred;
 use crate::core::model::resources::{
-    ContainerResources, Resources, contains_values, restrict_to_keys, set_flags, template_differences,
+    ContainerResources, Resources, contains_values, format_set_flags, restrict_to_keys, template_differences,
 };
 use crate::core::persist::{ManagedBy, Persist};
 use crate::core::preflight::eligibility;
@@ -257,7 +257,7 @@ fn next_commands(
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
         // In-place resize is impossible, so only new pods can get the values.
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.is_static_policy() => {
-            vec![status::command("export", &rollout.workload) + &set_flags(&rollout.run.started.target), history]
+            vec![status::command("export", &rollout.workload) + &format_set_flags(&rollout.run.started.target), history]
         }
         // The same values would fail again, so suggest planning others first.
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.denies_revision() => vec![
@@ -270,7 +270,7 @@ fn next_commands(
         ],
         // The template still has the failed values.
         Conclusion::Ended(RunOutcome::RolledBack { .. }) if !rollout.run.unrestored_template.is_empty() => {
-            let old = set_flags(&rollout.run.unrestored_template);
+            let old = format_set_flags(&rollout.run.unrestored_template);
             vec![history, format!("{}{old} --persist=adopt", command("rollout"))]
         }
         // The manifest must be reverted too; `adopt` can then apply it without replacing pods.
@@ -280,7 +280,7 @@ fn next_commands(
         }
         // The restored values differ from the template's, so suggest rolling out the template's values.
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if !new_pod_values.is_empty() => {
-            vec![history, format!("{}{}", command("rollout"), set_flags(new_pod_values))]
+            vec![history, format!("{}{}", command("rollout"), format_set_flags(new_pod_values))]
         }
         Conclusion::Ended(RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. }) => vec![history],
         Conclusion::Stopped(reason) => subcommands_after_stop(reason).iter().map(|name| command(name)).collect(),
@@ -302,10 +302,10 @@ const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] 
 fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> String {
     let (run, workload) = (&rollout.run, &rollout.workload);
     let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
-    match status::persist_verb(workload, managed_by) {
+    match status::persist_subcommand(workload, managed_by) {
         // `adopt` refuses while the pods beyond the last step lack the values.
         "adopt" if has_pods_beyond_steps => {
-            status::command(&format!("rollout{} --persist=adopt", set_flags(&run.started.target)), workload)
+            status::command(&format!("rollout{} --persist=adopt", format_set_flags(&run.started.target)), workload)
         }
         subcommand => status::command(subcommand, workload),
     }

@@ -176,7 +176,7 @@ impl Rollout {
         } else {
             self.record(out, Entry::Analyzing { step });
             self.analysis = None;
-            out.events.push(analysis::started(&self.run, step));
+            out.events.push(analysis::started_event(&self.run, step));
         }
         true
     }
@@ -330,7 +330,7 @@ impl Rollout {
         };
         let needs_restore = self.run.adoption.is_some()
             || self.run.has_trial_pod
-            || self.removed_policy.as_ref().is_some_and(RemovedPolicy::is_due);
+            || self.removed_policy.as_ref().is_some_and(RemovedPolicy::needs_restore);
         if observation.outage.is_none() && !needs_restore && !self.pods.values().any(has_pending_resize) {
             self.pods.values_mut().filter(|pod| pod.disposition.is_some()).for_each(TrackedRunPod::freeze);
             return self.end(RunOutcome::Aborted { by: by.to_owned() }, out);
@@ -401,7 +401,7 @@ impl Rollout {
 
     /// Rechecks the pods, requests persistence once, and ends with the response.
     fn advance_persisting(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        if let Some(changed) = self.refuse_unhealthy(observation, out) {
+        if let Some(changed) = self.recheck_health(observation, out) {
             return changed;
         }
         if let ObservedWorkload::Gone(_) = observation.workload {

@@ -103,7 +103,7 @@ impl TrialContext {
 /// Refuses `replace` mode if a PDB currently allows no eviction.
 pub(crate) fn replace_refusal(workload: &WorkloadRef, budget: &DisruptionBudget) -> Option<PreflightError> {
     match budget {
-        DisruptionBudget::Limited { name, allowed: 0 } | DisruptionBudget::NeverAllows { name, .. } => {
+        DisruptionBudget::Limited { name, allowed: 0 } | DisruptionBudget::AlwaysBlocks { name, .. } => {
             Some(PreflightError::StartupCheck(StartupCheckError::ReplaceBlocked {
                 workload: workload.clone(),
                 budget: name.clone(),

@@ -78,7 +78,7 @@ pub(crate) fn manifest(
     values: &ContainerResources,
     deadline: Duration,
 ) -> Option<Value> {
-    let template = TemplateResources::of(workload)?.with(values);
+    let template = TemplateResources::of(workload)?.with_values(values);
     let mut spec = workload["spec"]["template"]["spec"].clone();
     for container in &template.containers {
         spec[container.list][container.position]["resources"] = json!(container.block);

@@ -2,7 +2,7 @@
 
 use super::Status;
 use crate::core::adopt::WorkloadSnapshot;
-use crate::core::adopt::preflight::{adoptable_values, check_pods, check_workload, is_created_since};
+use crate::core::adopt::preflight::{adoptable_values, check_workload, count_pods_to_resize, is_created_since};
 use crate::core::journal::Record;
 use crate::core::model::policy::Policy;
 use crate::core::model::resources::ContainerResources;
@@ -29,17 +29,17 @@ pub(super) fn pods_blocker(
     let pods = observation.pods.values().filter(|pod| !pod.terminating);
     let plan = plan(workload, pods, &validated.target, &Policy::default(), server_minor);
     let is_new = |uid: &_| observation.pods.get(uid).is_some_and(|pod| is_created_since(record, pod));
-    check_pods(&plan, &workload.reference, &validated, is_new)
+    count_pods_to_resize(&plan, &workload.reference, &validated, is_new)
         .is_err()
-        .then_some(AdoptionBlocker::Pods(validated.values))
+        .then_some(AdoptionBlocker::Pods(validated.target_with_earlier_values))
 }
 
 impl Status {
     /// The values that `adopt` would write. `None` if it has nothing to write or is not the suggested subcommand.
     pub(crate) fn values_to_adopt(&self) -> Option<ContainerResources> {
         let validated =
-            adoptable_values(&self.record, &self.workload).ok().filter(|validated| !validated.is_persisted)?;
-        (super::persist_verb(&self.workload, self.managed_by) == "adopt").then_some(validated.target)
+            adoptable_values(&self.record, &self.workload).ok().filter(|validated| !validated.ended_as_persisted)?;
+        (super::persist_subcommand(&self.workload, self.managed_by) == "adopt").then_some(validated.target)
     }
 
     /// Sets the blocker if the workload itself prevents an adoption. This replaces any `AdoptionBlocker::Pods`.

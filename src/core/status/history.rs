@@ -45,8 +45,7 @@ impl HistoryEntry {
         self.first_ended().unwrap_or(now).duration_since(self.summary.at)
     }
 
-    /// Whether the run was rolled back after every step had passed. `false` for a run that was not rolled back.
-    pub(crate) fn was_validated(&self) -> bool {
+    pub(crate) fn is_rolled_back_after_validation(&self) -> bool {
         self.cause().is_some() && self.summary.validated_at().is_some()
     }
 

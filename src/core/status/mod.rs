@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
 pub use self::suggestions::command;
-pub(crate) use self::suggestions::{next_verbs, persist_verb};
+pub(crate) use self::suggestions::{next_subcommands, persist_subcommand};
 use super::adopt::preflight;
 use super::evidence::Checks;
 use super::evidence::recheck::{self, UnhealthyPod};
@@ -59,8 +59,8 @@ pub struct Status {
     /// Pods that have crashed at the values that were validated or await approval, replacements included. Sorted by
     /// name.
     pub unhealthy: Vec<UnhealthyPod>,
-    /// See [`WorkloadView::stale_hash`](super::model::workload::WorkloadView::stale_hash).
-    pub stale_hash: Option<i64>,
+    /// See [`WorkloadView::required_collision_count`](super::model::workload::WorkloadView::required_collision_count).
+    pub required_collision_count: Option<i64>,
     /// Why `adopt` would be refused, if that is known.
     pub adoption_blocker: Option<AdoptionBlocker>,
 }
@@ -240,7 +240,7 @@ pub fn status(
     };
     Status {
         adoption_blocker: adoption::pods_blocker(&record, observation, server_minor),
-        stale_hash: argo::stale_hash(observation, &record),
+        required_collision_count: argo::required_collision_count(observation, &record),
         unhealthy: recheck::of_current_run(&record, observation.pods.values(), observation.now),
         workload,
         gone,

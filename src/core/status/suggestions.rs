@@ -16,7 +16,7 @@ pub fn command(subcommand: &str, workload: &WorkloadRef) -> String {
 }
 
 /// The subcommand that persists values which exist only on the running pods.
-pub(crate) const fn persist_verb(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
+pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Option<ManagedBy>) -> &'static str {
     let kind = workload.kind;
     match managed_by {
         None if kind.rolls_out_template() => "adopt",
@@ -27,7 +27,7 @@ pub(crate) const fn persist_verb(workload: &WorkloadRef, managed_by: Option<Mana
 }
 
 /// The subcommands to suggest, most likely first. `managed_by` is the tool that manages the manifest, if known.
-pub(crate) fn next_verbs(
+pub(crate) fn next_subcommands(
     workload: &WorkloadRef,
     managed_by: Option<ManagedBy>,
     run: &Run,
@@ -38,7 +38,7 @@ pub(crate) fn next_verbs(
     }
     let subcommands: &[&str] = match &run.stage {
         Stage::Ended { outcome, .. } => match outcome {
-            RunOutcome::ValidatedWithoutPersistence => &[persist_verb(workload, managed_by), "rollback"],
+            RunOutcome::ValidatedWithoutPersistence => &[persist_subcommand(workload, managed_by), "rollback"],
             RunOutcome::RollbackIncomplete { .. } => &["rollback"],
             RunOutcome::ValidatedAwaitingPersistence => &["persist status", "rollback"],
             RunOutcome::Persisted => match &run.adoption {

@@ -88,7 +88,7 @@ pub(super) struct AdoptionExecutor<'a, C> {
 impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     pub(crate) async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
         match &request.task {
-            AdoptionTask::Plan { until } => self.plan(request, *until).await,
+            AdoptionTask::Plan { manifest_deadline } => self.plan(request, *manifest_deadline).await,
             AdoptionTask::PlanUndo(adoption) => {
                 self.plan_when_observed(request, |snapshot| plan_undo(adoption, snapshot)).await
             }
@@ -208,7 +208,10 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                     return AdoptionOutcome::Refused(why);
                 }
                 AdoptionStep::NormalRollout(why) => {
-                    return AdoptionOutcome::NormalRollout { why, has_values: adoption.is_in_template(&snapshot) };
+                    return AdoptionOutcome::NormalRollout {
+                        why,
+                        has_desired_values: adoption.is_in_template(&snapshot),
+                    };
                 }
                 AdoptionStep::Wait(AdoptionWait::Manifest) => {
                     if has_given_up() {
@@ -240,7 +243,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
     /// deployment.
     async fn force_release(&self, request: &AdoptionRequest, adoption: &Adoption, why: String) -> AdoptionOutcome {
         match self.write_until_done(request, |snapshot| end_hold(adoption, snapshot)).await {
-            Ok(snapshot) => AdoptionOutcome::Released { why, has_values: adoption.is_in_template(&snapshot) },
+            Ok(snapshot) => AdoptionOutcome::Released { why, has_desired_values: adoption.is_in_template(&snapshot) },
             Err(outcome) => outcome,
         }
     }

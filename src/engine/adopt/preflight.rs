@@ -31,7 +31,7 @@ impl PreflightRunner<'_> {
             Adoptable::check(workload, &record, validated, &pods, options, self.version.minor, self.clock.now())
                 .map_err(PreflightFailure::Refused)?;
         let target = &adoptable.validated.target;
-        let refusal = self.adoption_refusal(reference, target, options.until).await?;
+        let refusal = self.adoption_refusal(reference, target, options.manifest_deadline).await?;
         match refusal.or(self.startup_refusal(&adoptable.workload, target, options.verify_startup).await?) {
             Some(error) => Err(PreflightFailure::Refused(error)),
             None => Ok(adoptable),

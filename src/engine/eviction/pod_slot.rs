@@ -10,7 +10,7 @@ use crate::core::eviction::cache::EvictionObservation;
 use crate::core::eviction::event::PodEvent;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
-use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_drivers};
+use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_driver_writes};
 use crate::core::time::after;
 
 /// Backoff after a failed write.
@@ -63,7 +63,7 @@ impl PodSlot {
 
     /// Tracks how long the controllers have left work pending.
     pub(super) fn track_stall(&mut self, is_stalled: bool, observation: &EvictionObservation<'_>) {
-        let grace = if other_drivers(observation).is_empty() { Duration::ZERO } else { SLOW_CONTROLLER_GRACE };
+        let grace = if other_driver_writes(observation).is_empty() { Duration::ZERO } else { SLOW_CONTROLLER_GRACE };
         self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or(after(observation.now, grace)));
     }
 

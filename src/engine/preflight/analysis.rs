@@ -12,7 +12,7 @@ use crate::core::analysis::expected::ExpectedPods;
 use crate::core::analysis::gate::ServerTiming;
 use crate::core::analysis::http::HttpSource;
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
-use crate::core::analysis::preflight::{self, MetricsPreflight, check_lookback, check_skew, window};
+use crate::core::analysis::preflight::{self, MetricsPreflight, check_lookback, check_skew, query_range};
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::pod::PodView;
@@ -114,15 +114,15 @@ impl PreflightRunner<'_> {
         for evaluator in &policy.evaluators {
             for checked in probe.check(&policy, evaluator).await.map_err(query_failed)? {
                 let checked = checked.map_err(unusable)?;
-                merge_result(&checked, &mut report.warnings);
-                report.warnings.extend(checked.availability_warning(&evaluator.name));
+                merge_result(&checked, &mut report.input_warnings);
+                report.input_warnings.extend(checked.availability_warning(&evaluator.name));
             }
         }
         if policy.selects(auto::NAME) {
             let mut results = Vec::new();
             for candidate in auto::candidates(&policy, &report.lowered_values(spec)) {
                 for checked in probe.check(&policy, &candidate.spec).await.map_err(query_failed)? {
-                    let checked = checked.inspect(|checked| merge_result(checked, &mut report.warnings));
+                    let checked = checked.inspect(|checked| merge_result(checked, &mut report.input_warnings));
                     let availability = checked.map_or_else(Availability::Unavailable, |checked| checked.availability);
                     results.push((candidate.clone(), availability));
                 }
@@ -130,7 +130,7 @@ impl PreflightRunner<'_> {
             let selection = auto::select(&policy, results).map_err(unusable)?;
             policy.evaluators = selection.evaluators;
             report.notices.push(selection.summary);
-            report.warnings.extend(selection.warnings);
+            report.input_warnings.extend(selection.warnings);
         }
         if !policy.uses_request_metrics() {
             policy.http_metrics = None;
@@ -161,7 +161,7 @@ struct SeriesProbe<'a> {
 impl SeriesProbe<'_> {
     fn selector<'a>(&'a self, policy: &'a AnalysisPolicy) -> SeriesSelector<'a> {
         let scope = SelectorScope::Workload(&self.expected.workload);
-        SeriesSelector { scope, source: &policy.prometheus, lookback: window(policy) }
+        SeriesSelector { scope, source: &policy.prometheus, lookback: query_range(policy) }
     }
 
     async fn http_source(&self, policy: &AnalysisPolicy) -> Result<Option<HttpSource>, MetricsError> {

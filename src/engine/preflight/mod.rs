@@ -153,7 +153,7 @@ impl PreflightRunner<'_> {
             record,
             nodes,
             quotas,
-            runtimes,
+            heap_checks: runtimes,
             oversized_volumes,
             surge_warning: None,
             node_autoscaler,
@@ -161,10 +161,10 @@ impl PreflightRunner<'_> {
             missing_permissions: Vec::new(),
             usage_history: Vec::new(),
             persist: None,
-            metrics: Ok(None),
+            prometheus_timing: Ok(None),
             resolved_analysis: None,
             notices: Vec::new(),
-            warnings,
+            input_warnings: warnings,
         };
         preflight.surge_warning = self.surge_warning(&preflight).await;
         let needs_history = depth == PreflightDepth::Run && preflight.starts_new_run(spec);
@@ -179,7 +179,7 @@ impl PreflightRunner<'_> {
     }
 
     async fn node_capacity(&self, namespace: &str, plan: &Plan) -> Vec<NodeCapacity> {
-        let detail = NodeDetail::of(&plan.changes(), self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
+        let detail = NodeDetail::of(&plan.pod_resizes(), self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
         let names = plan.busiest_nodes(detail.max_nodes());
         self.cluster.capacity.read(&self.connection.read, namespace, names, detail).await
     }
@@ -196,7 +196,7 @@ impl PreflightRunner<'_> {
         let names = candidates.filter_map(|node| node["metadata"]["name"].as_str().map(Into::into)).collect::<Vec<_>>();
         let candidate_count = names.len();
         let capacities = self.cluster.capacity.read(read, namespace, names, NodeDetail::Pods).await;
-        surge::warning(&pod, &preflight.plan.changes(), &capacities).filter(|_| capacities.len() == candidate_count)
+        surge::warning(&pod, &preflight.plan.pod_resizes(), &capacities).filter(|_| capacities.len() == candidate_count)
     }
 
     /// Checks node capacity for a rollback of the run.
@@ -335,7 +335,7 @@ impl PreflightRunner<'_> {
         }
         // A resumed run keeps the analysis settings that it started with.
         if !preflight.is_resumed(spec) && (is_run || spec.policy.analysis.selects(auto::NAME)) {
-            preflight.metrics = Box::pin(self.check_analysis(preflight, spec, pods)).await;
+            preflight.prometheus_timing = Box::pin(self.check_analysis(preflight, spec, pods)).await;
         }
         Ok(())
     }
@@ -357,7 +357,7 @@ impl PreflightRunner<'_> {
             // Without eviction controllers, kapr needs these permissions to act in their place. Only the first eviction
             // reveals whether the cluster has any, so this is a warning.
             if let Some(first) = self.missing_permissions(namespace, &drive_permissions).await?.first() {
-                preflight.warnings.push(format!(
+                preflight.input_warnings.push(format!(
                     "evictions will fail unless the cluster runs eviction controllers: no permission to {first}"
                 ));
             }
@@ -396,7 +396,7 @@ impl PreflightRunner<'_> {
         let Some(owner) = workload.pod_owners.first() else {
             return Ok(Some(PersistPreflight { template, rejection: None, adopt_error }));
         };
-        let desired = template.with(spec.recommendation.containers());
+        let desired = template.with_values(spec.recommendation.containers());
         let (with_values, unchanged) = tokio::join!(
             self.cluster.dry_run_create_pod(reference, owner, Some(&desired)),
             self.cluster.dry_run_create_pod(reference, owner, None)

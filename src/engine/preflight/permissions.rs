@@ -21,7 +21,7 @@ impl PreflightRunner<'_> {
         if !supports_policies(self.version.minor) {
             return Err(PreflightFailure::Refused(PreflightError::PersistUnsupported {
                 workload: workload.clone(),
-                version: self.version.git.clone(),
+                version: self.version.git_version.clone(),
             }));
         }
         let mut needed = permissions_for(RbacFeature::Persist);

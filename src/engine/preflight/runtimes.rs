@@ -12,7 +12,7 @@ use crate::core::model::pod::PodView;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::runtime::{
-    ConfigMaps, HeapCheck, OversizedVolumes, config_maps, detect_heaps, oversized_volumes, pod_groups,
+    ConfigMaps, HeapCheck, OversizedVolumes, config_map_names, detect_heaps, oversized_volumes, pod_groups,
 };
 
 /// The maximum number of concurrent requests.
@@ -50,7 +50,7 @@ impl PreflightRunner<'_> {
         let samples = groups.iter().zip(&manifests).filter_map(|(group, manifest)| Some((group, manifest.as_ref()?)));
         let samples = samples.collect::<Vec<_>>();
         let containers = samples.iter().flat_map(|(group, manifest)| group.containers(manifest));
-        let map_names = containers.flat_map(|(container, _)| config_maps(container)).collect::<BTreeSet<_>>();
+        let map_names = containers.flat_map(|(container, _)| config_map_names(container)).collect::<BTreeSet<_>>();
         let reads = iter(map_names).map(|name| async move {
             let map = pod_config::config_map(read, namespace, &name).await;
             map.map(|map| (name, map))

@@ -30,7 +30,7 @@ pub struct Runner<'a, C, S> {
     /// Evicts pods that do not fit on their node.
     pub evictor: Option<&'a dyn PodEvictor>,
     /// This process, as a lease holder.
-    pub holder: &'a ProcessIdentity,
+    pub process: &'a ProcessIdentity,
     /// The API server's minor version.
     pub server_minor: u32,
     /// The kubeconfig context, for display.
@@ -50,7 +50,7 @@ pub struct RunRequest<'a, E> {
     pub read_at: Option<Instant>,
     /// An earlier read of the record, if any. Compare-and-swap protects against a stale one.
     pub cached_record: Option<StoredRecord>,
-    pub decide: FirstEntriesFn<'a, E>,
+    pub first_entries: FirstEntriesFn<'a, E>,
     /// Set by `rollback` and `abort`; `None` to start or resume a run.
     pub initial_command: Option<Command>,
     /// Signals and other commands for the running process.

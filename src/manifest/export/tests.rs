@@ -67,7 +67,7 @@ fn a_json_patch_tests_names_and_adds_missing_maps() {
         recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "log=requests.cpu=1", "1=requests.cpu=1"]);
     let template = find_layout(&recommendation).unwrap();
     let export = Export { recommendation: &recommendation, template: Some(&template), header_lines: &[] };
-    let operations = export.operations(&template);
+    let operations = export.json_patch(&template);
     let lines = operations.as_array().unwrap().iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     assert_snapshot!(lines, @r#"
     {"op":"test","path":"/spec/template/spec/initContainers/1/name","value":"1"}
@@ -86,7 +86,7 @@ fn helm_values_use_default_or_given_paths() {
     let two = recommendation(&["app=requests.cpu=2", "log=requests.cpu=1"]);
     let paths = BTreeMap::from([("log".to_owned(), "app.sidecars.log.resources".to_owned())]);
     let export = |recommendation, paths: &BTreeMap<String, String>| {
-        yaml(&Export { recommendation, template: None, header_lines: &[] }.values(paths))
+        yaml(&Export { recommendation, template: None, header_lines: &[] }.helm_values(paths))
     };
     assert_snapshot!(export(&single, &BTreeMap::new()), @r#"
     resources:
@@ -113,7 +113,7 @@ fn helm_values_use_default_or_given_paths() {
 fn a_recommendation_round_trips() {
     let recommendation = recommendation(&["app=requests.cpu=250m,limits.memory=96Mi", "1=requests.memory=48M"]);
     let export = Export { recommendation: &recommendation, template: None, header_lines: &[] };
-    let read = document::read("web.yaml", &yaml(&export.document()), "default").unwrap();
+    let read = document::read("web.yaml", &yaml(&export.recommendation_file()), "default").unwrap();
     assert_eq!(read.recommendations.iter().map(|loaded| &loaded.recommendation).collect::<Vec<_>>(), [&recommendation]);
 }
 

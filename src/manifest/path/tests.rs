@@ -25,7 +25,7 @@ fn in_document(document: usize, path: &str) -> Vec<Segment> {
 #[case::crlf("web:\r\n  resources: {} # small\r\n", "web:\r\n  resources: {requests: {cpu: 250m}} # small\r\n")]
 #[case::json("{\"web\": {\"a\": 1}}", "{\"web\": {\"a\": 1, \"resources\": {\"requests\": {\"cpu\": \"250m\"}}}}")]
 fn missing_resources_are_created(#[case] text: &str, #[case] want: &str) {
-    assert_eq!(set(text, &in_document(0, "web.resources"), Shape::Block, &cpu_250m()).unwrap(), want);
+    assert_eq!(set(text, &in_document(0, "web.resources"), Shape::Resources, &cpu_250m()).unwrap(), want);
 }
 
 #[rstest]
@@ -43,7 +43,7 @@ fn a_single_quantity_is_set(#[case] text: &str, #[case] path: &str, #[case] want
 fn a_path_enters_documents_and_block_scalars() {
     let path = [in_document(1, "values"), in_document(0, "resources")].concat();
     assert_eq!(
-        set("a: 1\n---\nvalues: |\n  b: 2\nc: 3\n", &path, Shape::Block, &cpu_250m()).unwrap(),
+        set("a: 1\n---\nvalues: |\n  b: 2\nc: 3\n", &path, Shape::Resources, &cpu_250m()).unwrap(),
         "a: 1\n---\nvalues: |\n  b: 2\n  resources:\n    requests:\n      cpu: 250m\nc: 3\n"
     );
 }
@@ -55,7 +55,7 @@ fn a_path_enters_documents_and_block_scalars() {
 #[case::anchor("resources: &x {requests: {cpu: 1}}\nb: *x\n", "resources", "alias")]
 #[case::scalar("resources: small\n", "resources", "not a map")]
 fn an_unsafe_edit_fails(#[case] text: &str, #[case] path: &str, #[case] want: &str) {
-    let error = set(text, &in_document(0, path), Shape::Block, &cpu_250m()).unwrap_err();
+    let error = set(text, &in_document(0, path), Shape::Resources, &cpu_250m()).unwrap_err();
     assert!(error.text.contains(want), "{error:?}");
 }
 

@@ -23,7 +23,7 @@ pub(crate) const fn verdict(measurement: &Measurement) -> &'static str {
 }
 
 /// The reason for a verdict other than Pass or Fail.
-pub(crate) fn why(measurement: &Measurement) -> Option<String> {
+pub(crate) fn verdict_reason(measurement: &Measurement) -> Option<String> {
     match &measurement.outcome {
         MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => Some(why.to_string()),
         MeasurementOutcome::Judged(Verdict::Skipped) => Some("it does not apply to any of these pods".to_owned()),
@@ -75,7 +75,7 @@ pub(crate) fn pod(pod: &PodMeasurement, unit: Unit) -> String {
 
 /// The verdict with its reason, and the values.
 pub(super) fn summary(measurement: &Measurement) -> String {
-    let why = why(measurement).map_or(String::new(), |why| format!(": {why}"));
+    let why = verdict_reason(measurement).map_or(String::new(), |why| format!(": {why}"));
     format!("{}{why}; {}", verdict(measurement), values(measurement))
 }
 

@@ -1,4 +1,4 @@
 //! Text output of analysis measurements.
 
 pub(crate) mod measurement;
-pub(crate) mod samples;
+pub(crate) mod timeline;

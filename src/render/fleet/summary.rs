@@ -157,7 +157,7 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
 /// Abbreviates changes for the table: `cpu 200m→100m`. The container is named only if there are several.
 fn abbreviate_changes(changes: &[String]) -> String {
     let abbreviate = |change: &String| {
-        let shorten_key = |text: String, key: ResourceKey| text.replace(key.path(), change::name(key));
+        let shorten_key = |text: String, key: ResourceKey| text.replace(key.path(), change::key_label(key));
         ResourceKey::ALL.into_iter().fold(change.replace(" → ", "→"), shorten_key)
     };
     match changes {

@@ -61,7 +61,7 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
         let verdict = if too_large.contains(index) { "too large" } else { verdict(pod) };
         table.row(row(view, pod, verdict, wide));
     }
-    table.fit(page.columns(), &[(CHANGE, TruncateAt::End), (NOTE, TruncateAt::End), (NAME, TruncateAt::Middle)]);
+    table.fit(page.line_width(), &[(CHANGE, TruncateAt::End), (NOTE, TruncateAt::End), (NAME, TruncateAt::Middle)]);
     if view.preflight.plan.pods.is_empty() {
         page.line("the workload has no pods");
     } else if !table.is_empty() {
@@ -95,7 +95,7 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
         page.field("startup", description(mode));
     }
     let min_duration = plan.min_duration(&spec.policy);
-    if plan.to_change() > 0 && !min_duration.is_zero() {
+    if plan.to_resize_count() > 0 && !min_duration.is_zero() {
         page.field("time", &format!("at least {}", humantime::format_duration(min_duration)));
     }
     for warning in spec.policy.steps.warnings(plan.eligible().count()) {
@@ -290,10 +290,10 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     sanitized_fields(page, "too full", shortages);
     let mut errors = preflight.conflict_errors(spec);
     errors.extend(preflight.safety.errors(&preflight.record, spec));
-    errors.extend(preflight.metrics.as_ref().err().cloned());
+    errors.extend(preflight.prometheus_timing.as_ref().err().cloned());
     errors.extend(preflight.capacity_errors(spec));
     sanitized_fields(page, "blocked", errors);
-    sanitized_fields(page, "note", preflight.notes(spec));
+    sanitized_fields(page, "note", preflight.side_effect_warnings(spec));
     sanitized_fields(page, "rollback", preflight.rollback_warning());
 }
 
@@ -313,7 +313,7 @@ fn describe_pods(pods: &[&str], total: usize) -> String {
 
 fn counts_line(view: &PlanView<'_>, too_large: usize) -> String {
     let plan = &view.preflight.plan;
-    let (to_change, at_target, refused) = (plan.to_change(), plan.at_target(), plan.ineligible().count());
+    let (to_change, at_target, refused) = (plan.to_resize_count(), plan.at_target(), plan.ineligible().count());
     let (pending, unselected) = (plan.pending(), plan.unselected());
     let mut warnings = Vec::new();
     if too_large > 0 {
@@ -363,15 +363,15 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "tooLarge": view.preflight.too_large_warning(view.spec).into_iter().collect::<Vec<_>>(),
         "tooFull": view.preflight.shortages().iter().map(ToString::to_string).collect::<Vec<_>>(),
         "objections": view.preflight.errors(view.spec).into_iter().map(|error| error.to_string()).collect::<Vec<_>>(),
-        "notes": view.preflight.notes(view.spec),
+        "notes": view.preflight.side_effect_warnings(view.spec),
         "history": view.preflight.usage_history,
         "owner": owner::operator_owner(&view.preflight.workload),
-        "runtimes": view.preflight.runtimes.iter().map(runtime_json).collect::<Vec<_>>(),
+        "runtimes": view.preflight.heap_checks.iter().map(runtime_json).collect::<Vec<_>>(),
         "wayBack": view.preflight.rollback_warning(),
         "counts": {
             "pods": plan.pods.len(),
             "eligible": eligible,
-            "toChange": plan.to_change(),
+            "toChange": plan.to_resize_count(),
             "atTarget": plan.at_target(),
             "waiting": plan.pending(),
             "inNoStep": plan.unselected(),

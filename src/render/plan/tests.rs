@@ -38,8 +38,8 @@ fn render_plan(
 const ADDS_A_LIMIT: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];
 
 #[rstest]
-#[case("one_11x80", 11, record_fixtures::ONE, 80)]
-#[case("one_500x80", 500, record_fixtures::ONE, 80)]
+#[case("one_11x80", 11, record_fixtures::CPU_TARGET, 80)]
+#[case("one_500x80", 500, record_fixtures::CPU_TARGET, 80)]
 #[case("adds_11x80", 11, ADDS_A_LIMIT, 80)]
 #[case("adds_11x140", 11, ADDS_A_LIMIT, 140)]
 fn tables(#[case] name: &str, #[case] pod_count: usize, #[case] target: &[(&str, &str)], #[case] columns: usize) {
@@ -50,7 +50,7 @@ fn tables(#[case] name: &str, #[case] pod_count: usize, #[case] target: &[(&str,
 
 #[test]
 fn wide_output_lists_every_pod_with_full_notes() {
-    let text = render_plan(500, record_fixtures::ONE, &[], |view| table(view, true, 80));
+    let text = render_plan(500, record_fixtures::CPU_TARGET, &[], |view| table(view, true, 80));
     assert_eq!(text.lines().filter(|line| line.starts_with("payments-")).count(), 500);
     assert!(text.contains("HorizontalPodAutoscaler \"payments\" targets 80% of requests.cpu"), "{text}");
 }
@@ -59,11 +59,12 @@ fn wide_output_lists_every_pod_with_full_notes() {
 fn server_rejections_are_shown_and_sanitized() {
     let response = ResizePatchResult::NamespaceLimit { message: "\x1b[2Jexceeded quota".into() };
     let rejected = DryRunResult { pod: "payments-0".into(), pods: (0..9).collect(), response };
-    let text =
-        render_plan(11, record_fixtures::ONE, std::slice::from_ref(&rejected), |view| table(view, false, usize::MAX));
+    let text = render_plan(11, record_fixtures::CPU_TARGET, std::slice::from_ref(&rejected), |view| {
+        table(view, false, usize::MAX)
+    });
     assert!(text.contains("server     pod payments-0 (and 8 more): a ResourceQuota forbids it: \\x1b[2J"), "{text}");
     assert!(text.ends_with("8 to change (8 too large for the node), 1 at target, 2 refused; the API server would reject the resize of 9 pods\n"));
-    let json = render_plan(11, record_fixtures::ONE, &[rejected], |view| json(view).to_compact_json());
+    let json = render_plan(11, record_fixtures::CPU_TARGET, &[rejected], |view| json(view).to_compact_json());
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["serverRefused"][0]["code"], "resource-quota");
     assert_eq!(json["counts"]["toChange"], 8);

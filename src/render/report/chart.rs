@@ -212,7 +212,7 @@ fn row(series: &EvaluatorMeasurements, measurement: &Measurement, step: String, 
         time: measurement.at.strftime("%H:%M:%S").to_string(),
         step,
         verdict: measurement::verdict(measurement),
-        reason: measurement::why(measurement).map(|why| format.quote(&why)).unwrap_or_default(),
+        reason: measurement::verdict_reason(measurement).map(|why| format.quote(&why)).unwrap_or_default(),
         canary: group_value(series, &measurement.canary),
         control: group_value(series, &measurement.control),
     }

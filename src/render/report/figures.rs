@@ -2,7 +2,7 @@
 //! millicore; memory is rounded.
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling, memory_headroom, requests};
+use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom};
 use crate::core::analysis::unit::Unit;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
@@ -37,7 +37,7 @@ pub(crate) struct Figure {
     /// `4.4 cores freed`, `192 MiB added`, `unchanged`.
     pub difference: String,
     /// The relative change, such as `−69 %`; empty where nothing changed.
-    pub share: String,
+    pub percent_change: String,
     /// The change in millicores or bytes, used as the sort key.
     pub sort_key: i64,
 }
@@ -63,11 +63,18 @@ impl Figure {
                 format!("{} {}", show(delta.unsigned_abs()), if delta < 0 { "freed" } else { "added" })
             }
         };
-        let share = match (before, delta) {
+        let percent_change = match (before, delta) {
             (Some(before), Some(delta)) if before > 0 && delta != 0 => percent_change(delta, before),
             _ => String::new(),
         };
-        Self { name, before: display(before), after: display(after), difference, share, sort_key: delta.unwrap_or(0) }
+        Self {
+            name,
+            before: display(before),
+            after: display(after),
+            difference,
+            percent_change,
+            sort_key: delta.unwrap_or(0),
+        }
     }
 
     pub(crate) const fn is_changed(&self) -> bool {
@@ -112,8 +119,8 @@ pub(crate) fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'
         cpu_throttling::NAME => ("CPU throttling", "The share of time in which the CPU limit throttled the pods."),
         cpu_pressure::NAME => ("CPU pressure", "The share of time in which tasks in the pods waited for CPU."),
         memory_headroom::NAME => ("Memory in use", "Peak memory usage as a share of the limit."),
-        requests::LATENCY => ("Latency", "The time within which the pods answered 95 % of their requests."),
-        requests::ERRORS => ("Errors", "The share of requests that failed with a server error."),
+        http_requests::LATENCY => ("Latency", "The time within which the pods answered 95 % of their requests."),
+        http_requests::ERRORS => ("Errors", "The share of requests that failed with a server error."),
         _ => return None,
     })
 }

@@ -68,7 +68,7 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
         "preempted": run.preempted,
         "notObserved": run_report.gaps.iter().map(|gap| Format::Plain.gap(gap, run_report)).collect::<Vec<_>>(),
         "keep": match &run_report.new_pods {
-            NewPodValues::OnThesePodsOnly { keep, .. } => Some(keep),
+            NewPodValues::OnThesePodsOnly { persist_command, .. } => Some(persist_command),
             NewPodValues::NotApplicable | NewPodValues::NotKnown
             | NewPodValues::InTemplate | NewPodValues::WithNextDeploy => None,
         },

@@ -13,12 +13,12 @@ use crate::render::term::text::plural;
 pub(crate) fn markdown(report: &Report) -> String {
     let page = Page::new(report, Format::Markdown);
     let mut out = format!("## {}\n\n{}\n\n", page.title, page.summary);
-    let rows = page.figures.iter().map(|Figure { name, before, after, difference, share, .. }| {
-        [(*name).to_owned(), before.clone(), after.clone(), format!("{difference} {share}")]
+    let rows = page.figures.iter().map(|Figure { name, before, after, difference, percent_change, .. }| {
+        [(*name).to_owned(), before.clone(), after.clone(), format!("{difference} {percent_change}")]
     });
     write_table(&mut out, &["", "Before", "After", "Difference"], rows);
-    if let Some(money) = &page.money {
-        let _ = writeln!(out, "Cost: {money} per month.\n");
+    if let Some(cost_change) = &page.cost_change {
+        let _ = writeln!(out, "Cost: {cost_change} per month.\n");
     }
     for note in &page.notes {
         let _ = writeln!(out, "{note}\n");
@@ -27,7 +27,7 @@ pub(crate) fn markdown(report: &Report) -> String {
         write_section(&mut out, section, 3);
     } else {
         write_overview(&mut out, &page.sections);
-        for unread in &page.unread {
+        for unread in &page.unreadable_workloads {
             let _ = writeln!(out, "Not read: {unread}\n");
         }
         for section in &page.sections {
@@ -83,7 +83,7 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
         write_measurements(out, chart, level);
     }
     subheading(out, "Steps");
-    let rows = section.bars.iter();
+    let rows = section.timeline.iter();
     let rows = rows.map(|bar| [bar.label.clone(), bar.started_at.clone(), bar.at_target.clone(), bar.passed.clone()]);
     write_table(out, &["Step", "Began (UTC)", "At new values", "Passed"], rows);
     if !section.pod_rows.is_empty() {
@@ -98,7 +98,7 @@ fn write_section(out: &mut String, section: &Section, level: usize) {
     subheading(out, "How to undo it");
     write_advice(out, &section.undo);
     subheading(out, "The run");
-    for (name, value) in &section.facts {
+    for (name, value) in &section.metadata {
         let _ = writeln!(out, "- {name}: {value}");
     }
     out.push('\n');

@@ -44,14 +44,14 @@ struct Page {
     /// The totals over all workloads; empty if none has new values.
     figures: Vec<Figure>,
     /// The change in monthly cost, such as `41.25 EUR less`.
-    money: Option<String>,
+    cost_change: Option<String>,
     /// The number of workloads with new values, such as `3 workloads`.
-    changed: String,
+    changed_workloads: String,
     /// The number of pods in the totals.
     pods: usize,
     notes: Vec<String>,
     /// One line per workload whose record could not be read.
-    unread: Vec<String>,
+    unreadable_workloads: Vec<String>,
 }
 
 impl Page {
@@ -72,11 +72,11 @@ impl Page {
             sections: report.runs.iter().enumerate().map(|(id, run)| Section::new(id, run, report, format)).collect(),
             has_prices: report.prices.is_some(),
             figures: if totals.changed == 0 { Vec::new() } else { figures.into() },
-            money: cost_change(report.prices.as_ref(), &totals.change),
-            changed: plural(totals.changed, "workload"),
+            cost_change: cost_change(report.prices.as_ref(), &totals.change),
+            changed_workloads: plural(totals.changed, "workload"),
             pods: totals.change.pods,
             notes: notes(report, &totals),
-            unread: unread.collect(),
+            unreadable_workloads: unread.collect(),
         }
     }
 

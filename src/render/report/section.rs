@@ -33,7 +33,7 @@ pub(crate) struct Section {
     pub pods: usize,
     pub figures: Vec<Figure>,
     /// The change in monthly cost, such as `41.25 EUR less`.
-    pub money: Option<String>,
+    pub cost_change: Option<String>,
     /// The cost change in millionths, used as the sort key.
     pub cost_sort_key: i64,
     /// Shown if there are no figures.
@@ -41,8 +41,7 @@ pub(crate) struct Section {
     pub values: Vec<ValueRow>,
     pub usage: Vec<UsageSection>,
     pub charts: Vec<Chart>,
-    /// The timeline of the steps.
-    pub bars: Vec<Bar>,
+    pub timeline: Vec<Bar>,
     /// The headers of the value columns in the pod table.
     pub value_columns: Vec<String>,
     pub pod_rows: Vec<PodTableRow>,
@@ -52,7 +51,7 @@ pub(crate) struct Section {
     pub next_step: Option<Advice>,
     pub undo: Advice,
     /// The run's metadata as labels and values, such as who started it and when.
-    pub facts: Vec<(&'static str, String)>,
+    pub metadata: Vec<(&'static str, String)>,
     pub other_runs: Vec<OtherRunRow>,
 }
 
@@ -109,7 +108,7 @@ impl Section {
             cause: format.cause(run_report).or(unhealthy),
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
-            money: change.and_then(|change| cost_change(report.prices.as_ref(), change)),
+            cost_change: change.and_then(|change| cost_change(report.prices.as_ref(), change)),
             cost_sort_key: change
                 .and_then(|change| report.prices.as_ref()?.saved(change))
                 .map_or(0, |saved| -saved.get_millionths()),
@@ -117,7 +116,7 @@ impl Section {
             values: value_rows(run_report, format),
             usage: run.started.history.iter().map(usage_section).collect(),
             charts: run_report.series.iter().filter_map(|series| Chart::of(series, run_report, format)).collect(),
-            bars: bars(run_report),
+            timeline: bars(run_report),
             value_columns: value_columns(run_report, format),
             pod_rows: match &run_report.pods {
                 ReportPods::Listed(rows) => rows.iter().map(|row| pod_row(row, run_report, format)).collect(),
@@ -126,14 +125,14 @@ impl Section {
             gaps: run_report.gaps.iter().map(|gap| format.gap(gap, run_report)).collect(),
             next_step: format.next_step(run_report),
             undo: undo_advice(&run_report.undo),
-            facts: facts(run_report, report.generated_at, format),
+            metadata: metadata(run_report, report.generated_at, format),
             other_runs: other_runs(run_report),
         }
     }
 
     /// The height of the timeline in pixels, at `BAR_HEIGHT` per step.
-    pub(crate) fn chart_height(&self) -> usize {
-        self.bars.len() * 40
+    pub(crate) fn timeline_height(&self) -> usize {
+        self.timeline.len() * 40
     }
 }
 
@@ -209,12 +208,12 @@ fn pod_row(row: &PodRow, run: &RunReport, format: Format) -> PodTableRow {
     }
 }
 
-fn facts(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'static str, String)> {
+fn metadata(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'static str, String)> {
     let run = &run_report.history_entry.summary;
     let duration = age(run_report.history_entry.duration(now));
     let ended = run_report.history_entry.first_ended();
     let ended = ended.map_or_else(|| "not yet".to_owned(), |at| format!("{}, after {duration}", format_minute(at)));
-    let mut facts = vec![
+    let mut metadata = vec![
         ("Workload", format.quote(&run_report.workload.to_string())),
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Started", format_minute(run.at)),
@@ -223,18 +222,18 @@ fn facts(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'stati
         ("By", format.quote(&run.by)),
     ];
     for takeover in &run.takeovers {
-        facts.push(("Taken over", format!("{}, {}", format.quote(&takeover.by), format_minute(takeover.at))));
+        metadata.push(("Taken over", format!("{}, {}", format.quote(&takeover.by), format_minute(takeover.at))));
     }
     let preempted = Some(&run.preempted).filter(|pods| !pods.is_empty());
-    facts.extend(preempted.map(|pods| ("Preemption", format.quote(&preempted_summary(pods)))));
-    facts.extend(run.started.reason.as_deref().map(|reason| ("Reason", format.quote(reason))));
-    facts.push(("Values from", format.quote(&run.started.origin)));
-    facts.push(("Program", format!("kubectl-kapr {}", format.quote(&run.started.version))));
+    metadata.extend(preempted.map(|pods| ("Preemption", format.quote(&preempted_summary(pods)))));
+    metadata.extend(run.started.reason.as_deref().map(|reason| ("Reason", format.quote(reason))));
+    metadata.push(("Values from", format.quote(&run.started.origin)));
+    metadata.push(("Program", format!("kubectl-kapr {}", format.quote(&run.started.version))));
     let planned_steps = run.started.policy.steps.shares().len();
     if run.steps.len() < planned_steps {
-        facts.push(("Steps", format!("{} of {planned_steps} started", run.steps.len())));
+        metadata.push(("Steps", format!("{} of {planned_steps} started", run.steps.len())));
     }
-    facts
+    metadata
 }
 
 fn other_runs(run: &RunReport) -> Vec<OtherRunRow> {

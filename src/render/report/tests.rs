@@ -74,7 +74,7 @@ fn usage_history(text: &str) -> UsageHistory {
 fn analyzed_run(text: &str, evaluator: &str) -> RecordBuilder {
     let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(11));
     pods[0].name = text.into();
-    builder.start('3', record_fixtures::TWO, 11, Some(text));
+    builder.start('3', record_fixtures::CPU_AND_MEMORY_TARGET, 11, Some(text));
     let run = builder.record.run.as_mut().unwrap();
     run.started.policy.analysis.evaluators = vec!["cpu-throttling".parse().unwrap()];
     run.started.history = vec![usage_history(text)];
@@ -98,7 +98,7 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
     let workload = WorkloadRef { kind: WorkloadKind::Deployment, namespace: name.into(), name: name.into() };
     let mut pods = record_fixtures::pods(11);
     for pod in &mut pods {
-        record_fixtures::bring_to_target(pod, record_fixtures::TWO);
+        record_fixtures::bring_to_target(pod, record_fixtures::CPU_AND_MEMORY_TARGET);
     }
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
     let WorkloadView { template, pod_level, .. } = record_fixtures::workload();
@@ -185,7 +185,7 @@ fn the_page_loads_no_external_resources() {
 }
 
 #[test]
-fn one_that_went_well() {
+fn markdown_of_a_validated_run() {
     let mut builder = analyzed_run("payments-0", "cpu-throttling");
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     let mut report = report(&builder, "payments", ReportScope::Workload);

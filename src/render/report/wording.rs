@@ -100,8 +100,11 @@ impl Format {
             }
             (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
             (ReportStatus::RolledBack, _) if is_rollback_requested => {
-                let validated =
-                    if run_report.history_entry.was_validated() { "had passed every step, and " } else { "" };
+                let validated = if run_report.history_entry.is_rolled_back_after_validation() {
+                    "had passed every step, and "
+                } else {
+                    ""
+                };
                 format!("The change of {name} {validated}was rolled back on request. {ALL_RESTORED}")
             }
             (ReportStatus::RolledBack, _) => {
@@ -232,7 +235,7 @@ impl Format {
                 "The next deploy writes these values into the template. Until then, new pods may get the old ones.",
                 None,
             ),
-            NewPodValues::OnThesePodsOnly { template_values, keep } => {
+            NewPodValues::OnThesePodsOnly { template_values, persist_command } => {
                 let old = if template_values.is_empty() {
                     "old values".to_owned()
                 } else {
@@ -241,7 +244,7 @@ impl Format {
                 let text = format!(
                     "Only the running pods have these values. New pods, such as those of the next deploy, get {old}. To keep the new values:"
                 );
-                Advice::new(&text, Some(keep))
+                Advice::new(&text, Some(persist_command))
             }
         })
     }
@@ -278,8 +281,8 @@ pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
         UnknownEffect::NotRestored { pods } => format!("{} could not be restored", plural(pods, "pod")),
         UnknownEffect::AbortedInFlight => "aborted while pods were being resized".to_owned(),
         UnknownEffect::PodsNotRead => "the pods could not be read".to_owned(),
-        UnknownEffect::MixedBaselines { at_target, touched } => {
-            format!("{at_target} of {touched} pods were resized, and the baselines differ between pods")
+        UnknownEffect::MixedBaselines { at_target, selected } => {
+            format!("{at_target} of {selected} pods were resized, and the baselines differ between pods")
         }
     })
 }

@@ -13,7 +13,7 @@ impl RunViewModel {
     pub(crate) fn start_analysis(&mut self, evaluators: &[String]) {
         self.analysis = evaluators.iter().map(|name| (text::sanitize(name).into_owned(), None)).collect();
         for row in &mut self.rows {
-            row.measured.clear();
+            row.measurement_text.clear();
         }
     }
 
@@ -31,10 +31,10 @@ impl RunViewModel {
                 .as_ref()
                 .map_or_else(|| measurement.unit().format_state(&pod.sample.state) + &cutoff, ToString::to_string);
             // The row has space for one evaluator, and a failing one takes precedence.
-            let shows_this_evaluator = row.measured.contains(&format!(" {name} "));
-            let shows_other_failure = row.measured.starts_with(state_style::BAD) && !shows_this_evaluator;
+            let shows_this_evaluator = row.measurement_text.contains(&format!(" {name} "));
+            let shows_other_failure = row.measurement_text.starts_with(state_style::BAD) && !shows_this_evaluator;
             if pod.fails == Fails::Yes || !shows_other_failure {
-                row.measured = format!("{marker}{name} {}", text::sanitize(&value));
+                row.measurement_text = format!("{marker}{name} {}", text::sanitize(&value));
             }
         }
         let measurement = Box::new(measurement.clone());
@@ -56,7 +56,7 @@ impl RunViewModel {
                         .with(TextStyle::Faint, format!("{} {name}  not measured yet", state_style::CLOCK));
                 };
                 let (symbol, style) = verdict_style(latest);
-                let why = measurement::why(latest).map_or(String::new(), |why| format!(": {why}"));
+                let why = measurement::verdict_reason(latest).map_or(String::new(), |why| format!(": {why}"));
                 let values = match latest.outcome {
                     MeasurementOutcome::Judged(_) => format!("  {}", measurement::values(latest)),
                     MeasurementOutcome::Error { .. } => String::new(),

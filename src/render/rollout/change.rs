@@ -32,7 +32,7 @@ fn change(key: ResourceKey, new_value: u64, baselines: &[&Resources], include_un
     old_values.retain(|value| *value != Some(new_value));
     let old_texts = old_values.into_iter().map(|value| value.map_or("none".to_owned(), |value| key.display(value)));
     let old_text = old_texts.collect::<Vec<_>>().join("/");
-    let (label, new_text) = (name(key), key.display(new_value));
+    let (label, new_text) = (key_label(key), key.display(new_value));
     match old_text.as_str() {
         "" => include_unchanged.then(|| format!("{label} {new_text}")),
         _ => Some(format!("{label} {old_text}→{new_text}")),
@@ -40,7 +40,7 @@ fn change(key: ResourceKey, new_value: u64, baselines: &[&Resources], include_un
 }
 
 /// The short label of a key. A bare resource name means its request.
-pub(crate) const fn name(key: ResourceKey) -> &'static str {
+pub(crate) const fn key_label(key: ResourceKey) -> &'static str {
     match key {
         ResourceKey::RequestsCpu => "cpu",
         ResourceKey::RequestsMemory => "memory",

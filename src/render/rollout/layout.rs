@@ -299,7 +299,7 @@ fn pod_line(row: &Row, branch: &'static str, columns: ColumnWidths, now: Timesta
     }
     line.add(label_style, text::pad(style.label, state_style::STATE_LABEL_WIDTH + GAP));
     line.add(TextStyle::Faint, text::pad(&text::age_at(row.since, now), AGE_WIDTH + GAP));
-    line.add(TextStyle::Plain, if row.message.is_empty() { row.measured.clone() } else { row.message.clone() });
+    line.add(TextStyle::Plain, if row.message.is_empty() { row.measurement_text.clone() } else { row.message.clone() });
     line
 }
 
@@ -351,9 +351,9 @@ mod tests {
     #[case("deferred", &event_fixtures::deferred(), 100, 40, 8)]
     #[case("rolled_back", &event_fixtures::rolled_back(), 146, 80, 24)]
     #[case("rolled_back", &event_fixtures::rolled_back(), 146, 140, 40)]
-    #[case("many", &event_fixtures::many(500), 90, 80, 24)]
-    #[case("many", &event_fixtures::many(500), 90, 140, 40)]
-    #[case("many", &event_fixtures::many(10_000), 300, 80, 24)]
+    #[case("many", &event_fixtures::large_run_in_progress(500), 90, 80, 24)]
+    #[case("many", &event_fixtures::large_run_in_progress(500), 90, 140, 40)]
+    #[case("many", &event_fixtures::large_run_in_progress(10_000), 300, 80, 24)]
     fn the_layout_matches_its_snapshot(
         #[case] name: &str,
         #[case] script: &EventScript,
@@ -373,7 +373,7 @@ mod tests {
             event_fixtures::healthy(),
             event_fixtures::deferred(),
             event_fixtures::rolled_back(),
-            event_fixtures::many(500),
+            event_fixtures::large_run_in_progress(500),
         ] {
             for seconds in [0, 1, 12, 80, 145, 200] {
                 let (view, now) = view_at(&script, seconds);

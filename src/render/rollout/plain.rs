@@ -147,7 +147,7 @@ impl Plain {
                 row.desired.map_or(String::new(), |desired| format!(", {} of {desired}", self.view.done_count(row)));
             format!("step {}/{} ({}{progress}): ", step + 1, self.view.steps.len(), row.share)
         });
-        message.push_str(&self.view.counts());
+        message.push_str(&self.view.counts_summary());
         if let Some(waiting) = &self.view.waiting {
             // A countdown is a complete sentence; any other wait continues the word "waiting".
             let prefix = if wording::countdown(waiting, now).is_some() { "" } else { "waiting " };

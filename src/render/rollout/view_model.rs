@@ -97,7 +97,7 @@ pub(crate) struct Row {
     pub restoring: bool,
     pub message: String,
     /// The pod's last measurement, as text.
-    pub measured: String,
+    pub measurement_text: String,
     /// When the state began.
     pub since: Timestamp,
     slot: usize,
@@ -245,7 +245,7 @@ impl RunViewModel {
                 state: pod.state,
                 restoring: pod.restoring,
                 message: String::new(),
-                measured: String::new(),
+                measurement_text: String::new(),
                 since: at,
                 slot: index,
             };
@@ -264,7 +264,7 @@ impl RunViewModel {
         self.counts.add(pod.state);
         (row.state, row.restoring) = (pod.state, pod.restoring);
         if pod.restoring {
-            row.measured.clear();
+            row.measurement_text.clear();
         }
         if old_priority != priority {
             self.ranked.remove(&(old_priority, row.slot, index));
@@ -331,7 +331,7 @@ impl RunViewModel {
     }
 
     /// The pod counts by state, as text.
-    pub(crate) fn counts(&self) -> String {
+    pub(crate) fn counts_summary(&self) -> String {
         let mut parts = vec![self.counts.summary_for(self.rollback.is_some())];
         if self.not_started > 0 {
             parts.push(format!("{} not started", self.not_started));

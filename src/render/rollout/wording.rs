@@ -217,7 +217,7 @@ pub(crate) fn brief_change(before: &ContainerResources, after: &ContainerResourc
     let container = |(name, resources): (&String, &Resources)| {
         let values = resources.present().map(|(key, _)| {
             let (from, to) = (value(before.get(name), key), value(Some(resources), key));
-            let label = change::name(key);
+            let label = change::key_label(key);
             if from == to { format!("{label} {to}") } else { format!("{label} {from} → {to}") }
         });
         let values = values.collect::<Vec<_>>().join(", ");

@@ -7,10 +7,10 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::core::journal::{Approval, Denial, Record, RunSummary, StepRecord};
-use crate::core::model::revision::SHORT;
+use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::history::HistoryEntry;
-use crate::render::analysis::samples;
+use crate::render::analysis::timeline;
 use crate::render::rollout::{change, wording};
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
@@ -106,7 +106,7 @@ pub(crate) fn detail(
     page.field("workload", &text::sanitize(&workload.to_string()));
     page.field("run", &started.run.to_string());
     page.field("revision", started.revision.full());
-    let validated = if entry.was_validated() { ", after every step had passed" } else { "" };
+    let validated = if entry.is_rolled_back_after_validation() { ", after every step had passed" } else { "" };
     page.field("outcome", &format!("{}{validated}", wording::outcome_label(entry)));
     if let Some(cause) = entry.cause() {
         page.field("cause", &text::sanitize(&cause.to_string()));
@@ -144,7 +144,7 @@ pub(crate) fn detail(
     }
     page.gap();
     page.fields("took", &steps.iter().map(|step| step_summary(entry, step)).collect::<Vec<_>>());
-    let samples = samples::lines(started, steps);
+    let samples = timeline::lines(started, steps);
     if !samples.is_empty() {
         page.gap();
         page.fields("analysis", &samples);
@@ -252,7 +252,7 @@ pub(crate) fn denied_table(record: &Record, wide: bool, line_width: usize, now: 
         let run = record.compacted.runs.iter().chain(&current_run).find(|run| run.started.run == denial.run);
         let baselines = run.map(|run| run.baselines.as_slice()).unwrap_or_default();
         table.row([
-            if wide { revision.to_owned() } else { revision[..SHORT.min(revision.len())].to_owned() },
+            if wide { revision.to_owned() } else { revision[..SHORT_LENGTH.min(revision.len())].to_owned() },
             text::truncate(&change::cell(&denial.target, baselines), change_width).into_owned(),
             format!("{} ago", text::age_at(denial.at, now)),
             denial.by.clone(),

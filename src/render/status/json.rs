@@ -30,7 +30,7 @@ pub(crate) fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         })),
         "denied": status.record.compacted.denied.keys().collect::<Vec<_>>(),
     });
-    if let Some(collision_count) = status.stale_hash {
+    if let Some(collision_count) = status.required_collision_count {
         fields["staleHash"] = json!({"repair": repair_command(&status.workload, collision_count)});
     }
     Document::with_pods(fields, &status.pods, |pod| pod_json(status, pod))

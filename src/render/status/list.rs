@@ -8,7 +8,7 @@ use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::ManagedBy;
 use crate::core::rollout::types::outcome::RunOutcome;
-use crate::core::status::{LeaseHolder, next_verbs, state_name, state_since, step_of};
+use crate::core::status::{LeaseHolder, next_subcommands, state_name, state_since, step_of};
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
@@ -108,7 +108,11 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         format!("{}/{}", changed_count(run), run.started.eligible),
         holder,
         text::age_at(state_since(run, &status.holder), now),
-        next_verbs(&status.workload, status.managed_by, run, &status.holder).first().copied().unwrap_or("-").to_owned(),
+        next_subcommands(&status.workload, status.managed_by, run, &status.holder)
+            .first()
+            .copied()
+            .unwrap_or("-")
+            .to_owned(),
     ]
 }
 
@@ -163,7 +167,7 @@ pub(crate) fn item(status: &StatusRow) -> Value {
                     "step": step_of(run),
                     "taken": selected_count(run),
                     "eligible": run.started.eligible,
-                    "next": next_verbs(&status.workload, status.managed_by, run, &status.holder),
+                    "next": next_subcommands(&status.workload, status.managed_by, run, &status.holder),
                 })
             });
             out["lastFinished"] = record.compacted.runs.last().map_or(

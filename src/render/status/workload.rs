@@ -10,15 +10,16 @@ use crate::core::evidence::recheck;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::resize_errors::shorten_capacity_error;
-use crate::core::model::resources::{ResourceKey, Resources, set_flags};
-use crate::core::model::revision::SHORT;
+use crate::core::model::resources::{ResourceKey, Resources, format_set_flags};
+use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::preflight::argo::repair_command;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::rollout::types::event::PodState;
 use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{
-    Drift, LeaseHolder, PodStatus, Status, command, next_verbs, persist_verb, state_name, state_since, step_of,
+    Drift, LeaseHolder, PodStatus, Status, command, next_subcommands, persist_subcommand, state_name, state_since,
+    step_of,
 };
 use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
@@ -103,7 +104,7 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
     if status.foreign_record {
         page.field("note", "ignoring the record of a deleted workload with the same name");
     }
-    if let Some(collision_count) = status.stale_hash {
+    if let Some(collision_count) = status.required_collision_count {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
         page.field("repair", &text::sanitize(&repair_command(&status.workload, collision_count)));
     }
@@ -186,7 +187,7 @@ pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
 /// The suggested next verbs with their flags. An `adopt` that would be refused is replaced by a command that works.
 pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<String> {
     let resolve = |verb: &str| match status.adoption_blocker.as_ref().filter(|_| verb == "adopt") {
-        Some(AdoptionBlocker::Pods(values)) => format!("rollout{} --persist=adopt", set_flags(values)),
+        Some(AdoptionBlocker::Pods(values)) => format!("rollout{} --persist=adopt", format_set_flags(values)),
         Some(AdoptionBlocker::Workload(_)) => "export".to_owned(),
         None => verb.to_owned(),
     };
@@ -202,11 +203,11 @@ fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
     } else if status.is_overwritten() {
         vec!["export", "history"]
     } else if status.has_earlier_values() {
-        vec![persist_verb(&status.workload, status.managed_by), "history"]
+        vec![persist_subcommand(&status.workload, status.managed_by), "history"]
     } else if status.is_delivered() {
         vec!["history", "rollback"]
     } else {
-        next_verbs(&status.workload, status.managed_by, run, &status.holder)
+        next_subcommands(&status.workload, status.managed_by, run, &status.holder)
     }
 }
 
@@ -277,7 +278,7 @@ fn pod_tables(view: &StatusView<'_>, wide: bool, page: &mut Page) {
             table.row(row(view, pod));
         }
         // Truncate NAME.
-        table.fit(page.columns(), &[(0, TruncateAt::Middle)]);
+        table.fit(page.line_width(), &[(0, TruncateAt::Middle)]);
         page.table(&table);
     } else {
         let mut table = Table::new(SHORT_COLUMNS, wide);
@@ -286,7 +287,7 @@ fn pod_tables(view: &StatusView<'_>, wide: bool, page: &mut Page) {
             table.row([name, step, state, age, message]);
         }
         // Truncate MESSAGE, then NAME.
-        table.fit(page.columns(), &[(4, TruncateAt::End), (0, TruncateAt::Middle)]);
+        table.fit(page.line_width(), &[(4, TruncateAt::End), (0, TruncateAt::Middle)]);
         page.table(&table);
     }
     if !hidden.is_empty() {
@@ -405,7 +406,7 @@ fn values_table(status: &Status, page: &mut Page) {
         }
     }
     // Truncate CONTAINER.
-    table.fit(page.columns(), &[(0, TruncateAt::End)]);
+    table.fit(page.line_width(), &[(0, TruncateAt::End)]);
     if table.is_empty() {
         page.line("every pod has the values of the template");
     } else {
@@ -452,7 +453,7 @@ fn footer(view: &StatusView<'_>, page: &mut Page) {
     }
     let denied = &status.record.compacted.denied;
     if !denied.is_empty() {
-        let short = denied.keys().map(|revision| &revision[..SHORT.min(revision.len())]);
+        let short = denied.keys().map(|revision| &revision[..SHORT_LENGTH.min(revision.len())]);
         page.line(&format!("denied revisions: {}", text::list(short, MAX_DENIED_REVISIONS)));
     }
 }

@@ -17,7 +17,7 @@ use crate::render::Reporter;
 use crate::render::rollout::view_model::RunViewModel;
 
 /// Returns the terminal's columns and rows, if known. Called before each draw.
-pub(crate) type Size = Box<dyn Fn() -> Option<(u16, u16)> + Send>;
+pub(crate) type SizeFn = Box<dyn Fn() -> Option<(u16, u16)> + Send>;
 
 /// The size of the terminal behind stderr.
 pub(crate) fn stderr_size() -> Option<(u16, u16)> {
@@ -65,7 +65,7 @@ impl LiveView for RunViewModel {
 /// The reporter that draws a `LiveView` on the terminal.
 pub(crate) struct Live<V = RunViewModel> {
     sink: Sink,
-    size: Size,
+    size: SizeFn,
     colored: bool,
     view: V,
     last_draw: Option<Timestamp>,
@@ -98,7 +98,7 @@ pub(crate) const RESTORE: &str = "\r\x1b[J\x1b[?2026l\x1b[?25h";
 
 #[cfg(test)]
 impl Live {
-    pub(crate) fn new(sink: Sink, size: Size, colored: bool) -> Self {
+    pub(crate) fn new(sink: Sink, size: SizeFn, colored: bool) -> Self {
         Self::of(RunViewModel::default(), sink, size, colored)
     }
 }
@@ -139,7 +139,7 @@ impl<V: LiveView> Live<V> {
 
 impl<V> Live<V> {
     /// A live view of any view model.
-    pub(crate) fn of(view: V, sink: Sink, size: Size, colored: bool) -> Self {
+    pub(crate) fn of(view: V, sink: Sink, size: SizeFn, colored: bool) -> Self {
         Self { sink, size, colored, view, last_draw: None, widths: Vec::new(), dirty: false, closed: false }
     }
 
@@ -267,7 +267,7 @@ mod tests {
     fn the_lease_holder_is_shown_before_the_run_starts() {
         let (mut term, started) = (TestTerminal::new(80, 24), Timestamp::UNIX_EPOCH);
         let after = |seconds| started + SignedDuration::from_secs(seconds);
-        term.live.event(started, &event_fixtures::held_by("ann@laptop (pid 7)", started));
+        term.live.event(started, &event_fixtures::lease_wait_event("ann@laptop (pid 7)", started));
         let held = "◷ deployment/payments is locked by ann@laptop (pid 7); waiting for its lease to\n  expire";
         assert!(term.screen().starts_with(&format!("{held} (at most 60s more)")), "{}", term.screen());
         term.live.tick(after(50));

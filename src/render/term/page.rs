@@ -9,7 +9,7 @@ use super::text;
 /// A page builder. Input must already be sanitized (`text::sanitize`); tables sanitize their own cells.
 #[derive(Debug)]
 pub(crate) struct Page {
-    columns: usize,
+    line_width: usize,
     text: String,
 }
 
@@ -19,18 +19,18 @@ const LABEL_WIDTH: usize = 11;
 const MAX_LINES: usize = 12;
 
 impl Page {
-    /// `columns` is the terminal width, or `usize::MAX` to disable wrapping.
-    pub(crate) fn new(columns: usize) -> Self {
-        Self { columns, text: String::new() }
+    /// `line_width` is the terminal width, or `usize::MAX` to disable wrapping.
+    pub(crate) fn new(line_width: usize) -> Self {
+        Self { line_width, text: String::new() }
     }
 
-    pub(crate) const fn columns(&self) -> usize {
-        self.columns
+    pub(crate) const fn line_width(&self) -> usize {
+        self.line_width
     }
 
     /// `name       value`. An empty name continues the previous field.
     pub(crate) fn field(&mut self, name: &str, value: &str) {
-        let width = self.columns.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH);
+        let width = self.line_width.saturating_sub(LABEL_WIDTH).max(LABEL_WIDTH);
         for (index, line) in wrap(value, width).iter().enumerate() {
             let label = text::pad(if index == 0 { name } else { "" }, LABEL_WIDTH);
             // Keep a space after a label that fills its column.
@@ -47,7 +47,7 @@ impl Page {
     }
 
     pub(crate) fn line(&mut self, line: &str) {
-        for line in wrap(line, self.columns) {
+        for line in wrap(line, self.line_width) {
             let _ = writeln!(self.text, "{line}");
         }
     }
@@ -73,11 +73,11 @@ impl Page {
 
 /// Word-wraps a value. A command is not broken, so that it can be pasted, and so that the connection
 /// flags can be added to the finished page.
-fn wrap(value: &str, columns: usize) -> Vec<String> {
+fn wrap(value: &str, line_width: usize) -> Vec<String> {
     if value.contains("kubectl ") {
-        return text::wrap_hanging(value, columns).split('\n').take(MAX_LINES).map(str::to_owned).collect();
+        return text::wrap_hanging(value, line_width).split('\n').take(MAX_LINES).map(str::to_owned).collect();
     }
-    text::wrap(value, columns, MAX_LINES).into_iter().map(Cow::into_owned).collect()
+    text::wrap(value, line_width, MAX_LINES).into_iter().map(Cow::into_owned).collect()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use super::distance::{build_distance, distance, keep_closest, prefer, workload_distance};
 use super::pipeline::{Pipeline, ResolvedPipeline, narrow};
-use super::select::{Lookup, SelectedSource};
+use super::select::{CandidateSource, Lookup};
 use crate::repository::error::PlacementError;
 use crate::repository::files::is_kustomization;
 use crate::repository::json;
@@ -29,7 +29,7 @@ impl RenderFailure {
 
 impl Lookup<'_> {
     /// The one pipeline that produces the workload.
-    pub(super) fn select_among(&self, pipelines: Vec<Pipeline>) -> Result<SelectedSource, PlacementError> {
+    pub(super) fn select_among(&self, pipelines: Vec<Pipeline>) -> Result<CandidateSource, PlacementError> {
         let (mut sources, mut failures) = self.render_candidates(pipelines);
         let workload = self.workload.clone();
         let unrenderable = |failures: &[RenderFailure]| {
@@ -39,7 +39,7 @@ impl Lookup<'_> {
             failures.retain(|failure| !failure.is_approximated);
             return Err(unrenderable(&failures).unwrap_or(PlacementError::Absent { workload }));
         };
-        if let Some(path) = self.options.path() {
+        if let Some(path) = self.options.named_file() {
             // A directory stands for its kustomization or, without one, for all files below it.
             let named = self.snapshot.files.kustomization(path).unwrap_or_else(|| path.to_owned());
             let named_files = self.snapshot.files.under(path).filter(|_| named == path).chain([named.as_str()]);
@@ -63,7 +63,7 @@ impl Lookup<'_> {
     }
 
     /// The candidates that produce the workload or whose chart is unavailable, and those with an incomplete render.
-    fn render_candidates(&self, pipelines: Vec<Pipeline>) -> (Vec<SelectedSource>, Vec<RenderFailure>) {
+    fn render_candidates(&self, pipelines: Vec<Pipeline>) -> (Vec<CandidateSource>, Vec<RenderFailure>) {
         let (mut candidates, mut sources, mut failures) = (Vec::new(), Vec::new(), Vec::new());
         for pipeline in pipelines {
             match pipeline.resolve(self.catalog, self.snapshot) {
@@ -81,7 +81,7 @@ impl Lookup<'_> {
             }
         }
         let are_alternatives = candidates.windows(2).all(|pair| pair[0].1.source_index() == pair[1].1.source_index());
-        if are_alternatives && self.options.path().is_none() {
+        if are_alternatives && self.options.named_file().is_none() {
             keep_closest(&mut candidates, |(resolved, _)| self.owner_distance(resolved));
         }
         // A chart that cannot be rendered remains a candidate only if an owner, a release or the user points to it.
@@ -91,7 +91,7 @@ impl Lookup<'_> {
         for (resolved, pipeline) in candidates {
             let leaf = narrow(self.catalog, &resolved.leaf, &definitions);
             let output = self.catalog.renderer.render(self.snapshot, &leaf, self.live.release.as_ref());
-            let rendered = self.position(&output.objects).map(|index| output.objects[index].clone());
+            let rendered = self.workload_index(&output.objects).map(|index| output.objects[index].clone());
             let is_in_other_namespace = rendered.is_none() && output.objects.iter().any(|object| self.is_named(object));
             let reason = output.incomplete_reason.as_ref().filter(|_| !is_in_other_namespace);
             failures.extend(
@@ -99,7 +99,7 @@ impl Lookup<'_> {
             );
             let is_chart_unavailable = reason.is_some() && matches!(leaf, Build::Helm(_));
             if rendered.is_some() || is_identified && is_chart_unavailable {
-                sources.push(SelectedSource { pipeline, resolved, rendered, unverified_reason: None });
+                sources.push(CandidateSource { pipeline, resolved, rendered, unverified_reason: None });
             }
         }
         (sources, failures)
@@ -107,9 +107,9 @@ impl Lookup<'_> {
 
     fn select_closest(
         &self,
-        mut sources: Vec<SelectedSource>,
+        mut sources: Vec<CandidateSource>,
         failures: &[RenderFailure],
-    ) -> Result<SelectedSource, PlacementError> {
+    ) -> Result<CandidateSource, PlacementError> {
         prefer(&mut sources, |source| source.rendered.is_some());
         prefer(&mut sources, |source| source.rendered.as_ref().and_then(json::namespace).is_some());
         keep_closest(&mut sources, |source| self.owner_distance(&source.resolved));
@@ -117,7 +117,8 @@ impl Lookup<'_> {
             source.rendered.as_ref().map_or(0, |rendered| workload_distance(rendered, &self.live.workload))
         });
         // If the user named a file that all candidates read, the edit is the same for each of them.
-        let is_one_edit = self.options.path().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
+        let is_one_edit =
+            self.options.named_file().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
         if is_one_edit && self.options.allow_shared {
             return Ok(sources.swap_remove(0));
         }
@@ -154,7 +155,7 @@ impl Lookup<'_> {
 
     /// The distance of a pipeline's builds from the live owners and the installed release.
     fn owner_distance(&self, resolved: &ResolvedPipeline) -> usize {
-        let builds = |owner| self.catalog.sources.builds(self.snapshot.files, owner, &[]);
+        let builds = |owner| self.catalog.source_resolver.builds(self.snapshot.files, owner, &[]);
         let live_builds = self.live.owners.iter().flat_map(builds).flatten();
         let closest = |live_build: Build| resolved.builds().map(|build| build_distance(build, &live_build)).min();
         let release_distance = match (&resolved.leaf, &self.live.release) {

@@ -31,12 +31,12 @@ pub(crate) struct DeclaredOwner {
 
 impl DeclaredOwner {
     /// Whether any build reads the file: one that renders this owner, or the one that it deploys.
-    pub(crate) fn reads(&self, file: &str) -> bool {
+    pub(crate) fn any_build_reads(&self, file: &str) -> bool {
         self.inputs.iter().any(|inputs| inputs.files.contains(file))
     }
 
     /// Whether `leaf`, the build that this owner deploys, reads the file.
-    pub(crate) fn deploys(&self, file: &str) -> bool {
+    pub(crate) fn leaf_reads(&self, file: &str) -> bool {
         self.inputs.last().is_some_and(|inputs| inputs.files.contains(file))
     }
 }
@@ -45,7 +45,7 @@ impl DeclaredOwner {
 pub(crate) struct Catalog {
     pub files: Files,
     pub renderer: Renderer,
-    pub sources: SourceResolver,
+    pub source_resolver: SourceResolver,
     /// The files with a manifest or patch of a workload or `HelmRelease`, by kind and name.
     definitions: BTreeMap<(String, String), BTreeSet<String>>,
     /// The kustomization files that read a file, directly or through a base.
@@ -59,9 +59,9 @@ pub(crate) struct Catalog {
 
 impl Catalog {
     pub(crate) fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
-        let sources = SourceResolver::new(&files, remotes);
+        let source_resolver = SourceResolver::new(&files, remotes);
         let (definitions, readers, bases, owners, unrendered) = Default::default();
-        let mut catalog = Self { files, renderer, sources, definitions, readers, bases, owners, unrendered };
+        let mut catalog = Self { files, renderer, source_resolver, definitions, readers, bases, owners, unrendered };
         let (mut owner_manifests, mut app_of_apps_charts) = (Vec::new(), BTreeSet::new());
         for (file, text) in catalog.files.texts().chain(catalog.files.linked_kustomizations()) {
             let declares_owner = text.contains("kustomize.toolkit.fluxcd.io/v")
@@ -102,7 +102,7 @@ impl Catalog {
         for build in builds {
             // Skip the build if a top-level owner deploys the chart with this values file: it was expanded above.
             let label = build.label();
-            if !self.owners.iter().any(|owner| owner.pipeline.hops.len() == 1 && owner.deploys(&label)) {
+            if !self.owners.iter().any(|owner| owner.pipeline.hops.len() == 1 && owner.leaf_reads(&label)) {
                 self.expand(&Pipeline::of(build.clone()), &build, &[], &BTreeSet::new());
             }
         }
@@ -135,14 +135,16 @@ impl Catalog {
         let is_namespace_uncertain = !inputs.has_transformers && inputs.files.len() > 1;
         let generated = generated_owners(&self.files, &rendered).collect::<Vec<_>>();
         for object in rendered.iter().chain(&generated) {
-            let owner = GitOpsOwner::identity(object).filter(|owner| owner.kind != OwnerKind::HelmRelease);
+            let owner = GitOpsOwner::from_object(object).filter(|owner| owner.kind != OwnerKind::HelmRelease);
             let Some(mut owner) = owner else { continue };
             // Treat the namespace as unknown, so that it matches any, if a kustomization or Helm may override it. That
             // is always assumed for an Application.
             if is_namespace_uncertain || owner.kind == OwnerKind::Application {
                 owner.namespace = None;
             }
-            for (source_index, leaf) in self.sources.builds(&self.files, object, &rendered).into_iter().enumerate() {
+            for (source_index, leaf) in
+                self.source_resolver.builds(&self.files, object, &rendered).into_iter().enumerate()
+            {
                 let Some(leaf) = leaf else { continue };
                 let pipeline = pipeline.then(owner.clone(), source_index);
                 let parent_inputs = [upstream, std::slice::from_ref(&inputs)].concat();
@@ -162,7 +164,7 @@ impl Catalog {
     /// The owner's pipeline, plus one for each environment of its app-of-apps chart that failed to render, because
     /// those may declare the same owner.
     pub(crate) fn with_unrendered(&self, declared: &DeclaredOwner) -> Vec<Pipeline> {
-        let unrendered = self.unrendered.iter().filter(|(_, chart)| declared.reads(chart));
+        let unrendered = self.unrendered.iter().filter(|(_, chart)| declared.any_build_reads(chart));
         let alternatives = unrendered.filter_map(|(parent, _)| {
             declared.pipeline.hops.last().map(|hop| parent.then(hop.owner.clone(), hop.source_index))
         });
@@ -199,7 +201,7 @@ impl Catalog {
         let build = |files| {
             let (chart, release, namespace) =
                 (ChartSource::Local(chart.to_owned()), release.to_owned(), namespace.to_owned());
-            Build::Helm(HelmBuild { chart, release, namespace, files, ..HelmBuild::default() })
+            Build::Helm(HelmBuild { chart, release_name: release, namespace, files, ..HelmBuild::default() })
         };
         [Vec::new()].into_iter().chain(variants).map(build).collect()
     }

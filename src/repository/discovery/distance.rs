@@ -44,7 +44,7 @@ pub(crate) fn build_distance(left: &Build, right: &Build) -> usize {
         Build::Manifests(build) => {
             json!([build.path, build.overlay, build.components, build.namespace, build.variables])
         }
-        Build::Helm(helm) => json!([helm.release, helm.namespace, helm.files, helm.values, helm.parameters]),
+        Build::Helm(helm) => json!([helm.release_name, helm.namespace, helm.files, helm.values, helm.parameters]),
         Build::Unsupported(reason) => json!([reason]),
     };
     distance(&settings(left), &settings(right))

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::distance::prefer;
 use crate::manifest::path::{json_documents, segments};
 use crate::repository::deploy::HEAD;
-use crate::repository::files::{Files, ancestors, base_name, child, folder, is_template, is_yaml, join};
+use crate::repository::files::{Files, ancestors, base_name, child, folder, is_gotmpl, is_yaml, join};
 use crate::repository::json::{self, items, merge_maps, string};
 use crate::repository::live::OwnerKind;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, Manifests, plugin_reason};
@@ -170,7 +170,7 @@ impl SourceResolver {
         let default_name = target.map_or_else(|| name.to_owned(), |target| format!("{target}-{name}"));
         let mut helm = HelmBuild {
             chart: self.chart_source(files, spec, siblings),
-            release: spec["releaseName"].as_str().map_or(default_name, str::to_owned),
+            release_name: spec["releaseName"].as_str().map_or(default_name, str::to_owned),
             namespace: target.or_else(|| json::namespace(owner)).unwrap_or("default").to_owned(),
             values: json!({}),
             ..HelmBuild::default()
@@ -251,7 +251,7 @@ fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
         (string(&parameter["name"]).to_owned(), value)
     };
     Build::Helm(HelmBuild {
-        release: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
+        release_name: helm["releaseName"].as_str().unwrap_or_else(|| json::name(owner)).to_owned(),
         namespace: owner["spec"]["destination"]["namespace"].as_str().unwrap_or("default").to_owned(),
         uses_release_values: false,
         files: items(&helm["valueFiles"]).iter().filter_map(file).collect(),
@@ -281,7 +281,7 @@ fn entries(files: &Files, directory: &str, recurse: bool) -> Vec<String> {
             .filter_map(|path| files.kustomization(path))
             .last();
         let is_manifest = || files.text(file).is_some_and(|text| text.contains("apiVersion") && text.contains("kind"));
-        let is_plain = || is_yaml(file) && !is_template(file) && base_name(file) != "Chart.yaml" && is_manifest();
+        let is_plain = || is_yaml(file) && !is_gotmpl(file) && base_name(file) != "Chart.yaml" && is_manifest();
         outermost.or_else(|| is_plain().then(|| file.to_owned()))
     };
     let below = files.under(directory).filter(|file| recurse || folder(file) == directory);

@@ -89,7 +89,7 @@ impl Pipeline {
             if let Some(namespace) = &hop.owner.namespace {
                 owner["metadata"]["namespace"] = namespace.as_str().into();
             }
-            let builds = catalog.sources.builds(snapshot.files, &owner, &output.objects);
+            let builds = catalog.source_resolver.builds(snapshot.files, &owner, &output.objects);
             let next = builds.into_iter().nth(hop.source_index).flatten().ok_or(None)?;
             parents.push(ParentStage { build: std::mem::replace(&mut build, next), output, owner });
         }
@@ -105,7 +105,7 @@ pub(crate) fn generated_owners(files: &Files, objects: &[Value]) -> impl Iterato
 impl ParentStage {
     /// The rendered objects, except the owner and the ConfigMaps that only the owner takes values from.
     pub(crate) fn siblings(&self, files: &Files) -> Vec<Value> {
-        let (objects, identity) = (&self.output.objects, GitOpsOwner::identity(&self.owner));
+        let (objects, identity) = (&self.output.objects, GitOpsOwner::from_object(&self.owner));
         let is_owner = |object: &Value| identity.as_ref().is_some_and(|identity| identity.is(object));
         let reads = |reader: &Value, object| {
             items(&reader["spec"]["valuesFrom"]).iter().any(|reference| refers_to(reference, object))

@@ -33,7 +33,7 @@ pub(crate) struct Lookup<'a> {
     pub options: &'a PlacementOptions,
 }
 
-pub(crate) struct SelectedSource {
+pub(crate) struct CandidateSource {
     pub pipeline: Pipeline,
     pub resolved: ResolvedPipeline,
     /// The rendered workload; `None` if its chart cannot be rendered.
@@ -44,15 +44,15 @@ pub(crate) struct SelectedSource {
 
 impl<'a> Lookup<'a> {
     /// Selects among the pipelines of the live owner or, failing that, among those that need no owner.
-    pub(crate) fn select(&self) -> Result<SelectedSource, PlacementError> {
+    pub(crate) fn select(&self) -> Result<CandidateSource, PlacementError> {
         let owner = self.live.owner();
         let owned = owner.as_ref().map(|owner| self.owned_by(owner)).unwrap_or_default();
         let is_owner_known = !owned.is_empty() || owner.as_ref().is_some_and(|owner| self.live.object(owner).is_some());
-        let has_explicit_path = self.options.path().is_some();
+        let has_explicit_path = self.options.named_file().is_some();
         let unverified_reason = match self.select_among(owned) {
             Ok(selected) => {
                 let unverified_reason = self.other_repository().or_else(|| self.missing_parent());
-                return Ok(SelectedSource { unverified_reason, ..selected });
+                return Ok(CandidateSource { unverified_reason, ..selected });
             }
             // With --file or --values-file, continue even if the source cannot be traced from the owner.
             Err(PlacementError::Unrenderable { reason, .. }) if has_explicit_path => Some(reason),
@@ -80,18 +80,18 @@ impl<'a> Lookup<'a> {
             if resources(rendered) != resources(&self.live.workload) {
                 return Err(PlacementError::Unrenderable { workload: self.workload.clone(), reason });
             }
-            return Ok(SelectedSource { unverified_reason: unverified_reason.or(Some(reason)), ..selected });
+            return Ok(CandidateSource { unverified_reason: unverified_reason.or(Some(reason)), ..selected });
         }
         let mismatch = self.values_mismatch(&selected.resolved.leaf);
         if has_explicit_path {
-            return Ok(SelectedSource { unverified_reason: unverified_reason.or(mismatch), ..selected });
+            return Ok(CandidateSource { unverified_reason: unverified_reason.or(mismatch), ..selected });
         }
         if let Some(reason) = mismatch.or_else(|| self.closer_base(&selected)) {
             let (workload, origin) = (self.workload.clone(), selected.pipeline.label());
             return Err(PlacementError::Unconfirmed { workload, origin, reason });
         }
         let unverified_reason = unverified_reason.or_else(|| self.label_mismatch(&selected));
-        Ok(SelectedSource { unverified_reason, ..selected })
+        Ok(CandidateSource { unverified_reason, ..selected })
     }
 
     pub(crate) fn installed_values(&self) -> Option<InstalledValues<'a>> {
@@ -124,7 +124,7 @@ impl<'a> Lookup<'a> {
     }
 
     /// The index of the workload among rendered objects.
-    pub(crate) fn position(&self, objects: &[Value]) -> Option<usize> {
+    pub(crate) fn workload_index(&self, objects: &[Value]) -> Option<usize> {
         let find =
             |namespace| objects.iter().position(|object| self.is_named(object) && json::namespace(object) == namespace);
         find(Some(&self.workload.namespace)).or_else(|| find(None))
@@ -140,14 +140,14 @@ impl<'a> Lookup<'a> {
         let sources = application_sources(self.live.owners.first()?).iter();
         let mut urls = sources.filter(|source| source["chart"].is_null()).map(|source| string(&source["repoURL"]));
         let url = urls.clone().next()?;
-        urls.all(|url| self.catalog.sources.is_other_repository(url))
+        urls.all(|url| self.catalog.source_resolver.is_other_repository(url))
             .then(|| format!("Argo CD syncs from {}, which is not a remote of this work tree", repository_name(url)))
     }
 
     /// Why the result is unverified if the owner of the live `HelmRelease` has no source here: a `HelmRelease` of the
     /// same name in this repository may belong to another cluster.
     fn missing_parent(&self) -> Option<String> {
-        let parent = GitOpsOwner::identity(self.live.owners.get(1)?)?;
+        let parent = GitOpsOwner::from_object(self.live.owners.get(1)?)?;
         self.owned_by(&parent).is_empty().then(|| format!("the source of {parent} was not found"))
     }
 
@@ -167,21 +167,21 @@ impl<'a> Lookup<'a> {
 
     /// Names a base that matches the live workload better than the selected overlay. The base may have been applied
     /// directly, in which case its overlays are other environments.
-    fn closer_base(&self, selected: &SelectedSource) -> Option<String> {
+    fn closer_base(&self, selected: &CandidateSource) -> Option<String> {
         let overlay = selected.rendered.as_ref().filter(|_| self.live.workload["spec"].is_object())?;
         let (inputs, label) = (self.catalog.inputs(&selected.resolved.leaf), selected.resolved.leaf.label());
         let readers = self.definitions().into_iter().flat_map(|file| self.catalog.readers(file));
         let mut bases = readers.filter(|file| *file != label && inputs.kustomizations.contains(*file));
         let base = bases.find(|file| {
             let output = self.catalog.renderer.render(self.snapshot, &Build::of_file(file), None);
-            let base = self.position(&output.objects).map(|index| &output.objects[index]);
+            let base = self.workload_index(&output.objects).map(|index| &output.objects[index]);
             base.is_some_and(|base| is_closer_to_base(&self.live.workload, base, overlay))
         })?;
         Some(format!("the live workload is closer to {base}"))
     }
 
     /// Reports a kustomization whose pod labels differ from the live ones, since it may belong to another environment.
-    fn label_mismatch(&self, selected: &SelectedSource) -> Option<String> {
+    fn label_mismatch(&self, selected: &CandidateSource) -> Option<String> {
         let origin = Some(selected.resolved.leaf.label()).filter(|origin| is_kustomization(origin))?;
         let [rendered, live] = [selected.rendered.as_ref()?, &self.live.workload]
             .map(|workload| &workload["spec"]["template"]["metadata"]["labels"]);
@@ -201,7 +201,7 @@ impl<'a> Lookup<'a> {
         if owner.kind == OwnerKind::HelmRelease {
             let visited = [descendants, &[owner]].concat();
             let parent =
-                live.and_then(GitOpsOwner::of).filter(|parent| !visited.iter().any(|seen| seen.matches(parent)));
+                live.and_then(GitOpsOwner::owner_of).filter(|parent| !visited.iter().any(|seen| seen.matches(parent)));
             let mut parents = parent.map(|parent| self.owned_by_ancestor(&parent, &visited)).unwrap_or_default();
             if parents.is_empty() {
                 parents = self.pipelines_deploying(&self.catalog.definitions(owner.kind.kind(), &owner.name));
@@ -214,8 +214,13 @@ impl<'a> Lookup<'a> {
         let pipelines = |declared| self.catalog.with_unrendered(declared);
         let Some(live) = live else { return declared.flat_map(pipelines).collect() };
         // Keep the declared owners that deploy the same files as the live one. If none does, use the live one's builds.
-        let live_builds =
-            self.catalog.sources.builds(self.snapshot.files, live, &[]).into_iter().flatten().collect::<Vec<_>>();
+        let live_builds = self
+            .catalog
+            .source_resolver
+            .builds(self.snapshot.files, live, &[])
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>();
         let same_files = |left: &Build, right: &Build| match (left, right) {
             (Build::Manifests(left), Build::Manifests(right)) => left.path == right.path,
             (Build::Helm(left), Build::Helm(right)) => left.files == right.files && left.namespace == right.namespace,
@@ -228,10 +233,14 @@ impl<'a> Lookup<'a> {
 
     /// The declared owners that deploy one of the files, and the outermost kustomizations that none deploys.
     fn pipelines_deploying(&self, files: &BTreeSet<&str>) -> Vec<Pipeline> {
-        let owners =
-            self.catalog.owners.iter().filter(|owner| files.iter().any(|file| owner.deploys(file))).collect::<Vec<_>>();
+        let owners = self
+            .catalog
+            .owners
+            .iter()
+            .filter(|owner| files.iter().any(|file| owner.leaf_reads(file)))
+            .collect::<Vec<_>>();
         let roots = files.iter().flat_map(|file| self.catalog.roots(file)).collect::<BTreeSet<_>>();
-        let roots = roots.iter().filter(|root| !owners.iter().any(|owner| owner.deploys(root)));
+        let roots = roots.iter().filter(|root| !owners.iter().any(|owner| owner.leaf_reads(root)));
         let bare = roots.map(|root| Pipeline::of(Build::of_file(root)));
         owners.iter().map(|owner| owner.pipeline.clone()).chain(bare).collect()
     }
@@ -264,13 +273,13 @@ impl<'a> Lookup<'a> {
     fn pipelines_reading_values(&self, file: &str) -> Vec<Pipeline> {
         let releases = objects(self.snapshot.documents(file));
         let releases =
-            releases.iter().filter_map(GitOpsOwner::identity).filter(|owner| owner.kind == OwnerKind::HelmRelease);
+            releases.iter().filter_map(GitOpsOwner::from_object).filter(|owner| owner.kind == OwnerKind::HelmRelease);
         let parents = self.pipelines_deploying(&[file].into());
         let mut pipelines = releases
             .flat_map(|release| parents.iter().map(move |parent| parent.then(release.clone(), HELM_RELEASE_SOURCE)))
             .collect::<Vec<_>>();
         let is_chart = |build: &Build| matches!(build, Build::Helm(_));
-        let declared = self.catalog.owners.iter().filter(|owner| owner.reads(file) && is_chart(&owner.leaf));
+        let declared = self.catalog.owners.iter().filter(|owner| owner.any_build_reads(file) && is_chart(&owner.leaf));
         pipelines.extend(declared.filter(|_| self.live.release_name().is_none()).map(|owner| owner.pipeline.clone()));
         if pipelines.is_empty() {
             pipelines.push(Pipeline::of(self.helm_build(file)));
@@ -303,7 +312,7 @@ impl<'a> Lookup<'a> {
         let is_default = chart == enclosing && self.snapshot.files.is_default_values(file);
         Build::Helm(HelmBuild {
             chart: chart.map_or(ChartSource::Unknown, |chart| ChartSource::Local(chart.to_owned())),
-            release: self.release_name().to_owned(),
+            release_name: self.release_name().to_owned(),
             namespace: self.workload.namespace.clone(),
             uses_release_values: true,
             files: if is_default { Vec::new() } else { vec![file.to_owned()] },

@@ -76,8 +76,8 @@ fn input_documents(lookup: &Lookup<'_>, builds: &[&Build], keywords: &[&str]) ->
     let files =
         manifests.flat_map(|build| lookup.catalog.renderer.input_files(lookup.snapshot, build).into_iter().rev());
     let mut collected = Vec::new();
-    for file in files.filter(|file| is_yaml(file) && lookup.snapshot.files.link(file).is_none()) {
-        let text = lookup.snapshot.yaml(&file);
+    for file in files.filter(|file| is_yaml(file) && lookup.snapshot.files.link_target(file).is_none()) {
+        let text = lookup.snapshot.masked_text(&file);
         if keywords.iter().any(|keyword| text.contains(keyword)) {
             let start = collected.len();
             collect_documents(&file, &[], &text, &mut collected);
@@ -116,7 +116,7 @@ fn in_json_patch(document: &SourceDocument, target: &[Segment], shape: Shape) ->
         };
         if pointer.len() <= target.len() {
             add(target, shape);
-        } else if shape == Shape::Block {
+        } else if shape == Shape::Resources {
             for key in ResourceKey::ALL {
                 add(&[target, &json::key_path(key)].concat(), Shape::Quantity(key));
             }
@@ -141,7 +141,7 @@ pub(crate) fn in_manifests(
     let target = json::resources_path(workload, container);
     let mut locations = Vec::new();
     for document in &documents {
-        locations.extend(in_json_patch(document, target.as_deref().unwrap_or_default(), Shape::Block));
+        locations.extend(in_json_patch(document, target.as_deref().unwrap_or_default(), Shape::Resources));
         let appended = items(&document.value)
             .iter()
             .enumerate()
@@ -193,7 +193,7 @@ fn new_patches(
     let definitions = lookup.catalog.definitions(string(&object["kind"]), json::name(object));
     let mut locations = Vec::new();
     for file in manifests.entries.iter().filter(|entry| is_kustomization(entry)) {
-        let (inputs, text) = (lookup.catalog.inputs(&Build::of_file(file)), lookup.snapshot.yaml(file));
+        let (inputs, text) = (lookup.catalog.inputs(&Build::of_file(file)), lookup.snapshot.masked_text(file));
         let Ok(parsed) = kustomization::read(&text) else { continue };
         if !inputs.has_remote && !definitions.iter().any(|definition| inputs.files.contains(*definition)) {
             continue;
@@ -250,7 +250,7 @@ pub(crate) fn in_values(
         for (index, file) in values_files(lookup, helm).iter().enumerate() {
             let is_top_layer = index == 0;
             // Without an owner, there is no way to tell which other releases read the lower layers.
-            if is_top_layer || !resolved.parents.is_empty() || lookup.options.path() == Some(file.as_str()) {
+            if is_top_layer || !resolved.parents.is_empty() || lookup.options.named_file() == Some(file.as_str()) {
                 let has_only_defaults = file.ends_with("/values.yaml") && helm.files.is_empty();
                 layers.add_file(file, !is_top_layer || has_only_defaults);
             }
@@ -272,9 +272,9 @@ pub(crate) fn at_values_path(
     };
     let in_document = |index| {
         let path = [vec![Segment::Document(index)], segments(values_path)].concat();
-        EditLocation::new(file, path, Shape::Block, Preference::LastResort)
+        EditLocation::new(file, path, Shape::Resources, Preference::LastResort)
     };
-    let layers = in_values(lookup, resolved, &[], Shape::Block).into_iter().filter_map(in_layer);
+    let layers = in_values(lookup, resolved, &[], Shape::Resources).into_iter().filter_map(in_layer);
     layers.chain((0..lookup.snapshot.documents(file).len().max(1)).map(in_document)).collect()
 }
 
@@ -374,11 +374,13 @@ impl Layers<'_> {
 
     /// The entries of an Application's `helm.parameters` that set the key.
     fn add_parameters(&mut self, document: &SourceDocument, helm_path: &[Segment]) {
-        let name =
-            |key| if self.shape == Shape::Block { format!("{}.{key}", dotted(self.path)) } else { dotted(self.path) };
+        let name = |key| {
+            if self.shape == Shape::Resources { format!("{}.{key}", dotted(self.path)) } else { dotted(self.path) }
+        };
         for (index, parameter) in items(&json::get(&document.value, helm_path)["parameters"]).iter().enumerate() {
-            let keys =
-                ResourceKey::ALL.into_iter().filter(|key| [Shape::Block, Shape::Quantity(*key)].contains(&self.shape));
+            let keys = ResourceKey::ALL
+                .into_iter()
+                .filter(|key| [Shape::Resources, Shape::Quantity(*key)].contains(&self.shape));
             for resource in keys.filter(|key| parameter["name"] == name(*key)) {
                 let path = [helm_path, &[key("parameters"), Segment::Index(index), key("value")]].concat();
                 self.locations.push(document.location(&path, Shape::Quantity(resource), Preference::Existing));

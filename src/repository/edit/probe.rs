@@ -37,7 +37,7 @@ pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desi
     declared.extend(
         template_texts(lookup.snapshot, &inputs.ordered, release).iter().flat_map(|text| candidates_in_template(text)),
     );
-    declared.retain(|(path, shape)| *shape != Shape::Block || is_map_or_absent(&values, path));
+    declared.retain(|(path, shape)| *shape != Shape::Resources || is_map_or_absent(&values, path));
     let with_conventional = declared
         .iter()
         .cloned()
@@ -49,12 +49,12 @@ pub(crate) fn probe(lookup: &Lookup<'_>, helm: &HelmBuild, container: &str, desi
         let candidates = candidates.into_iter().collect::<Vec<_>>();
         let build = Build::Helm(with_markers(helm, &values, &candidates));
         let output = lookup.catalog.renderer.render(lookup.snapshot, &build, release);
-        let rendered = json::container_resources(&output.objects[lookup.position(&output.objects)?], container)?;
+        let rendered = json::container_resources(&output.objects[lookup.workload_index(&output.objects)?], container)?;
         let candidate_behind = |key: ResourceKey| {
             let index =
                 (0..candidates.len()).find(|index| json::quantity(key, &marker(*index, key)) == rendered.get(key))?;
             let (path, shape) = candidates[index].clone();
-            Some((path, if shape == Shape::Block { shape } else { Shape::Quantity(key) }))
+            Some((path, if shape == Shape::Resources { shape } else { Shape::Quantity(key) }))
         };
         let consumed = desired.present().filter_map(|(key, _)| candidate_behind(key)).collect::<BTreeSet<_>>();
         // `Some` ends the search. If several candidates put no marker in the container, a subset will not either.
@@ -121,7 +121,7 @@ fn candidates_in_values(values: &Value) -> BTreeSet<Candidate> {
     json::walk(values, &mut Vec::new(), &mut |path, value| {
         let is_in_block = path.len() > 2 && ["requests", "limits"].contains(&last_key(&path[..path.len() - 1]));
         if !path.is_empty() && (is_block(value) || is_block_name(last_key(path))) {
-            candidates.insert((path.to_vec(), Shape::Block));
+            candidates.insert((path.to_vec(), Shape::Resources));
         } else if let Some(key) = named_resource(path).filter(|_| !is_in_block) {
             let is_quantity = json::quantity(key, value).is_some();
             let is_unset = value.is_null() || value == "";
@@ -141,8 +141,8 @@ fn candidates_in_template(template: &str) -> Vec<Candidate> {
         let path = segments(reference);
         let is_section = |depth: usize| ["requests", "limits"].contains(&last_key(&path[..=depth]));
         match (1..path.len()).find(|depth| is_section(*depth)) {
-            Some(depth) => Some((path[..depth].to_vec(), Shape::Block)),
-            None if is_block_name(last_key(&path)) => Some((path, Shape::Block)),
+            Some(depth) => Some((path[..depth].to_vec(), Shape::Resources)),
+            None if is_block_name(last_key(&path)) => Some((path, Shape::Resources)),
             None => named_resource(&path)
                 .filter(|_| mentions_request_or_limit(&path))
                 .map(|key| (path, Shape::Quantity(key))),
@@ -158,7 +158,7 @@ fn conventional_candidates(values: &Value, workload: &str) -> Vec<Candidate> {
         let name = value["name"].as_str().unwrap_or_else(|| last_key(path));
         let is_entry = value.is_object() && workload.ends_with(&format!("-{name}"));
         if (path.is_empty() || is_entry || !value["image"].is_null()) && value["resources"].is_null() {
-            candidates.push(([path, &[key("resources")]].concat(), Shape::Block));
+            candidates.push(([path, &[key("resources")]].concat(), Shape::Resources));
         }
     });
     candidates

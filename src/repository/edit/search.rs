@@ -10,14 +10,14 @@ use super::probe::{is_block, matching_block, probe};
 use super::templates::{in_templates, is_hard_coded};
 use super::verify::{Verdict, Verifier};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::manifest::inject::{InjectedChange, above_limit};
+use crate::manifest::inject::{InjectedChange, request_above_limit_message};
 use crate::manifest::path::{self, Shape, dotted, segments};
 use crate::manifest::{chart_template, gotmpl};
 use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::narrow;
-use crate::repository::discovery::select::{Lookup, SelectedSource};
+use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::error::PlacementError;
-use crate::repository::files::{Edits, Snapshot, is_kustomization, is_template};
+use crate::repository::files::{Edits, Snapshot, is_gotmpl, is_kustomization};
 use crate::repository::json::{self, JsonPath, string};
 use crate::repository::render::build::{Build, plugin_reason};
 use crate::repository::render::helm::{effective_values, user_values};
@@ -30,7 +30,7 @@ const MAX_LOCATIONS: usize = 24;
 pub struct Placement {
     pub files: Edits,
     /// The contents that `files` replace. New files are absent.
-    pub before: Edits,
+    pub original_files: Edits,
     /// The files that the source was rendered from. The verification is valid only if they have no uncommitted changes.
     pub inputs: BTreeSet<String>,
     pub changes: Vec<InjectedChange>,
@@ -77,7 +77,7 @@ pub(crate) fn place(
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
     reject_plugin_mismatch(&lookup, &leaf, &current, desired)?;
     for ((name, target), original) in desired.iter().zip(current.values()) {
-        if let Some(reason) = above_limit(name, original, target) {
+        if let Some(reason) = request_above_limit_message(name, original, target) {
             return Err(PlacementError::AboveLimit { origin: selected.pipeline.label(), reason });
         }
         verifier.goal.insert(name.clone(), original.overlaid(target));
@@ -93,13 +93,13 @@ pub(crate) fn place(
     desired.keys().try_for_each(|container| search.place_container(container))?;
     let Search { edits: mut files, shared_with, unverified, .. } = search;
     files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
-    let before =
+    let original_files =
         files.keys().filter_map(|file| Some((file.clone(), lookup.snapshot.text(file)?.into_owned()))).collect();
     let builds = selected.resolved.parents.iter().map(|stage| &stage.build).chain([&leaf]);
     let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone());
     let inputs = inputs.chain(lookup.override_files(&selected.resolved)).collect();
     let deploy = DeployMethod::of(&lookup, &selected, &leaf);
-    Ok(Placement { files, before, inputs, changes, unverified, shared_with, deploy })
+    Ok(Placement { files, original_files, inputs, changes, unverified, shared_with, deploy })
 }
 
 /// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,
@@ -127,7 +127,7 @@ fn reject_plugin_mismatch(
 /// The path of a container's resources in `object`: the rendered workload, or the values of an unrenderable chart.
 fn block_path(
     lookup: &Lookup<'_>,
-    selected: &SelectedSource,
+    selected: &CandidateSource,
     object: &Value,
     container: &str,
     desired: &ContainerResources,
@@ -137,13 +137,18 @@ fn block_path(
     if selected.rendered.is_some() {
         return json::resources_path(object, container).ok_or_else(|| {
             let present = json::containers(object).map(|(_, entry)| string(&entry["name"]).to_owned()).collect();
-            PlacementError::NoContainer { workload: lookup.workload.to_string(), container: name, origin, present }
+            PlacementError::ContainerNotInSource {
+                workload: lookup.workload.to_string(),
+                container: name,
+                origin,
+                present,
+            }
         });
     }
     if let Some(values_path) = lookup.options.values_paths.get(container) {
         // A `--values-path` starts at the top of the file, which may be above the values.
-        let layers = in_values(lookup, &selected.resolved, &[], Shape::Block);
-        let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.options.path());
+        let layers = in_values(lookup, &selected.resolved, &[], Shape::Resources);
+        let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.options.named_file());
         let path = layers.filter_map(|layer| path_below_layer(&layer.path, values_path)).min_by_key(Vec::len);
         let holds_block =
             |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
@@ -155,7 +160,7 @@ fn block_path(
         segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
     let conventional =
         (lookup.options.values_file.is_some() && json::get(object, &conventional).is_object()).then_some(conventional);
-    let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release.as_str() } else { "" };
+    let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release_name.as_str() } else { "" };
     let path = matching_block(lookup, release, object, container, &desired[container]).or(conventional);
     let reason = incomplete_reason.unwrap_or_default().to_owned();
     path.ok_or(PlacementError::UnknownKey { container: name, reason })
@@ -198,7 +203,7 @@ impl Search<'_> {
     fn no_effect(&self, name: &str) -> PlacementError {
         let (Verifier { lookup, selected, .. }, container) = (&self.verifier, name.to_owned());
         let sets_resources = |file: &String| {
-            let text = lookup.snapshot.yaml(file).to_lowercase();
+            let text = lookup.snapshot.masked_text(file).to_lowercase();
             ["cpu", "memory", "resources"].iter().any(|keyword| text.contains(keyword))
         };
         if let Some(file) = lookup.override_files(&selected.resolved).into_iter().rfind(sets_resources) {
@@ -217,9 +222,9 @@ impl Search<'_> {
         let (selected, options) = (self.verifier.selected, self.verifier.lookup.options);
         let snapshot = Snapshot { edits: &self.edits, ..self.verifier.lookup.snapshot };
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
-        let path_and_file = options.values_paths.get(container).zip(options.path());
+        let path_and_file = options.values_paths.get(container).zip(options.named_file());
         let mut candidates = match (&resolved.leaf, &selected.rendered, path_and_file) {
-            (_, None, _) => in_values(lookup, resolved, &self.verifier.block_paths[container], Shape::Block),
+            (_, None, _) => in_values(lookup, resolved, &self.verifier.block_paths[container], Shape::Resources),
             (_, _, Some((path, file))) => at_values_path(lookup, resolved, file, path),
             (Build::Helm(helm), ..) => {
                 let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
@@ -232,7 +237,7 @@ impl Search<'_> {
             (_, Some(workload), _) => in_manifests(lookup, resolved, workload, container, self.desired),
         };
         // `--file` may also just select the environment, by naming a file that holds no resources.
-        if let Some(file) = options.path().filter(|file| !is_kustomization(file))
+        if let Some(file) = options.named_file().filter(|file| !is_kustomization(file))
             && (options.values_file.is_some() || candidates.iter().any(|location| location.file == file))
         {
             candidates.retain(|location| location.file == file);
@@ -258,7 +263,7 @@ impl Search<'_> {
             values = Resources::default();
             values.set(key, remaining.get(key));
         }
-        let mut can_write_whole_block = location.shape == Shape::Block;
+        let mut can_write_whole_block = location.shape == Shape::Resources;
         while !values.is_empty() {
             let edits = self.edits_with(location, &values)?;
             let base = self.verifier.lookup.snapshot.edits;
@@ -314,7 +319,7 @@ impl Search<'_> {
             Snapshot { edits: &edits, ..self.verifier.lookup.snapshot }.text(file).unwrap_or_default().into_owned();
         let set = if self.is_chart_template(file) {
             chart_template::set
-        } else if is_template(file) {
+        } else if is_gotmpl(file) {
             gotmpl::set
         } else {
             path::set
@@ -353,7 +358,7 @@ impl Search<'_> {
         }
         let (in_git, file) = (user_values(lookup.snapshot, helm), &location.file);
         let differing = values.present().filter_map(|(key, _)| {
-            let rest = if location.shape == Shape::Block { json::key_path(key) } else { Vec::new() };
+            let rest = if location.shape == Shape::Resources { json::key_path(key) } else { Vec::new() };
             let path = [location.path.clone(), rest].concat();
             let quantity_in = |helm_values: &Value| json::quantity(key, json::get(helm_values, &path));
             let differs = quantity_in(&in_git) != quantity_in(installed.config);

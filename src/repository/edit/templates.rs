@@ -39,11 +39,11 @@ pub(crate) fn in_templates(lookup: &Lookup<'_>, resolved: &ResolvedPipeline, cur
         return Vec::new();
     }
     let (files, mut locations) = (lookup.snapshot.files, Vec::new());
-    let is_unlinked = |file: &&str| files.link(file).is_none() && files.links_to(file).is_empty();
+    let is_unlinked = |file: &&str| files.link_target(file).is_none() && files.links_to(file).is_empty();
     for file in files.under(&child(chart, "templates")).filter(is_unlinked) {
         for index in matching_blocks(&lookup.snapshot.text(file).unwrap_or_default(), current) {
             let path = vec![Segment::Document(index), key("resources")];
-            locations.push(EditLocation::new(file, path, Shape::Block, Preference::LastResort));
+            locations.push(EditLocation::new(file, path, Shape::Resources, Preference::LastResort));
         }
     }
     locations

@@ -9,7 +9,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
 use crate::repository::discovery::pipeline::{ParentStage, narrow};
-use crate::repository::discovery::select::{Lookup, SelectedSource};
+use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::{Edits, Snapshot, child, default_values, is_kustomization};
 use crate::repository::json::{self, JsonPath, differences, string};
 use crate::repository::render::Output;
@@ -18,7 +18,7 @@ use crate::repository::render::helm::effective_values;
 
 pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
-    pub selected: &'a SelectedSource,
+    pub selected: &'a CandidateSource,
     /// The path of each container's resources block in the rendered workload, or in an unrenderable chart's values.
     pub block_paths: BTreeMap<String, JsonPath>,
     /// The resources that each container must end up with.
@@ -43,7 +43,7 @@ impl Verifier<'_> {
             return (Arc::new(Output::complete(vec![effective_values(snapshot, helm, release)])), Some(0));
         }
         let output = self.lookup.catalog.renderer.render(snapshot, build, release);
-        let position = self.lookup.position(&output.objects);
+        let position = self.lookup.workload_index(&output.objects);
         (output, position)
     }
 
@@ -133,12 +133,16 @@ impl Verifier<'_> {
     /// The declared owners of other environments that read `file`.
     fn declared_readers(&self, file: &str) -> Vec<&DeclaredOwner> {
         let ours = &self.selected.pipeline;
-        let others =
-            self.lookup.catalog.owners.iter().filter(|owner| owner.reads(file) && !ours.starts_with(&owner.pipeline));
+        let others = self
+            .lookup
+            .catalog
+            .owners
+            .iter()
+            .filter(|owner| owner.any_build_reads(file) && !ours.starts_with(&owner.pipeline));
         // If exactly one owner deploys our Application or Kustomization, that owner belongs to this environment.
         let root = ours.root.label();
         let (upstream, mut others) =
-            others.partition::<Vec<_>, _>(|owner| !ours.hops.is_empty() && owner.deploys(&root));
+            others.partition::<Vec<_>, _>(|owner| !ours.hops.is_empty() && owner.leaf_reads(&root));
         if upstream.len() > 1 {
             others.extend(upstream);
         }
@@ -158,7 +162,7 @@ impl Verifier<'_> {
         let is_sibling = ours.root == theirs.root
             && ours.hops.starts_with(&theirs.hops[..theirs.hops.len() - 1])
             && ours.hops.len() >= theirs.hops.len();
-        if is_sibling && !edited.iter().any(|file| owner.deploys(file)) {
+        if is_sibling && !edited.iter().any(|file| owner.leaf_reads(file)) {
             return Ok(false);
         }
         match (resolve(self.lookup.snapshot), resolve(new_tree)) {
@@ -245,9 +249,9 @@ impl Verifier<'_> {
             }
         }
         let build = |layers: &[&str]| {
-            let (chart, release, namespace) = (helm.chart.clone(), helm.release.clone(), helm.namespace.clone());
+            let (chart, release, namespace) = (helm.chart.clone(), helm.release_name.clone(), helm.namespace.clone());
             let files = layers.iter().map(|layer| (*layer).to_owned()).collect();
-            Build::Helm(HelmBuild { chart, release, namespace, files, ..HelmBuild::default() })
+            Build::Helm(HelmBuild { chart, release_name: release, namespace, files, ..HelmBuild::default() })
         };
         let mut builds = other_values.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
         if !has_owner && helm.uses_release_values && helm.files == [file] {

@@ -39,7 +39,7 @@ fn load(snapshot: Snapshot<'_>, file: &str, stack: &mut Vec<String>) -> Vec<Reso
 }
 
 fn apply_kustomization(snapshot: Snapshot<'_>, file: &str, resources: &mut Vec<Resource>, stack: &mut Vec<String>) {
-    let parsed = kustomization::read(&snapshot.yaml(file));
+    let parsed = kustomization::read(&snapshot.masked_text(file));
     let Some(parsed) = parsed.ok().filter(|_| !stack.iter().any(|open| open == file)) else { return };
     stack.push(file.to_owned());
     let resolve =

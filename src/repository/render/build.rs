@@ -39,8 +39,7 @@ pub struct Manifests {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct HelmBuild {
     pub chart: ChartSource,
-    /// The release name.
-    pub release: String,
+    pub release_name: String,
     pub namespace: String,
     /// Some values come from outside the repository. The values of the installed release stand in for them.
     pub uses_release_values: bool,
@@ -94,7 +93,7 @@ impl Build {
             Self::Helm(helm) => match (helm.files.last(), &helm.chart) {
                 (Some(file), _) => file.clone(),
                 (None, ChartSource::Local(directory)) => child(directory, "Chart.yaml"),
-                (None, _) => format!("Helm release {}", helm.release),
+                (None, _) => format!("Helm release {}", helm.release_name),
             },
             Self::Unsupported(reason) => reason.clone(),
         }
@@ -139,7 +138,7 @@ impl Inputs {
     fn add(&mut self, files: &Files, file: &str) {
         if files.has(file) && self.files.insert(file.to_owned()) {
             self.ordered.push(file.to_owned());
-            if let Some(target) = files.link(file) {
+            if let Some(target) = files.link_target(file) {
                 self.add(files, target);
                 files.under(target).for_each(|file| self.add(files, file));
             }
@@ -155,7 +154,7 @@ impl Inputs {
             return;
         }
         let is_new = self.files.insert(file.to_owned());
-        if let Some(target) = files.link(file) {
+        if let Some(target) = files.link_target(file) {
             self.add(files, target);
         }
         let text = files.text(file).unwrap_or_default();
@@ -165,7 +164,7 @@ impl Inputs {
             .any(|field| text.contains(field));
         let resources = parsed.resources.iter().chain(&parsed.components).map(|entry| (entry, true));
         // Any other string may name a file too, such as a patch.
-        let other_strings = parsed.strings.iter().map(|entry| (entry, false));
+        let other_strings = parsed.possible_file_references.iter().map(|entry| (entry, false));
         for (entry, is_resource) in resources.chain(other_strings) {
             // A generator names its files as KEY=PATH.
             let reference = entry.split_once('=').map_or(entry.as_str(), |(_, path)| path);
@@ -174,7 +173,7 @@ impl Inputs {
                 Some((path, Some(base))) if is_resource => {
                     self.add_entry(files, &base);
                     self.add(files, path);
-                    let is_below_link = files.link(path).is_none() && files.canonical(path) != path;
+                    let is_below_link = files.link_target(path).is_none() && files.canonical(path) != path;
                     if is_below_link {
                         files.under(path).for_each(|file| self.add(files, file));
                     }

@@ -13,7 +13,7 @@ use super::tool::ToolError;
 use super::{Output, Renderer, copy, objects, write};
 use crate::manifest::export::merge;
 use crate::manifest::path::{json_documents, segments};
-use crate::repository::files::{Snapshot, child, default_values, is_template};
+use crate::repository::files::{Snapshot, child, default_values, is_gotmpl};
 use crate::repository::json::{self, items, merge_maps, string};
 
 const SCHEMA: &str = "values.schema.json";
@@ -86,15 +86,15 @@ impl Renderer {
         let mut args =
             vec!["template".to_owned(), "--skip-tests".to_owned(), format!("--namespace={}", helm.namespace)];
         let files = helm.files.iter().filter(|file| snapshot.has(file));
-        let templates = files.clone().filter(|file| is_template(file));
+        let templates = files.clone().filter(|file| is_gotmpl(file));
         incomplete_reasons.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
-        let texts = files.map(|file| snapshot.yaml(file).into_owned()).chain([helm.inline_values().to_string()]);
+        let texts = files.map(|file| snapshot.masked_text(file).into_owned()).chain([helm.inline_values().to_string()]);
         let layers = release_values(helm, release).map(Value::to_string).into_iter().chain(texts);
         for (index, text) in layers.enumerate() {
             write(&directory.path().join(format!("values-{index}.yaml")), text.as_bytes())?;
             args.push(format!("--values=values-{index}.yaml"));
         }
-        args.extend(["--".to_owned(), helm.release.clone(), chart.to_string_lossy().into_owned()]);
+        args.extend(["--".to_owned(), helm.release_name.clone(), chart.to_string_lossy().into_owned()]);
         let result = self.tools.helm(directory.path(), &args.iter().map(String::as_str).collect::<Vec<_>>());
         let transient_failure = result.as_ref().err().and_then(ToolError::transient_reason);
         // A missing dependency or an unevaluated template explains a failure better than Helm's error does.

@@ -205,10 +205,10 @@ fn copy(snapshot: Snapshot<'_>, file: &str, to: &Path) -> io::Result<()> {
     }
     if files.has(file) {
         // A resolved path that is still a link is part of a cycle.
-        return if files.link(file).is_some() { Ok(()) } else { write(to, &files.contents(file)?) };
+        return if files.link_target(file).is_some() { Ok(()) } else { write(to, &files.contents(file)?) };
     }
     // Links in a linked directory are skipped: they could form a cycle.
-    let mut below = files.under(file).filter(|inner| files.link(inner).is_none());
+    let mut below = files.under(file).filter(|inner| files.link_target(inner).is_none());
     below.try_for_each(|inner| copy(snapshot, inner, &to.join(inner[file.len()..].trim_start_matches('/'))))
 }
 

@@ -117,7 +117,7 @@ fn one_of_several_generated_workloads_is_edited_despite_a_missing_dependency() {
 #[ignore = "needs helm"]
 fn a_saved_entry_without_a_cluster_is_ignored_if_the_owner_reads_another_file() {
     let config = "charts:\n- {namespace: shop, workload: deployment/web, valuesFile: chart/values-test.yaml}\n";
-    let mut tree = environments(BLOCK, "", RESOURCES).with(&[(FILE, config)]);
+    let mut tree = environments(BLOCK, "", RESOURCES).with(&[(CONFIG_FILE, config)]);
     tree.assert_edit(&["chart/values-prod.yaml"], |tree| tree.render(PROD), &[TEST]);
 }
 
@@ -236,7 +236,7 @@ fn a_tag_from_the_command_line_does_not_select_the_file_that_pins_one() {
     let mut tree = installed(&files, &format!("{LARGER_RESOURCES}image: {{tag: abc}}\n"));
     assert!(tree.refusal().ends_with("several sources: chart/values-prod.yaml, chart/values-test.yaml"));
     tree.options.values_file = Some("chart/values-test.yaml".to_owned());
-    tree.assert_edit(&[FILE, "chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
+    tree.assert_edit(&[CONFIG_FILE, "chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn a_named_file_that_a_later_file_overrides_is_refused() {
     tree.options.values_file = Some("common.yaml".to_owned());
     assert!(tree.refusal().ends_with("the installed release has the resources from prod.yaml"));
     tree.options.values_file = Some("prod.yaml".to_owned());
-    assert!(tree.edit(&[FILE, "prod.yaml"]).unverified.unwrap().contains("also has values from common.yaml"));
+    assert!(tree.edit(&[CONFIG_FILE, "prod.yaml"]).unverified.unwrap().contains("also has values from common.yaml"));
     let rendered = tree.render("helm template web chart -f common.yaml -f prod.yaml");
     assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"], "250m");
 }

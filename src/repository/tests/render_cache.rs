@@ -42,7 +42,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
     // Every field is listed, so that a new one is a compile error here and gets a case below.
     let helm = HelmBuild {
         chart: ChartSource::Local("chart".to_owned()),
-        release: "web".to_owned(),
+        release_name: "web".to_owned(),
         namespace: "shop".to_owned(),
         uses_release_values: true,
         files: vec!["chart/values-prod.yaml".to_owned(), "env/eu.yaml".to_owned()],
@@ -63,7 +63,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
 #[test]
 fn every_field_of_the_build_is_in_the_key() {
     assert!(renders_again_after(|input| input.helm.chart = ChartSource::Local("common".to_owned())));
-    assert!(renders_again_after(|input| input.helm.release.push('2')));
+    assert!(renders_again_after(|input| input.helm.release_name.push('2')));
     assert!(renders_again_after(|input| input.helm.namespace.push('2')));
     assert!(renders_again_after(|input| input.helm.uses_release_values = false));
     assert!(renders_again_after(|input| input.helm.files.reverse()));

@@ -205,13 +205,13 @@ fn a_saved_entry_belongs_to_one_cluster() {
     tree.live.cluster = "prod-uid".to_owned();
     assert!(tree.refusal().starts_with("no tracked file produces"));
     let placement = tree.values("prod.yaml", "resources").edit(&[".kapr.yaml", "prod.yaml"]);
-    assert_eq!(RepositoryConfig::read(&placement.files[FILE]).unwrap().charts.len(), 2);
+    assert_eq!(RepositoryConfig::read(&placement.files[CONFIG_FILE]).unwrap().charts.len(), 2);
 }
 
 #[test]
 fn an_entry_without_a_cluster_still_loads() {
     let config = "charts:\n- namespace: shop\n  workload: deployment/web\n  valuesFile: values.yaml\n  valuesPaths:\n    app: resources\n";
-    assert!(tree(&[("values.yaml", RESOURCES), (FILE, config)]).edit(&["values.yaml"]).unverified.is_some());
+    assert!(tree(&[("values.yaml", RESOURCES), (CONFIG_FILE, config)]).edit(&["values.yaml"]).unverified.is_some());
 }
 
 #[test]

@@ -8,7 +8,7 @@ pub(crate) mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::diagnostic::{Diagnostic, InputError, clean, quote};
+use super::diagnostic::{Diagnostic, InputError, escape_unprintable, quote};
 use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
 use crate::core::model::policy::PolicyPatch;
 use crate::core::model::recommendation::Recommendation;
@@ -59,7 +59,7 @@ fn to_recommendations(source: &str, mut scans: Vec<Scan>, sources: &Sources<'_>)
             error: InputError::at_line(line, text),
         };
         let Some(kind) =
-            WorkloadKind::RECOMMENDED.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(&scan.kind))
+            WorkloadKind::VPA_AND_KRR_KINDS.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(&scan.kind))
         else {
             result.unusable.push(unusable(format!("a {} is not supported in reports", quote(&scan.kind))));
             continue;
@@ -107,7 +107,7 @@ fn loaded_from(source: &str, line: usize, recommendation: Recommendation) -> Loa
         recommendation,
         policy: PolicyPatch::default(),
         origin: Origin { source: source.to_owned(), document: None, line: Some(line) },
-        namespaced: true,
+        has_namespace: true,
         recommender_options: Some(RecommenderOptions::default()),
     }
 }
@@ -116,7 +116,7 @@ fn loaded_from(source: &str, line: usize, recommendation: Recommendation) -> Loa
 fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources<'_>) -> Result<(), InputError> {
     let clusters = scans.iter().filter_map(|scan| scan.cluster.as_deref()).collect::<BTreeSet<_>>();
     let cluster_names = clusters.iter().map(|cluster| quote(cluster)).collect::<Vec<_>>().join(", ");
-    let (report, context) = (clean(source), sources.scope.context.as_deref());
+    let (report, context) = (escape_unprintable(source), sources.scope.context.as_deref());
     if let Some(context) = context.filter(|context| clusters.contains(context)) {
         if clusters.len() > 1 {
             (sources.notice)(&format!("{report} covers {cluster_names}; using only {context:?}"));
@@ -134,7 +134,7 @@ fn retain_current_cluster(scans: &mut Vec<Scan>, source: &str, sources: &Sources
         return Ok(());
     }
     let first = clusters.first().copied().unwrap_or_default();
-    let contexts = clusters.iter().map(|cluster| clean(cluster)).collect::<Vec<_>>().join(",");
+    let contexts = clusters.iter().map(|cluster| escape_unprintable(cluster)).collect::<Vec<_>>().join(",");
     let text = format!(
         "this report covers several clusters ({cluster_names}): choose one with --context (or, for a rollout, several with --contexts {contexts}), or report on one with krr simple -c {first}"
     );

@@ -101,7 +101,7 @@ async fn check_memory_and_time() {
     let result = prometheus.instant_query("…", Timestamp::UNIX_EPOCH).await.unwrap();
     assert_eq!(result.series.len(), PODS * SERIES_PER_POD);
     // Every series has the same points, so any one will do.
-    assert_eq!((result.series[7].summary.samples, result.series[7].summary.count()), (75, 74 * 150));
+    assert_eq!((result.series[7].summary.samples, result.series[7].summary.rounded_increase()), (75, 74 * 150));
     eprintln!("{} MB of text in {:?}", response_bytes >> 20, start.elapsed());
     if let (Some(before), Some(after)) = (before, peak_memory_kb()) {
         eprintln!("peak memory grew by {} KB", after - before);

@@ -270,7 +270,7 @@ impl TestProcess {
                 entries.map_err(|error| format!("{error:?}"))
             })
         };
-        let decide: FirstEntriesFn<'_, String> = match command {
+        let first_entries: FirstEntriesFn<'_, String> = match command {
             TestCommand::Rollout(values, policy) => {
                 let recommendation = recommendation(values);
                 Box::new(move |record, _| rollout_entries(record, &recommendation, policy.clone(), &uid, eligible))
@@ -286,7 +286,7 @@ impl TestProcess {
             workload,
             read_at: None,
             cached_record,
-            decide,
+            first_entries,
             initial_command,
             commands,
             deadline: None,
@@ -306,7 +306,7 @@ impl TestProcess {
             cluster: &self.cluster,
             store: &self.store,
             clock: &*self.clock,
-            holder: &self.holder,
+            process: &self.holder,
             server_minor: self.server_minor,
             context: None,
         }
@@ -350,7 +350,7 @@ fn rollout_entries(
 fn adopt_entries(options: AdoptOptions, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
     Box::new(move |record, _| {
         let validated = preflight::adoptable_values(record, &web()).map_err(|error| error.to_string())?;
-        let is_in_template = workload.new_pods_have(&validated.target);
-        Ok(options.entries(record, validated, is_in_template))
+        let new_pods_have_values = workload.new_pods_have(&validated.target);
+        Ok(options.entries(record, validated, new_pods_have_values))
     })
 }

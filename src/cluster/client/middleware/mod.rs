@@ -262,7 +262,7 @@ impl Middleware {
             Ok(()) => Ok(true),
             Err(error) => {
                 *failed_at = Some(Instant::now());
-                Err(RequestError::Credentials { reason: errors::chain(&error) }.into())
+                Err(RequestError::Credentials { reason: errors::format_chain(&error) }.into())
             }
         }
     }
@@ -368,7 +368,7 @@ impl Middleware {
     fn classify_error(&self, error: kube::Error, summary: &str) -> BoxError {
         let kube::Error::Service(inner) = error else { return error.into() };
         if let Some(auth) = inner.downcast_ref::<kube::client::AuthError>() {
-            return RequestError::Credentials { reason: errors::explain_auth(auth) }.into();
+            return RequestError::Credentials { reason: errors::format_auth_error(auth) }.into();
         }
         if inner.is::<RequestError>() {
             return inner;

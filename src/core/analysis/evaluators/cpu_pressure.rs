@@ -35,14 +35,14 @@ impl Evaluator for CpuPressure {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range(&[WAITING])
+        selector.range_queries(&[WAITING])
     }
 
     fn rules(&self) -> EvaluatorRules {
         self.rules
     }
 
-    fn metrics(&self) -> &'static [&'static str] {
+    fn required_metrics(&self) -> &'static [&'static str] {
         &[WAITING]
     }
 

@@ -49,14 +49,14 @@ impl Evaluator for CpuThrottling {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range(&[PERIODS, THROTTLED, USAGE])
+        selector.range_queries(&[PERIODS, THROTTLED, USAGE])
     }
 
     fn rules(&self) -> EvaluatorRules {
         self.rules
     }
 
-    fn metrics(&self) -> &'static [&'static str] {
+    fn required_metrics(&self) -> &'static [&'static str] {
         &[PERIODS, THROTTLED]
     }
 
@@ -79,7 +79,7 @@ fn throttled_share(
     let throttled = series.paired_metric(THROTTLED, periods).ok_or(SampleState::NoNumerator)?;
     let cpu_time = series.paired_metric(USAGE, periods).map(|cpu_time| &cpu_time.summary);
     let millicores = cpu_time.and_then(|cpu_time| (cpu_time.thousandths() * 1000).checked_div(cpu_time.span_ms()));
-    let (period_count, throttled_count) = (periods.summary.count(), throttled.summary.count());
+    let (period_count, throttled_count) = (periods.summary.rounded_increase(), throttled.summary.rounded_increase());
     // The state for counters that did not advance for most of the window.
     let stale = SampleState::Stale { seconds: window.lookback.as_secs() };
     if period_count < MIN_PERIODS {

@@ -48,14 +48,14 @@ impl Evaluator for MemoryHeadroom {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range(&[WORKING_SET, OOM_EVENTS])
+        selector.range_queries(&[WORKING_SET, OOM_EVENTS])
     }
 
     fn rules(&self) -> EvaluatorRules {
         self.rules
     }
 
-    fn metrics(&self) -> &'static [&'static str] {
+    fn required_metrics(&self) -> &'static [&'static str] {
         if self.checks_only_kills() { &[WORKING_SET, OOM_EVENTS] } else { &[WORKING_SET] }
     }
 
@@ -76,8 +76,9 @@ impl Evaluator for MemoryHeadroom {
         });
         if let SampleState::Measured(value) = &mut sample.state {
             let counters = pod.containers.keys().filter_map(|name| {
-                let summary = &index.of(pod, name).metric(OOM_EVENTS)?.summary;
-                let counter = OomCounter { total: round_to_u64(summary.last.value), in_window: summary.count() };
+                let summary = &index.of_container(pod, name).metric(OOM_EVENTS)?.summary;
+                let counter =
+                    OomCounter { total: round_to_u64(summary.last.value), in_window: summary.rounded_increase() };
                 (counter.total > 0).then(|| (name.clone(), counter))
             });
             value.oom_counters = counters.collect();
@@ -93,12 +94,13 @@ impl Evaluator for MemoryHeadroom {
         // Before the run there are no canary pods, and every pod is about to get the request.
         let has_canaries = expected.in_group(AnalysisGroup::Canary).next().is_some();
         let pods = || expected.in_group(if has_canaries { AnalysisGroup::Canary } else { AnalysisGroup::Control });
-        let has_metric =
-            |metric| pods().any(|pod| pod.containers.keys().any(|name| index.of(pod, name).metric(metric).is_some()));
+        let has_metric = |metric| {
+            pods().any(|pod| pod.containers.keys().any(|name| index.of_container(pod, name).metric(metric).is_some()))
+        };
         let no_kill_counter = (has_metric(WORKING_SET) && !has_metric(OOM_EVENTS))
             .then(|| format!("cannot check for OOM-killed child processes: Prometheus has no {OOM_EVENTS} series"));
         let above_request = expected.memory_requests.iter().filter_map(|(container, request)| {
-            let working_sets = pods().filter_map(|pod| index.of(pod, container).metric(WORKING_SET));
+            let working_sets = pods().filter_map(|pod| index.of_container(pod, container).metric(WORKING_SET));
             let peaks = working_sets.map(|series| round_to_u64(series.summary.max));
             let peaks_above = peaks.filter(|peak| *peak > request.get()).collect::<Vec<_>>();
             let (peak, request) = ResourceKey::RequestsMemory.display_pair(*peaks_above.iter().max()?, request.get());

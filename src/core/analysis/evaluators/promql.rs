@@ -40,8 +40,8 @@ impl Evaluator for Promql {
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
         let query = self.check.query.replace("$namespace", selector.namespace());
-        let query = query.replace("$workload", selector.name());
-        vec![query.replace("$pods", &selector.pod_regex()).replace("$window", &selector.window())]
+        let query = query.replace("$workload", selector.workload_name());
+        vec![query.replace("$pods", &selector.pod_regex()).replace("$window", &selector.lookback_text())]
     }
 
     fn rules(&self) -> EvaluatorRules {

@@ -42,7 +42,7 @@ fn one_kill_fails_the_step_at_once_under_any_threshold_and_aggregation() {
     let current = query_result([with_kills("canary", (0.0, 1.0)), with_kills("control", NO_KILLS)]);
     let mut state = AnalysisState::new(at(0));
     state.apply_round(&policy, &evaluators(&policy), vec![measure(&policy, &pair(), &current, None)]);
-    assert_eq!(state.progress["memory-headroom"].settled, Some(EvaluatorResult::Failed));
+    assert_eq!(state.evaluators["memory-headroom"].result, Some(EvaluatorResult::Failed));
 }
 
 #[rstest]

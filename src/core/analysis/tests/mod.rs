@@ -2,10 +2,10 @@
 
 mod auto;
 mod counters;
+mod http_requests;
 mod memory;
 mod preflight;
 mod relative;
-mod requests;
 mod state;
 mod verdicts;
 

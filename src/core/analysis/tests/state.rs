@@ -27,7 +27,7 @@ struct AnalysisHarness {
 
 impl AnalysisHarness {
     fn new(policy: AnalysisPolicy) -> Self {
-        let gate = SettleGate { opens: Some(at(GATE_OPENS)), last: Some(("web-0".into(), None)) };
+        let gate = SettleGate { opens: Some(at(GATE_OPENS)), slowest_pod: Some(("web-0".into(), None)) };
         Self { evaluators: evaluators(&policy), policy, state: AnalysisState::new(at(0)), gate }
     }
 

@@ -135,14 +135,20 @@ fn off_target_requires_an_active_or_validated_run() {
 #[rstest]
 #[case::active(None, "status")]
 #[case::validated(Some(VALIDATED), "adopt")]
-fn off_target_requires_the_values_in_the_template(#[case] ending: Option<RunOutcome>, #[case] next_verb: &'static str) {
+fn off_target_requires_the_values_in_the_template(
+    #[case] ending: Option<RunOutcome>,
+    #[case] next_subcommand: &'static str,
+) {
     let record =
         record([started(1, "requests.memory=64Mi", Persist::None)].into_iter().chain(ending.map(ended)).collect());
     let target = &off_target_run(&record).unwrap().target;
     assert_eq!(require_on_target(&workload("requests.memory=64Mi"), &record, target), Ok(()));
     assert_eq!(
         require_on_target(&workload("requests.memory=32Mi"), &record, target),
-        Err(OffTargetError::TemplateLacksValues { differences: "app: requests.memory 32Mi".to_owned(), next_verb })
+        Err(OffTargetError::TemplateLacksValues {
+            differences: "app: requests.memory 32Mi".to_owned(),
+            next_subcommand
+        })
     );
 }
 

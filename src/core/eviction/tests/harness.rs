@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::validation;
 use crate::core::eviction::cache::EvictionCache;
-use crate::core::eviction::controller::relevant;
+use crate::core::eviction::controller::relevant_eviction;
 use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::in_memory;
 use crate::core::eviction::objects::{EvictionView, PodTermination, ResponderState, Target, TargetPod};
@@ -42,7 +42,7 @@ pub(in crate::core::eviction) fn pod(responders: &[(&str, i32)]) -> TargetPod {
         target: target(),
         version: "1".into(),
         node: Some("node-1".into()),
-        owner_uid: None,
+        direct_controller_uid: None,
         controller: None,
         job: None,
         empty_dirs: Vec::new(),
@@ -133,7 +133,7 @@ impl EvictionHarness {
         self.attempt_times.push(self.now);
         let response = if self.blocked {
             let message = "Cannot evict pod as it would violate the pod's disruption budget.".to_owned();
-            EvictResponse::Refused { message, retry_after: None }
+            EvictResponse::Retryable { message, retry_after: None }
         } else if self.cache.observe(&self.pod_eviction.target, self.now).pod.is_none() {
             EvictResponse::Gone
         } else {
@@ -188,7 +188,7 @@ impl EvictionHarness {
 
     /// The `Eviction` that represents the pod.
     pub(super) fn eviction(&self) -> Option<&EvictionView> {
-        relevant(self.cache.observe(&self.pod_eviction.target, self.now).evictions)
+        relevant_eviction(self.cache.observe(&self.pod_eviction.target, self.now).evictions)
     }
 
     pub(super) fn report_heartbeat(&mut self, name: &str) {

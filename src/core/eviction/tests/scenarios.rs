@@ -3,7 +3,7 @@
 
 use super::harness::{A, B, EvictionHarness, pod, target};
 use crate::core::eviction::cache::EvictionCache;
-use crate::core::eviction::objects::{Driver, Intent, PodTermination};
+use crate::core::eviction::objects::{DriverWrite, Intent, PodTermination};
 use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::outcome::PodEvictionOutcome;
 use crate::core::eviction::pod_state::PodState;
@@ -202,14 +202,17 @@ fn a_blocked_evictor_backs_off_exponentially() {
 fn a_driver_yields_to_another_driver() {
     let mut harness = EvictionHarness::begin(TWO_RESPONDERS);
     let mut eviction = harness.eviction().unwrap().clone();
-    let driver =
-        |manager: &str| Driver { eviction: eviction.uid.clone(), manager: manager.into(), wrote_at: Some(harness.now) };
+    let driver = |manager: &str| DriverWrite {
+        eviction: eviction.uid.clone(),
+        manager: manager.into(),
+        wrote_at: Some(harness.now),
+    };
     let own_drivers = [driver(CONTROLLER_MANAGER)].into();
     let with_foreign = [driver(CONTROLLER_MANAGER), driver("evictionrequest-controller")].into();
-    eviction.drivers = own_drivers;
+    eviction.driver_writes = own_drivers;
     harness.cache.update_eviction(eviction.clone());
     harness.settle();
-    eviction.drivers = with_foreign;
+    eviction.driver_writes = with_foreign;
     harness.cache.update_eviction(eviction);
     let step = harness.pod_eviction.clone().reconcile(&harness.cache.observe(&target(), harness.now));
     assert_eq!(step.yielded_to.as_deref(), Some("evictionrequest-controller"));

@@ -62,7 +62,8 @@ fn check_status(old: &EvictionView, new: &EvictionStatusPatch, now: Timestamp) {
         check_responder_transition(old_responder, new_responder, is_final, now);
     }
     let first_inactive = old.responders.iter().position(|responder| responder.state == ResponderState::Inactive);
-    let is_handover = old.active().is_some_and(|previous| active.iter().all(|current| current.name != previous.name));
+    let is_handover =
+        old.active_responder().is_some_and(|previous| active.iter().all(|current| current.name != previous.name));
     if is_handover
         && !is_final
         && let Some(next) = first_inactive

@@ -106,7 +106,7 @@ fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
     // Appended to every record, so that the runs before it are compacted.
     let rolled_back = run(3, "250m", RunOutcome::RolledBack { cause: Cause::Requested { by: "ana@laptop".into() } });
     let unvalidated_run = |runs: &[Vec<Entry>], cpu: &str| {
-        record([&runs.concat()[..], &rolled_back].concat()).unvalidated_run(&values(cpu))
+        record([&runs.concat()[..], &rolled_back].concat()).aborted_run_that_set(&values(cpu))
     };
     assert_eq!(unvalidated_run(&[aborted("100m")], "250m"), Some(1));
     assert_eq!(unvalidated_run(&[aborted("100m")], "100m"), None);

@@ -84,7 +84,7 @@ pub struct NodeCapacity {
     /// The node disables preemption for resizes (`spec.podPreemptionPolicy`).
     pub disables_preemption: bool,
     /// `disruptionsAllowed` of each PodDisruptionBudget.
-    pub budgets: Vec<i64>,
+    pub disruptions_allowed: Vec<i64>,
     /// The autoscaler that manages the node.
     pub autoscaler: Option<NodeAutoscaler>,
 }
@@ -115,8 +115,8 @@ pub struct NodePod {
     /// The requests that the scheduler counts.
     pub requests: Amounts,
     pub started_at: Option<Timestamp>,
-    /// Indices into [`NodeCapacity::budgets`].
-    pub budgets: Vec<usize>,
+    /// Indices into [`NodeCapacity::disruptions_allowed`].
+    pub pdb_indexes: Vec<usize>,
     /// Nominated for the node after a preemption, but not bound yet.
     pub is_nominated: bool,
 }
@@ -368,7 +368,7 @@ mod tests {
         let pods = pods([[("app", "requests.cpu=20m,requests.memory=64Mi")]; 5]);
         let target = testing::containers(&[("app", target)]);
         let plan = plan(&testing::workload(""), &pods, &target, &Policy::default(), SERVER_MINOR);
-        let found = shortages(&plan.changes(), &[node(allocatable, used)]);
+        let found = shortages(&plan.pod_resizes(), &[node(allocatable, used)]);
         let messages = found.iter().map(ToString::to_string).collect::<Vec<_>>();
         assert_eq!(messages, want.into_iter().collect::<Vec<_>>());
     }
@@ -417,7 +417,7 @@ mod tests {
     /// Checks the message for a full node, whose pods request all of `allocatable`.
     fn assert_shortage(pods: &[PodView], target: &[(&str, &str)], allocatable: &str, want: Option<&str>) {
         let plan = plan(&testing::workload(""), pods, &testing::containers(target), &Policy::default(), SERVER_MINOR);
-        let output = shortages(&plan.changes(), &[node(allocatable, allocatable)]);
+        let output = shortages(&plan.pod_resizes(), &[node(allocatable, allocatable)]);
         let output = output.iter().map(ToString::to_string).collect::<String>();
         assert!(want.map_or(output.is_empty(), |want| output.contains(want)), "{output}");
     }
@@ -431,7 +431,7 @@ mod tests {
             priority: 0,
             requests,
             started_at: None,
-            budgets: Vec::new(),
+            pdb_indexes: Vec::new(),
             is_nominated: false,
         };
         NodeCapacity {
@@ -468,8 +468,8 @@ mod tests {
             hard: parse_resources(hard),
             used: parse_resources("requests.cpu=100m"),
         }];
-        let messages = over_quota(&plan.changes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
-        let surge = quota_surge_warnings(&plan.changes(), &quotas, &testing::workload("requests.cpu=20m").template);
+        let messages = over_quota(&plan.pod_resizes(), &quotas).iter().map(ToString::to_string).collect::<Vec<_>>();
+        let surge = quota_surge_warnings(&plan.pod_resizes(), &quotas, &testing::workload("requests.cpu=20m").template);
         assert_eq!([messages, surge].concat().join("; "), want);
     }
 
@@ -484,7 +484,7 @@ mod tests {
         #[case] can_preempt: bool,
         #[case] want: Option<&str>,
     ) {
-        let changes = plan_of_five_pods(target).changes();
+        let changes = plan_of_five_pods(target).pod_resizes();
         let changes = changes.into_iter().map(|change| PodResize { preempts_below, ..change }).collect::<Vec<_>>();
         let prefix = "node n1: the resize frees 50m of requests.cpu; if other pods take that capacity, a rollback ";
         assert_eq!(rollback_capacity_warning(&changes, can_preempt), want.map(|suffix| format!("{prefix}{suffix}")));

@@ -159,7 +159,8 @@ fn select_victims(
     // The scheduler's order is undefined for pods of equal priority and start time.
     let is_tied = |one: &NodePod, other: &NodePod| (one.priority, one.started_at) == (other.priority, other.started_at);
     let names = victims.into_iter().map(|node_pod| {
-        let is_ambiguous = reprieved.iter().any(|other| is_tied(other, &node_pod) && other.budgets == node_pod.budgets);
+        let is_ambiguous =
+            reprieved.iter().any(|other| is_tied(other, &node_pod) && other.pdb_indexes == node_pod.pdb_indexes);
         if is_ambiguous { format!("{} (or another pod of the same age)", node_pod.name).into() } else { node_pod.name }
     });
     let names = names.collect();
@@ -171,10 +172,10 @@ fn select_victims(
 /// come first. Within each group, the highest priority comes first, then the oldest pod.
 fn reprieve_order(node: &NodeCapacity, mut node_pods: Vec<NodePod>) -> Vec<NodePod> {
     node_pods.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.started_at.cmp(&b.started_at)));
-    let mut disruptions_allowed = node.budgets.clone();
+    let mut disruptions_allowed = node.disruptions_allowed.clone();
     let (mut violating, others): (Vec<_>, Vec<_>) = node_pods.into_iter().partition(|node_pod| {
         let mut violates_pdb = false;
-        for pdb_index in &node_pod.budgets {
+        for pdb_index in &node_pod.pdb_indexes {
             let Some(remaining) = disruptions_allowed.get_mut(*pdb_index) else { continue };
             *remaining -= 1;
             violates_pdb |= *remaining < 0;
@@ -204,7 +205,7 @@ mod tests {
             priority,
             requests: parse_resources(requests).requests,
             started_at,
-            budgets: Vec::new(),
+            pdb_indexes: Vec::new(),
             is_nominated: false,
         }
     }
@@ -234,7 +235,7 @@ mod tests {
             ..NodeCapacity::default()
         };
         edit_node(&mut node);
-        predict_preemption(&plan.changes(), &[node])
+        predict_preemption(&plan.pod_resizes(), &[node])
     }
 
     /// The node also has `low-0` and the younger `low-1`, with 700m each.
@@ -294,8 +295,8 @@ mod tests {
     #[case::one_disruption_allowed(1, "pay/low-1")]
     fn pods_with_a_disruption_budget_are_preempted_last(#[case] allowed: i64, #[case] want: &str) {
         let mut others = [("low-0", 9), ("low-1", 1)].map(|(name, age)| node_pod(name, 0, "requests.cpu=700m", age));
-        others[1].budgets = vec![0];
-        let predicted = predict("600m", Some(10), &others, |node| node.budgets = vec![allowed]);
+        others[1].pdb_indexes = vec![0];
+        let predicted = predict("600m", Some(10), &others, |node| node.disruptions_allowed = vec![allowed]);
         assert_eq!(predicted, Some(Preemption::Victims(vec![want.into()])));
     }
 

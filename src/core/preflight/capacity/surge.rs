@@ -14,7 +14,7 @@ impl PreflightReport {
     /// A resized pod whose copy fits on none of the workload's nodes; the caller must then check the other nodes.
     /// `None` if the plan already reports a shortage, or if a node autoscaler or preemption could provide capacity.
     pub(crate) fn surge_candidate(&self) -> Option<PodResize> {
-        let changes = self.plan.changes();
+        let changes = self.plan.pod_resizes();
         let pod = changes.iter().find(|pod| pod.grows() && !may_preempt(pod))?;
         let adds_pods = self.workload.reference.kind.may_surge();
         let adds_nodes = self.detected_autoscaler().is_some();

@@ -98,7 +98,7 @@ pub(super) fn expand(template: &str, values: &BTreeMap<String, String>) -> Strin
 
 /// The `ConfigMap`s to read: those in `envFrom`, and those that supply a variable that a runtime reads or that another
 /// variable or the command references.
-pub(crate) fn config_maps(container: &Value) -> BTreeSet<String> {
+pub(crate) fn config_map_names(container: &Value) -> BTreeSet<String> {
     let texts = items(&container["env"]).map(|entry| &entry["value"]);
     let texts =
         texts.chain(items(&container["command"])).chain(items(&container["args"])).map(text).collect::<Vec<_>>();

@@ -62,7 +62,7 @@ impl HeapCheck {
     }
 
     /// The heap's name in messages, such as `the heap of the JVM`.
-    pub fn heap(&self) -> String {
+    pub fn heap_label(&self) -> String {
         match self.heap.runtime {
             Some(runtime) => format!("{} of {runtime}", runtime.limited_resource()),
             None => "a runtime's heap".to_owned(),
@@ -70,7 +70,7 @@ impl HeapCheck {
     }
 
     /// The setting's name in messages, such as `-Xmx in JAVA_TOOL_OPTIONS`.
-    pub fn setting(&self) -> String {
+    pub fn setting_label(&self) -> String {
         let Heap { setting, variable, .. } = &self.heap;
         variable.map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
     }
@@ -90,9 +90,10 @@ impl HeapCheck {
     }
 
     fn warnings(&self) -> Vec<String> {
-        let (setting, limit) = (self.setting(), ResourceKey::LimitsMemory.display(self.after));
-        let unknown =
-            |why: String| vec![format!("{why}: it is unknown whether {} fits limits.memory {limit}", self.heap())];
+        let (setting, limit) = (self.setting_label(), ResourceKey::LimitsMemory.display(self.after));
+        let unknown = |why: String| {
+            vec![format!("{why}: it is unknown whether {} fits limits.memory {limit}", self.heap_label())]
+        };
         let is_lowered = self.before.is_none_or(|before| self.after < before);
         match self.heap.max {
             // Most unreadable `envFrom` sources hold no heap settings, so only warn for a decrease.
@@ -116,7 +117,7 @@ impl HeapCheck {
             HeapVerdict::Fits | HeapVerdict::Unknown => return None,
         };
         let [limit, size] = [self.after, max_heap].map(|bytes| ResourceKey::LimitsMemory.display(bytes));
-        let (heap, setting, enough) = (self.heap(), self.setting(), format_safe_limit(max_heap));
+        let (heap, setting, enough) = (self.heap_label(), self.setting_label(), format_safe_limit(max_heap));
         Some(format!(
             "limits.memory {limit} {relation} {heap}, which may grow to {size} ({setting}): with less than {enough} it \
              may be OOM-killed"
@@ -129,13 +130,13 @@ impl HeapCheck {
         let heap_stays = is_raised_above_heap && !(self.restarts && matches!(self.heap.max, MaxHeap::OfLimit(_)));
         let runtime = self.heap.runtime.filter(|_| heap_stays)?;
         let (resource, size) = (runtime.limited_resource(), ResourceKey::LimitsMemory.display(max_heap));
-        Some(format!("{runtime} will not use the higher limit: {resource} stays at {size} ({})", self.setting()))
+        Some(format!("{runtime} will not use the higher limit: {resource} stays at {size} ({})", self.setting_label()))
     }
 
     /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.
     fn shrink_warning(&self) -> Option<String> {
         let shrinks = self.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before);
-        let (heap, setting) = (self.heap(), self.setting());
+        let (heap, setting) = (self.heap_label(), self.setting_label());
         shrinks.then(|| {
             format!(
                 "{heap} ({setting}) will shrink at the next container start, which this run does not test under load; \
@@ -150,7 +151,7 @@ pub(crate) fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<P
     let refused = checks.iter().filter(|check| check.is_refused(checks));
     let mut refused = refused.cloned().collect::<Vec<_>>();
     refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
-    let error = |runtime| PreflightError::HeapExceedsLimit { workload: workload.clone(), runtime: Box::new(runtime) };
+    let error = |check| PreflightError::HeapExceedsLimit { workload: workload.clone(), check: Box::new(check) };
     refused.into_iter().map(error).collect()
 }
 

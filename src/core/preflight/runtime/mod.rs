@@ -15,7 +15,7 @@ use serde::Serialize;
 
 pub(crate) use self::detection::{detect_heaps, pod_groups};
 pub(crate) use self::heap_check::{HeapCheck, format_safe_limit, heap_errors, heap_warnings, safe_limit};
-pub(crate) use environment::{ConfigMaps, config_maps};
+pub(crate) use environment::{ConfigMaps, config_map_names};
 pub(crate) use volumes::{OversizedVolumes, oversized_volumes};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]

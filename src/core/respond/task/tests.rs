@@ -28,7 +28,7 @@ fn eviction(state: ResponderState) -> EvictionView {
         conditions: Conditions::default(),
         requesters: Vec::new(),
         responders: vec![responder_status],
-        drivers: std::collections::BTreeSet::new(),
+        driver_writes: std::collections::BTreeSet::new(),
     }
 }
 

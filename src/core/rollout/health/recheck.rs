@@ -13,7 +13,7 @@ use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
 impl Rollout {
     /// Ends or stops the run if pods have crashed at its values. A template change that has begun is always completed.
     /// Returns whether the state changed, or `None` if the run may continue.
-    pub(crate) fn refuse_unhealthy(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+    pub(crate) fn recheck_health(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let started = &self.run.started;
         let is_too_late =
             self.process != ProcessState::Running || matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));

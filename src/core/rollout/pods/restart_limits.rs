@@ -35,7 +35,9 @@ impl RestartLimits {
         observation: &Observation<'_>,
     ) -> Self {
         let disruptions_allowed = match &observation.budget {
-            DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::NeverAllows { .. } => 0,
+            DisruptionBudget::Unknown | DisruptionBudget::Unreadable { .. } | DisruptionBudget::AlwaysBlocks { .. } => {
+                0
+            }
             DisruptionBudget::Unlimited => usize::MAX,
             DisruptionBudget::Limited { allowed, .. } => *allowed,
         };

@@ -139,7 +139,7 @@ impl Rollout {
             Some(StartupCheck::Replacing(replacement)) if self.counts.restoring == 0 => {
                 match replace::new_pods(replacement, observation).first() {
                     Some(pod) => WaitReason::Startup { pod: pod.name.clone() },
-                    None => WaitReason::Replacement { pod: replacement.pod.clone() },
+                    None => WaitReason::StartupReplacement { pod: replacement.pod.clone() },
                 }
             }
             Some(_) | None => return None,

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::core::model::duration_text;
-use crate::core::model::resize_errors::{resize_error, shorten_capacity_error};
+use crate::core::model::resize_errors::{explain_resize_error, shorten_capacity_error};
 use crate::core::startup::StartupFailure;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -172,7 +172,9 @@ impl fmt::Display for Cause {
             Self::NotReplaced { pod, message, waited } => {
                 write!(f, "pod {pod}: {message} after {}", format_wait(waited))
             }
-            Self::ResizeFailed { pod, message } => write!(f, "pod {pod}: the resize failed: {}", resize_error(message)),
+            Self::ResizeFailed { pod, message } => {
+                write!(f, "pod {pod}: the resize failed: {}", explain_resize_error(message))
+            }
             Self::Refused { pod, message } => write!(f, "pod {pod}: the API server rejected the resize: {message}"),
             Self::NamespaceLimit { pod, message } => {
                 write!(f, "pod {pod}: rejected by a ResourceQuota or LimitRange: {message}")

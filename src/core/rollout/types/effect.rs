@@ -79,7 +79,7 @@ impl Resize {
         };
         let expected = view.containers.iter().map(|(name, container)| (name.to_string(), patched(name, container)));
         let (expected, pod_level) =
-            (expected.collect(), pod_level::after(view, template, patched).changes_from(&view.pod_level));
+            (expected.collect(), pod_level::after_resize(view, template, patched).changes_from(&view.pod_level));
         let (uid, name, generation) = (view.uid.clone(), view.name.clone(), view.generation);
         Self { uid, name, changes, pod_level, regular, sidecars, expected, generation, restarts: false }
     }

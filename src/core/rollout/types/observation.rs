@@ -114,7 +114,7 @@ pub enum DisruptionBudget {
     Unreadable { message: String },
     /// The PDB can never allow a disruption, because the pods' owner has no replica count. `message` comes from the
     /// PDB's status.
-    NeverAllows { name: String, message: String },
+    AlwaysBlocks { name: String, message: String },
     /// The strictest PDB allows this many more disruptions.
     Limited { name: String, allowed: usize },
 }
@@ -124,7 +124,7 @@ impl DisruptionBudget {
     pub(crate) fn permanent_block(&self) -> Option<String> {
         match self {
             Self::Unreadable { message } => Some(format!("its PodDisruptionBudgets cannot be read: {message}")),
-            Self::NeverAllows { name, message } => Some(format!(
+            Self::AlwaysBlocks { name, message } => Some(format!(
                 "PodDisruptionBudget {name} never allows a disruption: {message}; set minAvailable to an integer"
             )),
             Self::Unknown | Self::Unlimited | Self::Limited { .. } => None,
@@ -165,7 +165,7 @@ impl Command {
 /// A Prometheus query and its result.
 #[derive(Clone, PartialEq, Debug)]
 pub struct CompletedQuery {
-    pub query: QuerySet,
+    pub query_set: QuerySet,
     pub response: Result<QueryResult, QueryFailure>,
 }
 

@@ -71,7 +71,8 @@ pub enum WaitReason {
     /// The trial pod is terminating.
     TrialDeletion { pod: Box<str> },
     /// The startup check has evicted this pod, and no new pod exists yet.
-    Replacement { pod: Box<str> },
+    #[serde(rename = "Replacement")]
+    StartupReplacement { pod: Box<str> },
     /// A `PodDisruptionBudget` allows no disruption.
     Budget { name: String },
     /// The workload currently has no eligible pod.
@@ -139,7 +140,7 @@ impl WaitReason {
             Self::EvictedReplacement { .. } => "it is ready or --deferred-timeout expires",
             Self::Startup { .. } => "it stays ready, it fails, or --resize-timeout expires",
             Self::TrialDeletion { .. } => "it is gone or --resize-timeout expires",
-            Self::Replacement { .. } => {
+            Self::StartupReplacement { .. } => {
                 "a new pod exists or the longer of --deferred-timeout and --resize-timeout expires"
             }
             Self::Budget { .. } => "the PodDisruptionBudget allows a disruption",
@@ -190,7 +191,7 @@ impl fmt::Display for WaitReason {
             }
             Self::Startup { pod } => write!(f, "pod {pod} to start"),
             Self::TrialDeletion { pod } => write!(f, "trial pod {pod} to terminate"),
-            Self::Replacement { pod } => write!(f, "pod {pod} to be replaced"),
+            Self::StartupReplacement { pod } => write!(f, "pod {pod} to be replaced"),
             Self::EvictedReplacement { pod } => write!(f, "the replacement of pod {pod}"),
             Self::Evicting { pods: 1, pod } => write!(f, "pod {pod} to be evicted"),
             Self::Evicting { pods, pod } => write!(f, "{} to be evicted, including {pod}", pod_count(*pods)),

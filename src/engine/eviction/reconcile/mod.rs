@@ -31,7 +31,7 @@ use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::types::event::Level;
 use crate::core::time::{after, elapsed};
-use crate::engine::until;
+use crate::engine::sleep_until_deadline;
 
 /// Timeout for withdrawing all evictions after the command begins to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -105,7 +105,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             tokio::select! {
                 biased;
                 Some(stop) = self.spec.stops.recv(), if self.stopped.is_none() => self.stop(stop),
-                () = until(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
+                () = sleep_until_deadline(self.spec.deadline), if self.stopped.is_none() => self.stop(EvictStopReason::TimedOut),
                 Some(response) = self.in_flight.next() => self.on_response(response),
                 Some(change) = watches.pods.next() => self.on_pod_event(change),
                 Some(change) = watches.requests.next() => {
@@ -116,7 +116,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                     let (replace, update) = (EvictionCache::replace_evictions, EvictionCache::update_eviction);
                     self.on_object_event(change, replace, update, |eviction| &eviction.target.uid);
                 }
-                () = until(wake) => {}
+                () = sleep_until_deadline(wake) => {}
             }
         }
     }
@@ -306,7 +306,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
             // The watch will deliver the conflicting write.
             LifecycleWriteResult::Stale { .. } | LifecycleWriteResult::FieldConflict { .. } => slot.back_off(now),
-            LifecycleWriteResult::Evicted(response) => {
+            LifecycleWriteResult::EvictResponse(response) => {
                 let observation = self.cache.observe(&slot.eviction.target, now);
                 slot.eviction.on_evict_response(&response, &observation);
             }

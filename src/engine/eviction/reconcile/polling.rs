@@ -204,7 +204,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             return;
         }
         let end = Instant::now() + SCHEDULING_TIMEOUT;
-        while self.stopped.is_none() && !self.availability.is_scheduled() {
+        while self.stopped.is_none() && !self.availability.is_scheduling_decided() {
             tokio::select! {
                 biased;
                 Some(stop) = self.spec.stops.recv() => self.stop(stop),

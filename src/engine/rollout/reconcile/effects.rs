@@ -175,7 +175,7 @@ impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
                 Ok(current) => break current,
             }
         };
-        let exists = current.is_some_and(|workload| workload.uid == journal.subject.uid && !workload.terminating);
+        let exists = current.is_some_and(|workload| workload.uid == journal.owner.uid && !workload.terminating);
         if !exists {
             self.handle_record_deleted();
             return Ok(());

@@ -316,7 +316,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
         let (cluster, store) = (self.runner.cluster, self.runner.store);
         self.renew_when_due();
         if self.probe.try_start() {
-            let subject = journal.subject.clone();
+            let subject = journal.owner.clone();
             self.requests.push(async move { Input::Probe(send_probe(store, &subject).await) }.boxed());
         }
         if self.cache.has_new_unowned {
@@ -343,7 +343,7 @@ impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
             self.requests.push(read.boxed());
         }
         if !self.record_gone && self.record_poll.try_start(now) {
-            let (subject, version) = (journal.subject.clone(), journal.version.clone());
+            let (subject, version) = (journal.owner.clone(), journal.version.clone());
             let read = async move {
                 let changed = store.read_changed(&subject, &version).await;
                 Input::Record(version, Box::new(changed))

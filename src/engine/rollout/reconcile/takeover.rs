@@ -13,7 +13,7 @@ const FINAL_READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Adds the current lease holder and the state of the run to a lost-lease stop, as far as they can be read.
 pub(super) async fn with_takeover_details(stop: StopReason, store: &impl Store, journal: &Journal) -> StopReason {
     let StopReason::LostLease { mut holder, .. } = stop else { return stop };
-    let read = async { tokio::join!(store.read(&journal.subject), store.read_lease(&journal.subject)) };
+    let read = async { tokio::join!(store.read(&journal.owner), store.read_lease(&journal.owner)) };
     let Ok((stored, lease)) = tokio::time::timeout(FINAL_READ_TIMEOUT, read).await else {
         return StopReason::LostLease { holder, takeover: None };
     };

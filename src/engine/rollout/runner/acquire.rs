@@ -56,7 +56,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
                     report(now, &Event::Waiting { on: Some(on) });
                 }
             };
-            match acquire(self.store, owner, self.holder, expected_claim.take(), report_wait).await {
+            match acquire(self.store, owner, self.process, expected_claim.take(), report_wait).await {
                 Ok(acquired) => {
                     if reported.is_some() {
                         report(self.clock.now(), &Event::Waiting { on: None });
@@ -87,7 +87,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         report: RunEventSink<'_>,
     ) -> Result<(), RunError<E>> {
         loop {
-            let mut journal = Journal::open(self.store, owner.clone(), &self.holder.operator).await?;
+            let mut journal = Journal::open(self.store, owner.clone(), &self.process.operator).await?;
             // Read the lease after the record, so that the request reaches only this holder: a later one starts with
             // a write, which conflicts with the request or clears it.
             let Some(lease) = self.store.read_lease(owner).await? else { return Ok(()) };

@@ -23,7 +23,7 @@ use crate::core::rollout::types::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, LeaseError, RenewResult, acquire};
 use crate::engine::persist::{read_policies, remove_pending_policy};
-use crate::engine::{EngineError, RunEventSink, until};
+use crate::engine::{EngineError, RunEventSink, sleep_until_deadline};
 use crate::store::{LeaseClaim, RecordOwner, Store, StoredRecord, Version};
 
 /// Why a run has no result.
@@ -31,7 +31,7 @@ use crate::store::{LeaseClaim, RecordOwner, Store, StoredRecord, Version};
 pub enum RunError<E> {
     /// The lease was not acquired, and nothing was changed.
     Lease(LeaseError),
-    /// `decide` declined.
+    /// `first_entries` declined.
     Declined(E),
     /// A cluster or store request failed.
     Engine(EngineError),
@@ -65,7 +65,7 @@ async fn cancelled<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline:
                     return RunError::Interrupted { signal };
                 }
             }
-            () = until(deadline) => return RunError::TimedOut,
+            () = sleep_until_deadline(deadline) => return RunError::TimedOut,
         }
     }
 }
@@ -87,7 +87,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         let lease = tokio::select! {
             biased;
             error = cancelled(&mut request.commands, request.deadline) => return Err(error),
-            lease = self.acquire_lease(&subject, expected_claim, request.supersede.as_ref(), &request.decide, report) => lease?,
+            lease = self.acquire_lease(&subject, expected_claim, request.supersede.as_ref(), &request.first_entries, report) => lease?,
         };
         // `run_with_lease` does not return the lease with an error, but it must be released then too.
         let acquired = lease.clone();
@@ -106,7 +106,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         mut lease: HeldLease,
         report: RunEventSink<'_>,
     ) -> Result<(RunResult, HeldLease), RunError<E>> {
-        let operator = &self.holder.operator;
+        let operator = &self.process.operator;
         let journal = match request.cached_record.take() {
             Some(stored) => Journal::from_stored(subject.clone(), stored, operator),
             None => Journal::open(self.store, subject.clone(), operator).await?,
@@ -168,8 +168,8 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         lease: &mut HeldLease,
         report: RunEventSink<'_>,
     ) -> Result<Option<(Journal, bool)>, RunError<E>> {
-        let RunRequest { workload, decide, initial_command, commands, deadline, .. } = request;
-        let entries = decide(&journal.record, None).map_err(RunError::Declined)?;
+        let RunRequest { workload, first_entries, initial_command, commands, deadline, .. } = request;
+        let entries = first_entries(&journal.record, None).map_err(RunError::Declined)?;
         let is_start = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
         let starts_run_or_rollback = entries.iter().any(is_start);
         let (mut parent_lease, mut may_have_policy) = (None, false);
@@ -223,7 +223,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         // Compare-and-swap does not fence a process that read the record after losing its lease, and its write would
         // stop the new holder.
         if !lease.is_valid() && lease.renew(self.store).await != RenewResult::Renewed {
-            return Err(RunError::LeaseExpired { workload: journal.subject.workload.clone() });
+            return Err(RunError::LeaseExpired { workload: journal.owner.workload.clone() });
         }
         let (now, mut reported) = (self.clock.now(), false);
         let report_wait = |on: WaitingOn| {
@@ -246,7 +246,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             let subject = RecordOwner { workload: related.reference.clone(), uid: related.uid.clone() };
             if workload.reference.kind.may_have_parent() {
                 parent_lease =
-                    Some(acquire(self.store, &subject, self.holder, None, |_| {}).await.map_err(RunError::Lease)?);
+                    Some(acquire(self.store, &subject, self.process, None, |_| {}).await.map_err(RunError::Lease)?);
             }
             let conflict = match self.store.read(&subject).await {
                 Ok(stored) => stored.record.active().map(|run| RunError::RelatedRunActive {
@@ -273,7 +273,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         if !supports_policies(self.server_minor) {
             return Ok(false);
         }
-        let (workload, recorded) = (&journal.subject.workload, pending_revision(&journal.record));
+        let (workload, recorded) = (&journal.owner.workload, pending_revision(&journal.record));
         // The cache may be stale, but a policy that was installed since would be in the record.
         if recorded.is_none() && self.cluster.cached_as_absent(workload).await {
             return Ok(false);
@@ -292,7 +292,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
         if !supports_policies(self.server_minor) {
             return Ok(());
         }
-        let workload = journal.subject.workload.clone();
+        let workload = journal.owner.workload.clone();
         let recorded = pending_revision(&journal.record);
         let cleared = remove_pending_policy(self.cluster, &workload, recorded.as_deref()).await?;
         let now = self.clock.now();
@@ -319,7 +319,7 @@ impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
             run: run.started.run,
             revision: run.started.revision.clone(),
             context: self.context.clone(),
-            operator: self.holder.operator.clone(),
+            operator: self.process.operator.clone(),
             resumed,
             is_rollback,
             supersedes: run.started.supersedes,

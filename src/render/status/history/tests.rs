@@ -12,11 +12,11 @@ use crate::render::record_fixtures::{self, RecordBuilder};
 /// becomes the first character of the run's revision.
 fn record_with_every_outcome() -> RecordBuilder {
     let (mut builder, pods) = (RecordBuilder::new(), record_fixtures::pods(11));
-    record_fixtures::failed(&mut builder, &pods[..2]);
+    record_fixtures::record_failed_run(&mut builder, &pods[..2]);
     builder.advance(7200);
     builder.start(
         '3',
-        record_fixtures::TWO,
+        record_fixtures::CPU_AND_MEMORY_TARGET,
         11,
         Some("the nightly numbers, as agreed with the shop team in the meeting"),
     );
@@ -25,14 +25,14 @@ fn record_with_every_outcome() -> RecordBuilder {
     }
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     builder.advance(86_400);
-    builder.start('7', record_fixtures::ONE, 11, None);
+    builder.start('7', record_fixtures::CPU_TARGET, 11, None);
     builder.select(0, &pods[..2]);
     let cause = Cause::NotReady { pod: pods[0].name.clone(), waited: std::time::Duration::from_mins(5) };
     builder.advance(400);
     builder.write(vec![crate::core::journal::Entry::RollbackStarted { cause: cause.clone(), is_abort: false }]);
     builder.end(RunOutcome::RollbackIncomplete { cause }, &["payments-7d4b9c6f5-zbqdb"]);
     builder.advance(100);
-    builder.start('9', record_fixtures::ONE, 11, None);
+    builder.start('9', record_fixtures::CPU_TARGET, 11, None);
     builder.step(0, &pods[..2], 2);
     builder
 }
@@ -44,7 +44,7 @@ fn record_with_every_outcome() -> RecordBuilder {
 fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
     let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
-    let text = table(&history_entries(&builder.record, &record_fixtures::held(), now), wide, columns, now);
+    let text = table(&history_entries(&builder.record, &record_fixtures::held_lease(), now), wide, columns, now);
     if !wide {
         record_fixtures::assert_fits(&text, columns);
     }
@@ -55,7 +55,7 @@ fn tables(#[case] name: &str, #[case] wide: bool, #[case] columns: usize) {
 fn the_runs_of_a_namespace_name_their_workload() {
     let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
-    let entries = history_entries(&builder.record, &record_fixtures::held(), now);
+    let entries = history_entries(&builder.record, &record_fixtures::held_lease(), now);
     let runs = entries.into_iter().rev().map(|entry| (record_fixtures::reference(), entry)).collect::<Vec<_>>();
     let text = table_of_all(&runs, false, 80, now);
     record_fixtures::assert_fits(&text, 80);
@@ -70,7 +70,7 @@ fn the_runs_of_a_namespace_name_their_workload() {
 fn details(#[case] name: &str, #[case] run_index: usize) {
     let builder = record_with_every_outcome();
     let now = record_fixtures::at(builder.now);
-    let entries = history_entries(&builder.record, &record_fixtures::held(), now);
+    let entries = history_entries(&builder.record, &record_fixtures::held_lease(), now);
     let text = detail(&record_fixtures::reference(), &entries[run_index], &builder.record, 80, now);
     record_fixtures::assert_fits(&text, 80);
     insta::assert_snapshot!(format!("history_run_{name}"), text);
@@ -89,7 +89,7 @@ fn every_takeover_is_listed() {
     let cause = Cause::Requested { by: "root@vm".into() };
     builder.write_as("root@vm", vec![crate::core::journal::Entry::RollbackStarted { cause, is_abort: false }]);
     let now = record_fixtures::at(builder.now);
-    let entries = history_entries(&builder.record, &record_fixtures::held(), now);
+    let entries = history_entries(&builder.record, &record_fixtures::held_lease(), now);
     let text = detail(&record_fixtures::reference(), &entries[3], &builder.record, 80, now);
     let at = |seconds_ago: u64| text::time(record_fixtures::at(builder.now - seconds_ago));
     let takeovers = [("bob@desk", 180), ("ana@laptop", 60), ("root@vm", 0)]
@@ -118,7 +118,7 @@ fn an_active_run_has_no_ending_in_json() {
     let json = json(
         None,
         &record_fixtures::reference(),
-        &history_entries(&builder.record, &record_fixtures::held(), now),
+        &history_entries(&builder.record, &record_fixtures::held_lease(), now),
         &builder.record,
     );
     let runs = json["runs"].as_array().unwrap();

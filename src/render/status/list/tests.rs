@@ -15,12 +15,12 @@ fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -
 
 #[test]
 fn every_record_has_a_row() {
-    let (active, _) = record_fixtures::deferred(500, record_fixtures::ONE);
+    let (active, _) = record_fixtures::record_with_deferred_pod(500, record_fixtures::CPU_TARGET);
     let mut failed = RecordBuilder::new();
-    record_fixtures::failed(&mut failed, &record_fixtures::pods(2));
+    record_fixtures::record_failed_run(&mut failed, &record_fixtures::pods(2));
     let now = record_fixtures::at(active.now);
     let rows = [
-        status_row("payments", Ok(active.record), record_fixtures::held()),
+        status_row("payments", Ok(active.record), record_fixtures::held_lease()),
         status_row("front", Ok(failed.record), LeaseHolder::Vacant),
         status_row("cart", Err("invalid gzip header\x1b[2J".into()), LeaseHolder::Vacant),
         status_row("fresh", Ok(Record::default()), LeaseHolder::Vacant),

@@ -16,11 +16,11 @@ fn show(status: &Status, now: Timestamp, wide: bool, columns: usize) -> String {
 }
 
 #[rstest]
-#[case("one_11x80", 11, record_fixtures::ONE, false, 80)]
-#[case("one_500x80", 500, record_fixtures::ONE, false, 80)]
-#[case("two_11x80", 11, record_fixtures::TWO, false, 80)]
-#[case("two_11x140", 11, record_fixtures::TWO, false, 140)]
-#[case("two_11_wide", 11, record_fixtures::TWO, true, 80)]
+#[case("one_11x80", 11, record_fixtures::CPU_TARGET, false, 80)]
+#[case("one_500x80", 500, record_fixtures::CPU_TARGET, false, 80)]
+#[case("two_11x80", 11, record_fixtures::CPU_AND_MEMORY_TARGET, false, 80)]
+#[case("two_11x140", 11, record_fixtures::CPU_AND_MEMORY_TARGET, false, 140)]
+#[case("two_11_wide", 11, record_fixtures::CPU_AND_MEMORY_TARGET, true, 80)]
 fn an_active_run(
     #[case] name: &str,
     #[case] pods: usize,
@@ -28,9 +28,9 @@ fn an_active_run(
     #[case] wide: bool,
     #[case] columns: usize,
 ) {
-    let (builder, pods) = record_fixtures::deferred(pods, target);
+    let (builder, pods) = record_fixtures::record_with_deferred_pod(pods, target);
     let now = record_fixtures::at(builder.now);
-    let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held(), now);
+    let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held_lease(), now);
     let text = show(&status, now, wide, columns);
     if !wide {
         record_fixtures::assert_fits(&text, columns);
@@ -40,7 +40,7 @@ fn an_active_run(
 
 #[test]
 fn an_interrupted_run_suggests_next_commands() {
-    let (mut builder, pods) = record_fixtures::deferred(11, record_fixtures::ONE);
+    let (mut builder, pods) = record_fixtures::record_with_deferred_pod(11, record_fixtures::CPU_TARGET);
     builder.write(vec![Entry::Stopped(StopReason::Interrupted { signal: 2 })]);
     let now = record_fixtures::at(builder.now + 300);
     let status = record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
@@ -50,11 +50,11 @@ fn an_interrupted_run_suggests_next_commands() {
 #[test]
 fn a_validated_run_is_shown_as_not_persisted() {
     let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
-    builder.start('3', record_fixtures::TWO, 3, None);
+    builder.start('3', record_fixtures::CPU_AND_MEMORY_TARGET, 3, None);
     builder.step(0, &pods, 3);
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
     for pod in &mut pods[..2] {
-        record_fixtures::bring_to_target(pod, record_fixtures::TWO);
+        record_fixtures::bring_to_target(pod, record_fixtures::CPU_AND_MEMORY_TARGET);
     }
     // One pod has since been replaced from the template.
     pods[2].uid = crate::core::model::pod::PodUid::new("another");
@@ -67,15 +67,15 @@ fn a_validated_run_is_shown_as_not_persisted() {
 #[test]
 fn an_incomplete_rollback_suggests_rollback_instead_of_adopt() {
     let cause = || Cause::Requested { by: "ana@laptop".into() };
-    let next_verbs_after = |outcome: RunOutcome| {
+    let next_subcommands_after = |outcome: RunOutcome| {
         let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
-        builder.start('3', record_fixtures::TWO, 3, None);
+        builder.start('3', record_fixtures::CPU_AND_MEMORY_TARGET, 3, None);
         builder.step(0, &pods, 3);
         builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
         for pod in &mut pods {
-            record_fixtures::bring_to_target(pod, record_fixtures::TWO);
+            record_fixtures::bring_to_target(pod, record_fixtures::CPU_AND_MEMORY_TARGET);
         }
-        builder.start('4', record_fixtures::ONE, 3, None);
+        builder.start('4', record_fixtures::CPU_TARGET, 3, None);
         builder.select(0, &pods);
         builder.write(vec![Entry::RollbackStarted { cause: cause(), is_abort: false }]);
         builder.end(outcome, &[]);
@@ -83,14 +83,14 @@ fn an_incomplete_rollback_suggests_rollback_instead_of_adopt() {
             record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, record_fixtures::at(builder.now));
         verbs(&status, status.record.run.as_ref().unwrap())
     };
-    assert_eq!(next_verbs_after(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
-    assert_eq!(next_verbs_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
+    assert_eq!(next_subcommands_after(RunOutcome::RolledBack { cause: cause() }), ["adopt", "history"]);
+    assert_eq!(next_subcommands_after(RunOutcome::RollbackIncomplete { cause: cause() }), ["rollback"]);
 }
 
 #[test]
 fn drift_is_shown_without_a_record() {
     let mut pods = record_fixtures::pods(3);
-    record_fixtures::bring_to_target(&mut pods[1], record_fixtures::ONE);
+    record_fixtures::bring_to_target(&mut pods[1], record_fixtures::CPU_TARGET);
     let now = record_fixtures::at(100);
     let status = record_fixtures::build_status(Record::default(), pods, LeaseHolder::Vacant, now);
     insta::assert_snapshot!("status_no_record", show(&status, now, false, 80));
@@ -98,9 +98,9 @@ fn drift_is_shown_without_a_record() {
 
 #[test]
 fn json_names_every_pod_with_its_values() {
-    let (builder, pods) = record_fixtures::deferred(500, record_fixtures::ONE);
+    let (builder, pods) = record_fixtures::record_with_deferred_pod(500, record_fixtures::CPU_TARGET);
     let now = record_fixtures::at(builder.now);
-    let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held(), now);
+    let status = record_fixtures::build_status(builder.record, pods, record_fixtures::held_lease(), now);
     let json = status_json::json(&StatusView { context: None, status: &status, now }).to_value();
     assert_eq!(json["pods"].as_array().unwrap().len(), 500);
     assert_eq!(json["run"]["waiting"]["reason"], "Deferred");
@@ -117,12 +117,12 @@ fn json_names_every_pod_with_its_values() {
 #[test]
 fn an_overwritten_template_is_reported() {
     let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
-    record_fixtures::failed(&mut builder, &pods[..1]);
-    builder.start('3', record_fixtures::ONE, 3, None);
+    record_fixtures::record_failed_run(&mut builder, &pods[..1]);
+    builder.start('3', record_fixtures::CPU_TARGET, 3, None);
     builder.step(0, &pods, 3);
     builder.end(RunOutcome::Persisted, &[]);
     for pod in &mut pods {
-        record_fixtures::bring_to_target(pod, record_fixtures::ONE);
+        record_fixtures::bring_to_target(pod, record_fixtures::CPU_TARGET);
     }
     let now = record_fixtures::at(builder.now + 3600);
     let status = record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, now);
@@ -133,10 +133,10 @@ fn an_overwritten_template_is_reported() {
 fn adopt_is_not_suggested_while_older_pods_lack_the_values() {
     let (mut builder, mut pods) = (RecordBuilder::new(), record_fixtures::pods(3));
     builder.advance(60);
-    builder.start('3', record_fixtures::ONE, 3, None);
+    builder.start('3', record_fixtures::CPU_TARGET, 3, None);
     builder.step(0, &pods[..1], 1);
     builder.end(RunOutcome::ValidatedWithoutPersistence, &[]);
-    record_fixtures::bring_to_target(&mut pods[0], record_fixtures::ONE);
+    record_fixtures::bring_to_target(&mut pods[0], record_fixtures::CPU_TARGET);
     let status =
         record_fixtures::build_status(builder.record, pods, LeaseHolder::Vacant, record_fixtures::at(builder.now));
     let expected = ["rollout --set app=requests.cpu=25m --persist=adopt", "rollback"];

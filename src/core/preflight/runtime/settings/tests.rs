@@ -4,7 +4,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::super::commands::commands;
-use super::super::environment::{ConfigMaps, Environment, config_maps};
+use super::super::environment::{ConfigMaps, Environment, config_map_names};
 use super::*;
 use crate::core::model::quantity::Bytes;
 
@@ -231,5 +231,5 @@ fn only_relevant_config_maps_are_read() {
         "envFrom": [{"configMapRef": {"name": "whole"}}, {"secretRef": {"name": "secret"}}],
         "args": ["-Xmx$(HEAP)"],
     });
-    assert_eq!(config_maps(&container), ["go", "heap", "whole"].map(str::to_owned).into());
+    assert_eq!(config_map_names(&container), ["go", "heap", "whole"].map(str::to_owned).into());
 }

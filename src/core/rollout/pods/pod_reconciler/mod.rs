@@ -265,7 +265,7 @@ impl PodReconciler<'_> {
         // The spec differs from `desired`: the pod is not patched yet, or its resize was reverted.
         if let ResizeState::Foreign(_) = state {
             let had_values = matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
-                || recorded.settled.is_some();
+                || recorded.ready_at_target.is_some();
             // During a rollback, revert our own values every time they appear: a lost patch may have been applied late.
             if !had_values || pod.goal != PodGoal::Target {
                 return needs_patch(&pod.progress);
@@ -278,7 +278,7 @@ impl PodReconciler<'_> {
         // A container that was crash-looping at its baseline counts as restored even if it is not running.
         let is_restored = pod.goal == PodGoal::Baseline
             && recovery::is_recovering(self.run, recorded, view)
-            && resize::is_configured(view, &desired);
+            && resize::kubelet_reports(view, &desired);
         if state == ResizeState::Applied || is_restored || (generation_lags && resize::runs_with(view, &desired)) {
             self.at_target(recorded, view, &pod.progress)
         } else {
@@ -385,7 +385,7 @@ fn needs_patch(progress: &PodProgress) -> PodProgress {
 
 /// Whether the record shows the pod at target and ready, with no spec or readiness change since.
 fn is_recorded_ready(recorded: &RecordedPod, view: &PodView) -> bool {
-    recorded.settled.is_some_and(|(at, generation)| {
+    recorded.ready_at_target.is_some_and(|(at, generation)| {
         generation == view.generation && view.ready_since.is_some_and(|ready| ready <= at)
     })
 }

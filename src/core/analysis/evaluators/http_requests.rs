@@ -142,7 +142,7 @@ impl Evaluator for RequestEvaluator {
         self.rules
     }
 
-    fn metrics(&self) -> &'static [&'static str] {
+    fn required_metrics(&self) -> &'static [&'static str] {
         self.source.map_or(&[], |source| std::slice::from_ref(&source.preset.counter))
     }
 
@@ -172,7 +172,7 @@ impl Evaluator for RequestEvaluator {
         let per_window = expected.pods.iter().filter_map(|pod| {
             let counters = || index.of_pod(&pod.name).filter(|series| &*series.labels.metric == preset.counter);
             let span_ms = counters().map(|series| series.summary.span_ms()).max()?;
-            let requests = counters().map(|series| u128::from(series.summary.count())).sum::<u128>();
+            let requests = counters().map(|series| u128::from(series.summary.rounded_increase())).sum::<u128>();
             (requests * lookback.as_millis()).checked_div(u128::from(span_ms))
         });
         let mut per_window = per_window.collect::<Vec<_>>();
