@@ -56,12 +56,13 @@ fn a_resize_with_a_restart(#[values("1.37", "1.34")] version: &str) {
 
 #[rstest]
 fn a_memory_limit_below_usage_fails_and_is_restored(#[values("1.37", "1.34")] version: &str) {
-    let lowered = state_sequence(version, "hungry", &resources("50m", "40Mi"));
+    let lowered = state_sequence(version, "limit-below-usage", &resources("50m", "40Mi"));
     assert_eq!(lowered, "Foreign Pending InProgress Failed Foreign Foreign");
-    let restored = state_sequence(version, "hungry", &resources("50m", "128Mi"));
+    let restored = state_sequence(version, "limit-below-usage", &resources("50m", "128Mi"));
     assert_eq!(restored, "Applied Foreign Foreign Foreign Pending Applied");
-    let states =
-        captured_statuses(version, "hungry").into_iter().map(|view| classify(&view, &resources("50m", "40Mi")));
+    let states = captured_statuses(version, "limit-below-usage")
+        .into_iter()
+        .map(|view| classify(&view, &resources("50m", "40Mi")));
     let messages =
         states.filter_map(|state| if let ResizeState::Failed(message) = state { Some(message) } else { None });
     for message in messages {

@@ -280,7 +280,7 @@ async fn clock_skew_comes_from_the_date_header() {
 fn write_tls_kubeconfig(dir: &std::path::Path, tls: &TlsTerminator, user: &serde_json::Value) -> std::path::PathBuf {
     write_kubeconfig(
         dir,
-        &json!({"server": format!("https://{}", tls.address), "certificate-authority-data": tls.authority.data()}),
+        &json!({"server": format!("https://{}", tls.address), "certificate-authority-data": tls.authority.base64_pem()}),
         user,
     )
 }

@@ -21,7 +21,7 @@ async fn monitored_cluster(workdir: &TestDir) -> Cluster {
         "sandbox.kapr.dev/request-rate: '500', sandbox.kapr.dev/child-memory: 120Mi, sandbox.kapr.dev/metrics-lag: 0s";
     let metadata = format!("metadata: {{labels: {{app: web}}, annotations: {{{annotations}}}}}");
     let cluster =
-        Cluster::with(workdir, |manifest| manifest.replace("metadata: {labels: {app: web}}", &metadata)).await;
+        Cluster::with_manifest(workdir, |manifest| manifest.replace("metadata: {labels: {app: web}}", &metadata)).await;
     cluster.sandbox.apply_yaml(PROMETHEUS_SERVICE).await.unwrap();
     cluster.sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_millis(200));
     let prometheus = SandboxTransport::prometheus(&cluster.sandbox);

@@ -16,7 +16,7 @@ pub(super) fn as_rollout(manifest: &str) -> String {
 }
 
 async fn cluster(workdir: &TestDir) -> Cluster {
-    Cluster::with(workdir, as_rollout).await
+    Cluster::with_manifest(workdir, as_rollout).await
 }
 
 fn text(value: &Value) -> String {
@@ -140,7 +140,7 @@ async fn status_warns_about_a_stale_hash() {
 #[tokio::test(flavor = "multi_thread")]
 async fn adoption_replaces_no_pod_if_the_template_has_a_numeric_quantity_and_an_empty_value() {
     let workdir = TestDir::new();
-    let cluster = Cluster::with(&workdir, |manifest| {
+    let cluster = Cluster::with_manifest(&workdir, |manifest| {
         as_rollout(manifest).replace("limits: {memory: 128Mi}}", "limits: {cpu: '1'}}\n        env: [{name: PROXY}]")
     })
     .await;

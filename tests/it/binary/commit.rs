@@ -421,7 +421,7 @@ fn make_executable(_: &Path) {}
 async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
     let workdir = TestDir::new();
     let only_limits = |web: &str| web.replace("requests: {cpu: 100m, memory: 64Mi}, ", "");
-    let _cluster = Cluster::with(&workdir, only_limits).await;
+    let _cluster = Cluster::with_manifest(&workdir, only_limits).await;
     let tree = Tree::new(&workdir, "repo", &[("web.yaml", &only_limits(crate::runs::harness::WEB))]);
     let rollout = "rollout deploy/web -n shop --set=limits.memory=256Mi --steps=100% --pause=0s --min-ready=0s -y";
     assert_eq!(workdir.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));
@@ -437,7 +437,7 @@ async fn a_lone_limit_is_committed_with_the_request_that_the_pods_have() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_step_for_an_argo_rollout_is_adopt() {
     let workdir = TestDir::new();
-    let _cluster = Cluster::with(&workdir, as_rollout).await;
+    let _cluster = Cluster::with_manifest(&workdir, as_rollout).await;
     let tree = Tree::new(&workdir, "repo", &[("web.yaml", &as_rollout(crate::runs::harness::WEB))]);
     let rollout = "rollout rollout/web -n shop --set=requests.cpu=150m --steps=100% --pause=0s --min-ready=0s -y";
     assert_eq!(workdir.run(&rollout.split(' ').collect::<Vec<_>>()).code, Some(0));

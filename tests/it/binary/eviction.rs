@@ -123,7 +123,7 @@ async fn delete_target_pods(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn orphaned_requests_are_deleted_and_a_reused_name_is_skipped() {
     let workdir = TestDir::new();
-    let cluster = Cluster::with(&workdir, |web| {
+    let cluster = Cluster::with_manifest(&workdir, |web| {
         web.replace("    spec:\n", "    spec:\n      terminationGracePeriodSeconds: 1\n")
     })
     .await;

@@ -91,7 +91,7 @@ async fn a_prompt_during_a_run_suspends_the_live_view() {
     let proxy = Proxy::to(&format!("http://{}", cluster.served.address()));
     let valid_token = Arc::new(Mutex::new("Bearer one"));
     let token_for_proxy = valid_token.clone();
-    proxy.set(move |request| {
+    proxy.set_hook(move |request| {
         if request.authorization == *token_for_proxy.lock().unwrap() {
             ProxyFault::Pass
         } else {

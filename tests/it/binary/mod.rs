@@ -16,7 +16,6 @@ mod exec_plugin;
 mod fleet;
 #[cfg(unix)]
 mod manual;
-mod metrics;
 mod operator_owned;
 mod permissions;
 mod persist;
@@ -24,6 +23,7 @@ mod plans;
 mod pod_level;
 mod preflight;
 mod process;
+mod prometheus;
 mod recommend;
 mod report;
 mod runtime_heaps;

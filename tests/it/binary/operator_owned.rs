@@ -15,7 +15,7 @@ fn owned_by(version: &str, kind: &str) -> impl Fn(&str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_owned_workload_is_refused() {
     let workdir = TestDir::new();
-    let cluster = Cluster::with(&workdir, owned_by("postgresql.cnpg.io/v1", "Pooler")).await;
+    let cluster = Cluster::with_manifest(&workdir, owned_by("postgresql.cnpg.io/v1", "Pooler")).await;
     let run = |args: &[&str]| workdir.run(&[args, &["-n", "shop"]].concat());
     let expected =
         ["deployment/web belongs to Pooler hello", "spec.template.spec.containers[].resources of Pooler hello"];
@@ -34,7 +34,7 @@ async fn an_operator_owned_workload_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unknown_owner_is_a_warning() {
     let workdir = TestDir::new();
-    let cluster = Cluster::with(&workdir, owned_by("example.com/v1", "Widget")).await;
+    let cluster = Cluster::with_manifest(&workdir, owned_by("example.com/v1", "Widget")).await;
     let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--exit-code"]);
     assert_eq!(planned.code, Some(10), "{planned:?}");
     let want = "note       deployment/web belongs to Widget hello (example.com), whose controller may overwrite its template\n";

@@ -13,7 +13,7 @@ const ROLLOUT: [&str; 6] = ["rollout", "deploy/web", "-n", "shop", "--yes", "--s
 async fn a_resize_that_restarts_containers_requires_listing_pdbs() {
     let workdir = TestDir::new();
     let restarting = "image: a\n        resizePolicy: [{resourceName: cpu, restartPolicy: RestartContainer}]";
-    let cluster = Cluster::with(&workdir, |web| web.replace("image: kapr.test/busybox:1", restarting)).await;
+    let cluster = Cluster::with_manifest(&workdir, |web| web.replace("image: kapr.test/busybox:1", restarting)).await;
     cluster.sandbox.deny(vec![DenyRule::new("list", "policy", "poddisruptionbudgets", "")]);
     let checked = workdir.run(&["check", "-n", "shop"]);
     assert_eq!(checked.code, Some(0), "{checked:?}");

@@ -68,7 +68,7 @@ async fn plan_and_summary_show_the_values_of_new_pods() {
 async fn a_field_manager_that_flux_reverts_gets_a_warning() {
     let workdir = TestDir::new();
     let flux = "name: web, namespace: shop, labels: {kustomize.toolkit.fluxcd.io/name: shop}";
-    let _cluster = Cluster::with(&workdir, |web| web.replace("name: web, namespace: shop", flux)).await;
+    let _cluster = Cluster::with_manifest(&workdir, |web| web.replace("name: web, namespace: shop", flux)).await;
     let run = |args: &[&str]| workdir.run(&[&["-n", "shop"], args].concat());
     let quick = ["--steps=100%", "--pause=0s", "--min-ready=0s", "--yes"];
     let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m"], &quick[..]].concat());

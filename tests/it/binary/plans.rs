@@ -61,7 +61,7 @@ async fn a_plan_reports_a_denied_revision() {
 async fn several_containers_require_a_name() {
     let workdir = TestDir::new();
     let second = "      containers:\n      - {name: log, image: kapr.test/busybox:1}\n";
-    let _cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
+    let _cluster = Cluster::with_manifest(&workdir, |manifest| manifest.replace("      containers:\n", second)).await;
     let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     planned.assert_error(2, &["deployment/web has these containers: log, app", "--set log=requests.cpu=150m"]);
 }
@@ -70,7 +70,7 @@ async fn several_containers_require_a_name() {
 async fn one_container_needs_no_name() {
     let workdir = TestDir::new();
     let init = "      initContainers:\n      - {name: setup, image: kapr.test/busybox:1}\n      containers:\n";
-    let cluster = Cluster::with(&workdir, |manifest| manifest.replace("      containers:\n", init)).await;
+    let cluster = Cluster::with_manifest(&workdir, |manifest| manifest.replace("      containers:\n", init)).await;
     let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=requests.cpu=150m"]);
     assert!(planned.stdout.contains("change     app: requests.cpu 100m → 150m\n"), "{}", planned.stdout);
     // `revision` does not contact a cluster, so it cannot infer the container.

@@ -7,7 +7,7 @@ use super::process::{Cluster, TestDir};
 /// A cluster whose template has these pod-level resources.
 async fn cluster(workdir: &TestDir, pod_level: &str) -> Cluster {
     let pod_level = format!("      resources: {pod_level}\n      containers:\n");
-    Cluster::with(workdir, |manifest| manifest.replace("      containers:\n", &pod_level)).await
+    Cluster::with_manifest(workdir, |manifest| manifest.replace("      containers:\n", &pod_level)).await
 }
 
 /// Each pod's pod-level resources in its spec and status.

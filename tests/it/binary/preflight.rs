@@ -32,7 +32,7 @@ async fn a_low_limit_is_an_error_for_an_explicit_heap_and_otherwise_a_warning(
     #[case] error_count: usize,
 ) {
     let workdir = TestDir::new();
-    let _cluster = Cluster::with(&workdir, |web| with_container_field(web, field)).await;
+    let _cluster = Cluster::with_manifest(&workdir, |web| with_container_field(web, field)).await;
     let plan = plan(&workdir, "requests.memory=32Mi,limits.memory=48Mi");
     assert_eq!(plan["runtimes"][0]["verdict"], verdict);
     assert_eq!(plan["objections"].as_array().unwrap().len(), error_count);
@@ -44,7 +44,8 @@ async fn a_low_limit_is_an_error_for_an_explicit_heap_and_otherwise_a_warning(
 async fn the_heap_is_computed_from_the_startup_limit_even_after_adopted_resizes() {
     let workdir = TestDir::new();
     let command = "command: [java, '-XX:MaxRAMPercentage=50', App]";
-    let _cluster = Cluster::with(&workdir, |web| with_container_field(web, command).replace("128Mi", "4Gi")).await;
+    let _cluster =
+        Cluster::with_manifest(&workdir, |web| with_container_field(web, command).replace("128Mi", "4Gi")).await;
     for values in ["requests.cpu=150m", "limits.memory=3Gi", "limits.memory=2800Mi"] {
         run(&workdir, &format!("rollout --set {values} --persist=adopt --steps=100% --pause=0s --min-ready=0s -y"));
         let heap = plan(&workdir, "limits.memory=1950Mi")["runtimes"][0].clone();
@@ -68,7 +69,8 @@ async fn warns_if_a_memory_backed_volume_can_fill_a_lowered_limit(
     let volumes = format!("      volumes: [{{name: spool, emptyDir: {volume}}}]\n      containers:");
     let mount = "volumeMounts: [{name: spool, mountPath: /spool}]";
     let _cluster =
-        Cluster::with(&workdir, |web| with_container_field(web, mount).replace("      containers:", &volumes)).await;
+        Cluster::with_manifest(&workdir, |web| with_container_field(web, mount).replace("      containers:", &volumes))
+            .await;
     let notes = plan(&workdir, &format!("limits.memory={limit}"))["notes"].to_string();
     assert_eq!(notes.contains("emptyDir spool"), warns, "{notes}");
 }

@@ -114,11 +114,11 @@ pub struct Cluster {
 
 impl Cluster {
     pub async fn start(workdir: &TestDir) -> Self {
-        Self::with(workdir, str::to_owned).await
+        Self::with_manifest(workdir, str::to_owned).await
     }
 
     /// Starts with the manifest that `change` returns for the default one. It must still give `web` three pods.
-    pub async fn with(workdir: &TestDir, change: impl Fn(&str) -> String) -> Self {
+    pub async fn with_manifest(workdir: &TestDir, change: impl Fn(&str) -> String) -> Self {
         Self::with_config(workdir, SandboxConfig::default(), change).await
     }
 

@@ -34,7 +34,7 @@ impl Shop {
             deployment("new", 1, "2h", "server"),
             deployment("web", 3, "7d", "server"),
         ];
-        let cluster = Cluster::with(&directory, |_| manifest.concat()).await;
+        let cluster = Cluster::with_manifest(&directory, |_| manifest.concat()).await;
         // The empty name prefix matches the pods of all three Deployments.
         let ready =
             cluster.sandbox.wait_until(std::time::Duration::from_secs(30), |view| view.ready_pods("shop", "") == 5);

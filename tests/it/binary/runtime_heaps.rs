@@ -11,7 +11,7 @@ const NO_ANALYSIS_NOTE: &str = "lower values are not checked against metrics; ad
 
 /// Starts a cluster with these YAML lines added to container `app`, whose memory limit is 128Mi.
 async fn cluster_with_container_lines(workdir: &TestDir, lines: &str) -> Cluster {
-    Cluster::with(workdir, |manifest| manifest.replace(IMAGE_LINE, &format!("{IMAGE_LINE}{lines}"))).await
+    Cluster::with_manifest(workdir, |manifest| manifest.replace(IMAGE_LINE, &format!("{IMAGE_LINE}{lines}"))).await
 }
 
 fn run(workdir: &TestDir, verb: &str, memory_limit: &str, extra_args: &[&str]) -> CommandOutput {
@@ -68,7 +68,7 @@ async fn settings_are_read_in_config_maps_and_never_in_secrets() {
     let env = "        envFrom: [{configMapRef: {name: settings}}]\n        env:\n        - name: _JAVA_OPTIONS\n          \
                valueFrom: {secretKeyRef: {name: hidden, key: options, optional: true}}\n";
     let map = "---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings, namespace: shop}\ndata: {GOMEMLIMIT: 100MiB}\n";
-    let cluster = Cluster::with(&workdir, |manifest| {
+    let cluster = Cluster::with_manifest(&workdir, |manifest| {
         let manifest = manifest.replace(IMAGE_LINE, &format!("{IMAGE_LINE}{env}"));
         // The ConfigMap must exist before the pods start.
         manifest.replacen("---\n", &format!("{map}---\n"), 1)

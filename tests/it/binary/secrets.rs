@@ -11,7 +11,7 @@ use wiremock::matchers::header;
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
 use super::process::{Cluster, CommandOutput, TestDir};
-use crate::metrics::by_url;
+use crate::metrics::prometheus_client;
 use crate::support::eventually::eventually;
 use crate::support::tls::TlsTerminator;
 
@@ -58,7 +58,7 @@ async fn a_run_neither_prints_nor_records_credentials(#[case] user: &str, #[case
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     let tls = TlsTerminator::start(cluster.served.address()).await;
-    let (address, authority) = (tls.address, tls.authority.data());
+    let (address, authority) = (tls.address, tls.authority.base64_pem());
     let cluster_fields = format!("server: 'https://{address}', certificate-authority-data: {authority}");
     workdir.put("config", kubeconfig(&cluster_fields, user));
     workdir.put(
@@ -184,7 +184,7 @@ async fn basic_auth_server() -> MockServer {
 
 /// Waits until Prometheus has several samples for each pod.
 pub async fn wait_for_samples(prometheus: &str) {
-    let prometheus = by_url(prometheus, |_| {});
+    let prometheus = prometheus_client(prometheus, |_| {});
     let query = "container_memory_working_set_bytes{namespace=\"shop\"}[1m]";
     eventually("several samples per pod", async || {
         let series = prometheus.instant_query(query, Timestamp::now()).await.unwrap().series;

@@ -22,7 +22,8 @@ fn assert_contains(text: &str, phrases: &[&str]) {
 async fn unsafe_modes_are_refused_before_any_write() {
     let workdir = TestDir::new();
     let cluster =
-        Cluster::with(&workdir, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}")).await;
+        Cluster::with_manifest(&workdir, |web| web.replace("replicas: 3", "replicas: 3\n  strategy: {type: Recreate}"))
+            .await;
     kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup -y"))
         .assert_error(7, &["Recreate", "--verify-startup=replace"]);
     kapr(&workdir, &format!("rollout {LOWER_LIMIT} --verify-startup=replace -y")).assert_error(7, &["--persist=adopt"]);

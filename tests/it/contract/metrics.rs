@@ -22,7 +22,7 @@ use kapr::metrics::{Metrics as _, MetricsErrorKind, Prometheus, connect};
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
-use crate::metrics::{SandboxTransport, by_url};
+use crate::metrics::{SandboxTransport, prometheus_client};
 use crate::support::cpu_load;
 use crate::support::eventually::eventually;
 
@@ -33,7 +33,7 @@ fn prometheus(cluster: &Cluster) -> Prometheus {
         sandbox.prometheus(|prometheus| prometheus.interval = Duration::from_secs(1));
         return SandboxTransport::prometheus(sandbox);
     }
-    by_url(&real_url(), |_| {})
+    prometheus_client(&real_url(), |_| {})
 }
 
 fn real_url() -> String {

@@ -164,11 +164,11 @@ fn flux_replaces_no_pod(#[values(V1_34)] version: Version) {
 
 fn sync_replaces_no_pod(version: Version, tool: Tool) {
     let ns = TestNamespace::open(version, "sync");
-    assert!(ns.has(tool.marker_file()), "the cluster has no {tool:?}");
+    assert!(ns.has_component(tool.marker_file()), "the cluster has no {tool:?}");
     let repository = Repository::new(&ns);
     let path = repository.path.to_str().unwrap();
     // Passes the repository's current commit to the GitOps tool.
-    let deliver = || ns.cluster(&["deliver", path]);
+    let deliver = || ns.run_cluster_script(&["deliver", path]);
     let wait_for_sync = |description: &str| {
         let commit = repository.git(&["rev-parse", "HEAD"]);
         wait_for(description, || is_synced(&ns, tool, commit.trim()).then_some(()));
@@ -188,7 +188,7 @@ fn sync_replaces_no_pod(version: Version, tool: Tool) {
     clone.git(&["push", "-qu", "origin", "resize"]);
     let script = std::env::var("KAPR_KUBE_DIR").unwrap() + "/cluster";
     let merge = r#"git -C "$1" merge -q resize && "$0" deliver "$1" --dir "$2""#;
-    adopt(&ns, &["sh", "-c", merge, &script, path, ns.dir()]);
+    adopt(&ns, &["sh", "-c", merge, &script, path, ns.cluster_dir()]);
     wait_for_sync("the sync of the validated values");
     assert_eq!(restarts_by_uid(&ns), before);
     assert_cpu(&ns, "25m");
@@ -199,7 +199,7 @@ fn sync_replaces_no_pod(version: Version, tool: Tool) {
         assert!(rollback.stderr.contains("revert the change in git"), "{rollback:?}");
     }
     repository.set_cpu("25m", CPU);
-    adopt(&ns, &[&script, "deliver", path, "--dir", ns.dir()]);
+    adopt(&ns, &[&script, "deliver", path, "--dir", ns.cluster_dir()]);
     wait_for_sync("the sync of the old values");
     assert_eq!(restarts_by_uid(&ns), before);
     assert_cpu(&ns, CPU);

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::Version::{self, V1_38};
 use super::workloads::{deployment, script, workload};
 use super::{Running, TestNamespace, wait_for};
-use crate::metrics::by_url;
+use crate::metrics::prometheus_client;
 use crate::support::cpu_load;
 
 /// The node refreshes its counters every second, so a collection lag of 3 s is enough.
@@ -39,7 +39,7 @@ fn busy_deployment(pods: usize, limit: &str) -> Value {
 /// because an overloaded node misses scrapes.
 fn start(ns: &TestNamespace, manifest: &Value, pods: usize, seconds: u32) {
     ns.start(manifest, pods);
-    let prometheus = by_url(&ns.prometheus(), |_| {});
+    let prometheus = prometheus_client(&ns.prometheus(), |_| {});
     let query = format!(
         "container_cpu_usage_seconds_total{{namespace=\"{}\",pod=~\"web-.*\",container=\"app\"}}[10m]",
         ns.namespace

@@ -76,7 +76,7 @@ impl TestNamespace {
     }
 
     /// Runs the `cluster` script in `KAPR_KUBE_DIR` on this cluster, with arguments such as `["stop", "etcd"]`.
-    pub fn cluster(&self, args: &[&str]) {
+    pub fn run_cluster_script(&self, args: &[&str]) {
         let folder = std::env::var_os("KAPR_KUBE_DIR").expect("KAPR_KUBE_DIR is set by tests/e2e.sh");
         let mut command = Command::new(PathBuf::from(folder).join("cluster"));
         let output = command.args(args).arg("--dir").arg(&self.dir).output().unwrap();
@@ -84,12 +84,12 @@ impl TestNamespace {
     }
 
     /// The cluster's state directory.
-    pub fn dir(&self) -> &str {
+    pub fn cluster_dir(&self) -> &str {
         self.dir.to_str().unwrap()
     }
 
     /// Whether the cluster was started with a component, judged by its file in the state directory.
-    pub fn has(&self, component: &str) -> bool {
+    pub fn has_component(&self, component: &str) -> bool {
         self.dir.join(component).exists()
     }
 

@@ -28,7 +28,7 @@ fn a_job_resumes_after_a_pod_deletion_and_rolls_back_the_failing_workload(#[valu
     let Some(image) = std::env::var_os("KAPR_E2E_IMAGE") else {
         panic!("KAPR_E2E_IMAGE is not set: run tests/e2e.sh, which builds the image archive");
     };
-    ns.cluster(&["load", image.to_str().unwrap()]);
+    ns.run_cluster_script(&["load", image.to_str().unwrap()]);
     ns.start(&deployment("slow", 2), 2);
     ns.start(&deployment("quick", 1), 1);
     ns.start(&workload("Deployment", "bad", 1, vec![script("app", EXIT_ON_RESIZE)]), 1);

@@ -51,17 +51,17 @@ fn the_run_waits_out_an_api_server_or_etcd_outage(
 ) {
     let ns = TestNamespace::open_exclusive(version, "outage");
     let mut running = run_until_second_step(&ns, &[]);
-    ns.cluster(&["stop", component, "--kill"]);
+    ns.run_cluster_script(&["stop", component, "--kill"]);
     let since = Instant::now();
     let reported = running.wait_event("the outage to be reported", is_api_server_wait);
     assert!(since.elapsed() <= Duration::from_secs(5), "the outage was reported after {:?}", since.elapsed());
     assert!(!reported["on"]["message"].as_str().unwrap().is_empty(), "{reported}");
     wait_until_elapsed(since, 20);
-    ns.cluster(&["start", component]);
+    ns.run_cluster_script(&["start", component]);
     assert_validated(&ns, running);
     // Restart the controller manager: its watches back off for up to a minute, which would delay the next test.
-    ns.cluster(&["stop", "kube-controller-manager"]);
-    ns.cluster(&["start", "kube-controller-manager"]);
+    ns.run_cluster_script(&["stop", "kube-controller-manager"]);
+    ns.run_cluster_script(&["start", "kube-controller-manager"]);
 }
 
 #[rstest]
@@ -71,7 +71,7 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
     ns.start(&deployment("web", 4), 4);
     let mut running = ns.spawn_rollout("web", SET, &["--steps=1,100%", "--pause=5s", "--resize-timeout=150s"]);
     running.wait_at_target(0);
-    ns.cluster(&["stop", "kubelet"]);
+    ns.run_cluster_script(&["stop", "kubelet"]);
     let since = Instant::now();
     // The API server accepts the second step's patches, but no kubelet applies them.
     let waiting = running.wait_event("the wait for the kubelet", |event| {
@@ -80,7 +80,7 @@ fn the_run_waits_out_a_kubelet_outage(#[values(V1_38)] version: Version) {
     assert!(waiting["on"]["until"].is_string(), "{waiting}");
     wait_until_elapsed(since, 60);
     wait_for("the node's pods to become unready", || ns.pods("web").iter().all(|pod| !pod.ready).then_some(()));
-    ns.cluster(&["start", "kubelet"]);
+    ns.run_cluster_script(&["start", "kubelet"]);
     assert_validated(&ns, running);
 }
 
@@ -100,9 +100,9 @@ fn a_prometheus_outage_stops_the_run_until_it_is_resumed(#[values(V1_38)] versio
         running.try_wait_event(|event| event["kind"] == "AnalysisStarted").then_some(running)
     });
     running.wait_event("the settle gate", |event| event["on"]["reason"] == "Settling");
-    ns.cluster(&["stop", "prometheus"]);
+    ns.run_cluster_script(&["stop", "prometheus"]);
     let stopped = running.wait().expect(11);
-    ns.cluster(&["start", "prometheus"]);
+    ns.run_cluster_script(&["start", "prometheus"]);
     let result = stopped.result();
     assert_eq!(result["outcome"], "Inconclusive");
     assert!(result["message"].as_str().unwrap().contains("query failed 4 times in a row"), "{result}");

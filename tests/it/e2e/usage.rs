@@ -15,7 +15,7 @@ use kapr::metrics::Metrics as _;
 use kapr::source::set;
 
 use super::TestNamespace;
-use crate::metrics::by_url;
+use crate::metrics::prometheus_client;
 
 const MINUTE: i64 = 60;
 const DAY: i64 = 24 * 60 * MINUTE;
@@ -142,8 +142,10 @@ async fn start_prometheus(folder: &Path, week_start: i64) -> (Server, String) {
         .spawn()
         .unwrap();
     let (server, url) = (Server(server), format!("http://127.0.0.1:{port}"));
-    crate::support::eventually::eventually("Prometheus to be ready", async || by_url(&url, |_| {}).time().await.ok())
-        .await;
+    crate::support::eventually::eventually("Prometheus to be ready", async || {
+        prometheus_client(&url, |_| {}).time().await.ok()
+    })
+    .await;
     (server, url)
 }
 
@@ -165,7 +167,7 @@ async fn usage_history_matches_the_known_week() {
     // The extra 30 s test a period whose end is not a multiple of the query interval.
     let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
     let reader = UsageReader::new(&targets, &source, period);
-    let usage = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
+    let usage = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
     let report = usage.history("app", &target);
 
     let memory = report.memory.clone().unwrap();
@@ -192,7 +194,7 @@ async fn usage_history_matches_the_known_week() {
     assert!((143..=145).contains(&covered_hours), "six days: {usage:?}");
     targets[0].queries = vec![UsageQuery::ChildOomKills];
     let reader = UsageReader::new(&targets, &source, period);
-    let child_kills = read_usage(reader, |_| Ok(by_url(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
+    let child_kills = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
     assert_eq!(child_kills.summary("app").oom_kills, Some(1), "the first pod's kill was before the week");
 
     let (is_warning, message) = usage.history("other", &target).findings().remove(0);

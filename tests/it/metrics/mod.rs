@@ -13,7 +13,7 @@ use kapr::metrics::{HttpTransport, MetricsErrorKind, Prometheus, QueryRequest, Q
 use kapr::sandbox::Sandbox;
 
 /// A client for the server at `url`.
-pub fn by_url(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Prometheus {
+pub fn prometheus_client(url: &str, change: impl FnOnce(&mut PrometheusSource)) -> Prometheus {
     let mut source = PrometheusSource { url: Some(url.to_owned()), ..PrometheusSource::default() };
     change(&mut source);
     let transport = HttpTransport::new(url, &source).expect("valid settings");

@@ -6,7 +6,7 @@ use rstest::rstest;
 use wiremock::matchers::{method, path};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use super::by_url;
+use super::prometheus_client;
 
 const EMPTY: &str = r#"{"status":"success","data":{"resultType":"matrix","result":[]}}"#;
 
@@ -15,7 +15,7 @@ async fn query_with_response(status: u16, content_type: &str, body: &str) -> Res
     let server = MockServer::start().await;
     let template = ResponseTemplate::new(status).set_body_raw(body.to_owned(), content_type);
     Mock::given(path("/api/v1/query")).respond_with(template).mount(&server).await;
-    let result = by_url(&server.uri(), |_| {}).instant_query("up[1m]", Timestamp::UNIX_EPOCH).await;
+    let result = prometheus_client(&server.uri(), |_| {}).instant_query("up[1m]", Timestamp::UNIX_EPOCH).await;
     result.map(|result| result.series.len()).map_err(|error| error.kind)
 }
 
@@ -88,7 +88,8 @@ async fn an_empty_result_is_not_an_error() {
 
 #[tokio::test]
 async fn an_unreachable_server_is_named_once() {
-    let error = by_url("http://127.0.0.1:1/x", |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap_err();
+    let error =
+        prometheus_client("http://127.0.0.1:1/x", |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap_err();
     let output = error.to_string();
     assert!(output.starts_with("http://127.0.0.1:1/x: cannot be reached: Connection refused"), "{output}");
     assert_eq!(output.matches("127.0.0.1").count(), 1, "{output}");
@@ -102,7 +103,7 @@ async fn a_rejected_post_is_retried_once_as_get() {
     Mock::given(method("POST")).respond_with(refused).expect(1).mount(&server).await;
     let response = ResponseTemplate::new(200).set_body_raw(EMPTY, "application/json");
     Mock::given(method("GET")).respond_with(response).expect(1).mount(&server).await;
-    let result = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await;
+    let result = prometheus_client(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await;
     assert_eq!(result.map(|result| result.series.len()), Ok(0));
 }
 
@@ -112,6 +113,6 @@ async fn warnings_are_returned_and_infos_are_ignored() {
     let body = r#"{"status":"success","data":{"resultType":"vector","result":[]},"warnings":["store down"],"infos":["not a counter"]}"#;
     let response = ResponseTemplate::new(200).set_body_raw(body, "application/json");
     Mock::given(method("POST")).respond_with(response).mount(&server).await;
-    let result = by_url(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap();
+    let result = prometheus_client(&server.uri(), |_| {}).instant_query("up", Timestamp::UNIX_EPOCH).await.unwrap();
     assert_eq!(result.warnings, ["store down"]);
 }

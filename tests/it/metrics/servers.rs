@@ -13,7 +13,7 @@ use rstest::rstest;
 use wiremock::matchers::any;
 use wiremock::{Mock, MockServer, Request, ResponseTemplate};
 
-use super::by_url;
+use super::prometheus_client;
 
 /// Returns the status and body with which a server rejects a query, or `None` if it accepts the query.
 type RejectionRule = fn(&ReceivedQuery) -> Option<(u16, &'static str)>;
@@ -96,7 +96,7 @@ const fn accept_all(_: &ReceivedQuery) -> Option<(u16, &'static str)> {
 }
 
 /// `VictoriaMetrics` with a storage node down. Only `time()` gets a complete result.
-pub async fn victoria() -> MockServer {
+pub async fn victoria_with_partial_results() -> MockServer {
     server(accept_all, r#""isPartial":true,"#).await
 }
 
@@ -135,7 +135,7 @@ async fn query_throttling(url: &str, change: impl FnOnce(&mut PrometheusSource))
         source: &policy.prometheus,
         lookback: policy.lookback,
     };
-    let prometheus = by_url(url, change).for_namespace("shop", &policy.prometheus.label_names);
+    let prometheus = prometheus_client(url, change).for_namespace("shop", &policy.prometheus.label_names);
     let result = prometheus.query_all(&evaluators(&policy)[0].queries(&selector), Timestamp::UNIX_EPOCH).await?;
     Ok(result.series.iter().map(|series| series.labels.metric.to_string()).collect())
 }

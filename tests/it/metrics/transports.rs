@@ -11,7 +11,7 @@ use serde_json::json;
 use wiremock::matchers::{body_string_contains, header, path};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
-use super::{SandboxTransport, by_url};
+use super::{SandboxTransport, prometheus_client};
 use crate::support::tls::{Authority, TlsTerminator};
 
 const SCALAR: &str =
@@ -34,7 +34,7 @@ async fn the_path_prefix_tenant_and_current_token_are_sent() {
             .mount(&server)
             .await;
     }
-    let prometheus = by_url(&format!("{}/prefix/", server.uri()), |source| {
+    let prometheus = prometheus_client(&format!("{}/prefix/", server.uri()), |source| {
         source.bearer_token_file = Some(file.to_string_lossy().into_owned());
         source.headers = BTreeMap::from([("X-Scope-OrgID".to_owned(), "team-a".to_owned())]);
     });
@@ -59,7 +59,7 @@ async fn the_ca_file_verifies_the_server() {
     let client_trusting = |name: &str, pem: String| {
         let file = folder.path().join(name).to_string_lossy().into_owned();
         std::fs::write(&file, pem).unwrap();
-        by_url(&format!("https://{}", terminator.address), |source| source.ca_file = Some(file))
+        prometheus_client(&format!("https://{}", terminator.address), |source| source.ca_file = Some(file))
     };
     client_trusting("authority", terminator.authority.pem()).time().await.unwrap();
     client_trusting("server", terminator.certificate.clone()).time().await.unwrap();
@@ -79,7 +79,7 @@ async fn basic_authentication_and_the_evaluation_time_are_sent() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("password");
     std::fs::write(&file, "s3cret\n").unwrap();
-    let prometheus = by_url(&server.uri(), |source| {
+    let prometheus = prometheus_client(&server.uri(), |source| {
         source.basic_user = Some("ana".to_owned());
         source.basic_password_file = Some(file.to_string_lossy().into_owned());
     });

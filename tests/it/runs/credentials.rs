@@ -61,7 +61,7 @@ async fn run_with_rotation(source: CredentialSource, accepted_token: &'static st
     source.log_in(&proxy, folder.path(), "old");
     let rotated = Arc::new(AtomicBool::new(false));
     let is_rotated = rotated.clone();
-    proxy.set(move |request| {
+    proxy.set_hook(move |request| {
         let valid_token = if is_rotated.load(Ordering::Relaxed) { accepted_token } else { "old" };
         if request.authorization == format!("Bearer {valid_token}") {
             ProxyFault::Pass

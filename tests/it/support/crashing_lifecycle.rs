@@ -74,13 +74,13 @@ pub async fn run_until_crash(
 ) -> Option<EvictResult> {
     let mut ignore = |_: jiff::Timestamp, _: &Event| {};
     tokio::select! {
-        result = process(lifecycle, clock, namespace, targets, Mode::Drive, &mut ignore) => Some(result),
+        result = run_evictions(lifecycle, clock, namespace, targets, Mode::Drive, &mut ignore) => Some(result),
         () = lifecycle.crashed.notified() => None,
     }
 }
 
 /// Runs the evictions to completion. `Mode::Request` falls back to drive mode if no controller responds.
-pub async fn process<L: Lifecycle + Sync>(
+pub async fn run_evictions<L: Lifecycle + Sync>(
     lifecycle: &L,
     clock: &dyn Clock,
     namespace: &str,

@@ -123,14 +123,14 @@ impl Proxy {
     }
 
     /// Sets the hook for subsequent requests.
-    pub fn set(&self, hook: impl Fn(&ProxiedRequest) -> ProxyFault + Send + Sync + 'static) {
+    pub fn set_hook(&self, hook: impl Fn(&ProxiedRequest) -> ProxyFault + Send + Sync + 'static) {
         *self.hook.lock().unwrap() = Arc::new(hook);
     }
 
     /// A kubeconfig for this proxy, with the given user.
     pub fn kubeconfig(&self, user: &serde_json::Value) -> String {
         let cluster = json!({
-            "server": format!("https://{}", self.address), "certificate-authority-data": self.authority.data(),
+            "server": format!("https://{}", self.address), "certificate-authority-data": self.authority.base64_pem(),
         });
         json!({
             "apiVersion": "v1", "kind": "Config", "current-context": "proxied",

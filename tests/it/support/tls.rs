@@ -44,7 +44,7 @@ impl Authority {
     }
 
     /// The certificate as base64, for `certificate-authority-data`.
-    pub fn data(&self) -> String {
+    pub fn base64_pem(&self) -> String {
         base64::engine::general_purpose::STANDARD.encode(self.pem())
     }
 

@@ -7,7 +7,7 @@ use rstest::rstest;
 use serde_json::{Value, json};
 
 use super::drive_mode::rejected_writes;
-use super::fixtures::{A, B, comparable, pod};
+use super::fixtures::{RESPONDER_A, RESPONDER_B, comparable, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::workloads::deployment;
 use crate::e2e::{TestNamespace, wait_for};
@@ -19,21 +19,21 @@ struct Controllers<'a>(&'a TestNamespace);
 
 impl<'a> Controllers<'a> {
     fn start(ns: &'a TestNamespace) -> Self {
-        ns.cluster(&["start", "eviction-controllers"]);
+        ns.run_cluster_script(&["start", "eviction-controllers"]);
         Self(ns)
     }
 }
 
 impl Drop for Controllers<'_> {
     fn drop(&mut self) {
-        self.0.cluster(&["stop", "eviction-controllers"]);
+        self.0.run_cluster_script(&["stop", "eviction-controllers"]);
     }
 }
 
 /// Evicts three pods: one without responders, one with two that complete, and one whose eviction is withdrawn. Returns
 /// the remaining Evictions and requests by kind and name.
 fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value> {
-    let pods = [("plain", &[][..]), ("two", &[A, B][..]), ("stays", &[C][..])];
+    let pods = [("plain", &[][..]), ("two", &[RESPONDER_A, RESPONDER_B][..]), ("stays", &[C][..])];
     for (name, responders) in &pods {
         let mut manifest = pod(name, responders);
         // The controllers act on the other requester's request at once, so delay the deletion until kapr starts.
@@ -42,12 +42,12 @@ fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value
     }
     for (name, _) in pods {
         let uid = &ns.ready_pods(name, 1)[0].uid;
-        ns.second_requester(name, uid);
+        ns.add_second_requester(name, uid);
     }
     let evict = |name: &str| ns.spawn(&["evict", &format!("pod/{name}"), mode, "--yes", "-o=json", "-v=6"]);
     let (no_responders, two_responders, mut withdrawn) = (evict("plain"), evict("two"), evict("stays"));
-    ns.complete(A);
-    ns.complete(B);
+    ns.complete_responder(RESPONDER_A);
+    ns.complete_responder(RESPONDER_B);
     withdrawn.wait_event("the responder to be active", |event| event["state"] == "Responding");
     ns.kubectl(&[
         "patch",
@@ -67,7 +67,7 @@ fn run_three_evictions(ns: &TestNamespace, mode: &str) -> BTreeMap<String, Value
         assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     }
     wait_for("kapr's requests to be cleaned up", || {
-        let remaining = [ns.evictions(), ns.requests()].concat();
+        let remaining = [ns.evictions(), ns.eviction_requests()].concat();
         let is_cleaned_up = |object: &Value| {
             let owners = object["metadata"]["ownerReferences"].as_array().map_or(1, Vec::len);
             owners == 1 && object["metadata"]["labels"]["kapr.dev/cli"].is_null()
@@ -99,12 +99,12 @@ fn drive_mode_matches_the_controllers(#[values(V1_37)] version: Version) {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn the_controllers_take_over(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open_exclusive(version, "handover");
-    ns.start_pod(&pod("web", &[A, B]));
+    ns.start_pod(&pod("web", &[RESPONDER_A, RESPONDER_B]));
     let mut running = ns.spawn(&["evict", "pod/web", "--mode=drive", "--yes", "-o=json", "-v=6"]);
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     let _controllers = Controllers::start(&ns);
-    ns.complete(A);
-    ns.complete(B);
+    ns.complete_responder(RESPONDER_A);
+    ns.complete_responder(RESPONDER_B);
     let output = running.wait().expect(0);
     assert_eq!(output.result()["mode"], "request", "{}", output.stdout);
     assert_eq!(output.of_kind("Mode").len(), 1);
@@ -130,5 +130,5 @@ fn a_blocked_eviction_is_explained(#[values(V1_37)] version: Version) {
     running.signal("TERM");
     running.wait().expect(143);
     assert_eq!(ns.pods("web")[0].uid, pods[0].uid);
-    assert!(ns.requests().is_empty());
+    assert!(ns.eviction_requests().is_empty());
 }

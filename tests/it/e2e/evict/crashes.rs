@@ -15,7 +15,7 @@ use rstest::rstest;
 use super::fixtures::{comparable, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::{TestNamespace, wait_for};
-use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
+use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, run_evictions, run_until_crash};
 
 /// The numbers of the writes to crash after, one pod each: the request, the Eviction, the first status, the deletion,
 /// the final report and the final status. Write 99 is never reached, which gives an uninterrupted eviction to compare.
@@ -31,7 +31,7 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
     }
     let target = |name: &String| {
         let uid = ns.ready_pods(name, 1)[0].uid.clone();
-        ns.second_requester(name, &uid);
+        ns.add_second_requester(name, &uid);
         Target { name: name.as_str().into(), uid: PodUid::new(&uid) }
     };
     let targets = names.iter().map(target).collect::<Vec<_>>();
@@ -48,7 +48,7 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
             let crashing = CrashingLifecycle::new(lifecycle.clone(), LifecycleCrashPoint::After(write));
             let result = match run_until_crash(&crashing, &clock, &ns.namespace, targets).await {
                 // It crashed, so a second process finishes the eviction.
-                None => process(&lifecycle, &clock, &ns.namespace, targets, Mode::Drive, &mut |_, _| {}).await,
+                None => run_evictions(&lifecycle, &clock, &ns.namespace, targets, Mode::Drive, &mut |_, _| {}).await,
                 Some(completed) => completed,
             };
             assert_eq!(result.outcome, Outcome::Evicted, "killed after write {write}");
@@ -69,5 +69,5 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
     for (state, name) in final_states.iter().zip(&names) {
         assert_eq!(Some(state), final_states.last(), "{name}");
     }
-    assert_eq!(ns.requests().len(), CRASH_POINTS.len(), "only the second requester's requests remain");
+    assert_eq!(ns.eviction_requests().len(), CRASH_POINTS.len(), "only the second requester's requests remain");
 }

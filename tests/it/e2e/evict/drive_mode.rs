@@ -4,7 +4,7 @@
 use rstest::rstest;
 use serde_json::Value;
 
-use super::fixtures::{A, B, pod};
+use super::fixtures::{RESPONDER_A, RESPONDER_B, pod};
 use crate::e2e::Version::{self, V1_37};
 use crate::e2e::workloads::{container, workload};
 use crate::e2e::{TestNamespace, wait_for};
@@ -23,11 +23,11 @@ pub fn rejected_writes(log: &str) -> Vec<String> {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn responders_run_in_order_before_the_evictor(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "driven");
-    ns.start_pod(&pod("web", &[A, B]));
+    ns.start_pod(&pod("web", &[RESPONDER_A, RESPONDER_B]));
     let mut running = ns.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
-    ns.complete(A);
-    ns.complete(B);
+    ns.complete_responder(RESPONDER_A);
+    ns.complete_responder(RESPONDER_B);
     let output = running.wait().expect(0);
     assert_eq!(rejected_writes(&output.stderr), Vec::<String>::new());
     let states = |event: &Value| {
@@ -47,7 +47,9 @@ fn responders_run_in_order_before_the_evictor(#[values(V1_37)] version: Version)
         ]
     );
     assert!(ns.try_kubectl(&["get", "pod", "web"], "").is_err());
-    wait_for("the garbage collector", || (ns.requests().is_empty() && ns.evictions().is_empty()).then_some(()));
+    wait_for("the garbage collector", || {
+        (ns.eviction_requests().is_empty() && ns.evictions().is_empty()).then_some(())
+    });
 }
 
 /// On 1.37, auto mode drives at once instead of waiting for controllers.
@@ -65,7 +67,7 @@ fn auto_mode_drives_without_controllers(#[values(V1_37)] version: Version) {
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn an_interrupt_withdraws_the_eviction_request(#[values(V1_37)] version: Version) {
     let ns = TestNamespace::open(version, "withdrawn");
-    ns.start_pod(&pod("web", &[A]));
+    ns.start_pod(&pod("web", &[RESPONDER_A]));
     let mut running = ns.spawn(&[&["evict", "pod/web"], &DRIVE[..]].concat());
     running.wait_event("the first responder to be active", |event| event["state"] == "Responding");
     running.signal("INT");
@@ -75,7 +77,9 @@ fn an_interrupt_withdraws_the_eviction_request(#[values(V1_37)] version: Version
     assert_eq!(last["responders"][0]["state"], "Canceled");
     assert_eq!(output.result()["pods"][0]["outcome"], "Stays");
     assert!(ns.get(&["pod", "web"])["metadata"]["deletionTimestamp"].is_null());
-    wait_for("the garbage collector", || (ns.requests().is_empty() && ns.evictions().is_empty()).then_some(()));
+    wait_for("the garbage collector", || {
+        (ns.eviction_requests().is_empty() && ns.evictions().is_empty()).then_some(())
+    });
 }
 
 /// A StatefulSet's replacement pod reuses the name and must not be evicted. The next eviction waits until it is ready.

@@ -6,8 +6,8 @@ use crate::e2e::workloads::container;
 use crate::e2e::{TestNamespace, wait_for};
 
 // Responder names.
-pub const A: &str = "a.example.com/x";
-pub const B: &str = "b.example.com/x";
+pub const RESPONDER_A: &str = "a.example.com/x";
+pub const RESPONDER_B: &str = "b.example.com/x";
 
 /// A bare pod that terminates quickly. Its responders are activated in the given order.
 pub fn pod(name: &str, responders: &[&str]) -> Value {
@@ -38,12 +38,12 @@ impl TestNamespace {
     }
 
     /// The `EvictionRequest` objects of the namespace.
-    pub fn requests(&self) -> Vec<Value> {
+    pub fn eviction_requests(&self) -> Vec<Value> {
         self.get(&["evictionrequests", "--show-managed-fields"])["items"].as_array().unwrap().clone()
     }
 
     /// Adds a second request, which keeps the Eviction from being garbage collected when kapr finishes.
-    pub fn second_requester(&self, pod: &str, uid: &str) {
+    pub fn add_second_requester(&self, pod: &str, uid: &str) {
         let target = json!({"pod": {"name": pod, "uid": uid}});
         self.apply(&json!({
             "apiVersion": "lifecycle.k8s.io/v1alpha1",
@@ -54,7 +54,7 @@ impl TestNamespace {
     }
 
     /// Waits until a responder is active, then reports its completion.
-    pub fn complete(&self, responder: &str) {
+    pub fn complete_responder(&self, responder: &str) {
         let eviction = wait_for(&format!("{responder} to be active"), || {
             self.evictions().into_iter().find(|eviction| {
                 let responders = eviction["status"]["targetResponders"].as_array().cloned().unwrap_or_default();

@@ -72,9 +72,9 @@ fn a_rollout_succeeds_when_one_request_in_ten_fails(#[values(V1_38)] version: Ve
     for (seed, name) in [(1, "one"), (2, "two"), (3, "three")] {
         ns.ready_pods(name, 4);
         let (hook, count) = one_in_ten(seed);
-        proxy.set(hook);
+        proxy.set_hook(hook);
         let took = timed_rollout(&ns, name, &proxy);
-        proxy.set(|_| ProxyFault::Pass);
+        proxy.set_hook(|_| ProxyFault::Pass);
         let faults = *count.lock().unwrap();
         assert!(faults > 0 && took <= baseline * 3, "{name}: {faults} faults, {took:?} against {baseline:?}");
         ns.assert_all_at(name, "requests.cpu", "25m");

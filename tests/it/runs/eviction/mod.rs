@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 
 use super::harness::{NAMESPACE, RunHarness, TestCommand, WEB, policy};
 use crate::e2e::evict::fixtures::comparable;
-use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, process, run_until_crash};
+use crate::support::crashing_lifecycle::{CrashingLifecycle, LifecycleCrashPoint, run_evictions, run_until_crash};
 
 const POD: &str = r"
 apiVersion: v1
@@ -91,9 +91,15 @@ async fn final_objects(harness: &RunHarness) -> Vec<Value> {
 async fn a_crash_at_any_write_recovers_to_the_same_state() {
     let (uninterrupted, target) = single_pod("[]").await;
     add_second_request(&uninterrupted, &target).await;
-    let result =
-        process(&lifecycle(&uninterrupted), &uninterrupted.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {})
-            .await;
+    let result = run_evictions(
+        &lifecycle(&uninterrupted),
+        &uninterrupted.clock,
+        NAMESPACE,
+        &[target],
+        Mode::Drive,
+        &mut |_, _| {},
+    )
+    .await;
     assert_eq!(result.outcome, Outcome::Evicted);
     let expected = final_objects(&uninterrupted).await;
     let mut points = 0;
@@ -109,7 +115,7 @@ async fn a_crash_at_any_write_recovers_to_the_same_state() {
         }
         points += 1;
         let result =
-            process(&lifecycle(&harness), &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut |_, _| {}).await;
+            run_evictions(&lifecycle(&harness), &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut |_, _| {}).await;
         assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
         assert_eq!(final_objects(&harness).await, expected, "{crash_point:?}");
         assert_eq!(rejected_requests(&harness), Vec::<String>::new(), "{crash_point:?}");
@@ -132,7 +138,7 @@ async fn request_mode_recovers_a_crashed_driver() {
                 mode_switches.push(*mode);
             }
         };
-        let rerun = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut on_event);
+        let rerun = run_evictions(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut on_event);
         let result = tokio::time::timeout(Duration::from_mins(21), rerun).await.expect("the eviction finishes");
         assert_eq!(result.outcome, Outcome::Evicted, "{crash_point:?}");
         assert!(matches!(mode_switches[..], [] | [Mode::Drive]), "{crash_point:?}: {mode_switches:?}");
@@ -153,7 +159,8 @@ async fn two_silent_responders_take_forty_minutes() {
             evicting_at.get_or_insert(at);
         }
     };
-    let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut on_event).await;
+    let result =
+        run_evictions(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut on_event).await;
     assert_eq!(result.outcome, Outcome::Evicted);
     // Times are stored in whole seconds.
     let seconds = evicting_at.unwrap().duration_since(started).as_secs();
@@ -180,7 +187,8 @@ async fn a_budget_blocks_the_eviction_until_it_is_deleted() {
         let Event::Pod(pod) = event else { return };
         reported.extend(pod.blocked.iter().flat_map(|blocked| &blocked.budgets).map(|budget| budget.name.clone()));
     };
-    let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut on_event).await;
+    let result =
+        run_evictions(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut on_event).await;
     delete_budget.await.unwrap();
     assert_eq!(result.outcome, Outcome::Evicted);
     reported.dedup();
@@ -200,7 +208,8 @@ async fn a_relabeled_pod_is_not_mistaken_for_evicted() {
         let patch = json!({"metadata": {"labels": {"app": "other"}}}).to_string();
         sandbox.request("PATCH", &path, "application/merge-patch+json", patch.into()).await.unwrap();
     });
-    let result = process(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
+    let result =
+        run_evictions(&lifecycle(&harness), &harness.clock, NAMESPACE, &[target], Mode::Drive, &mut |_, _| {}).await;
     relabel.await.unwrap();
     assert_eq!(result.outcome, Outcome::Evicted);
     assert!(harness.sandbox.view().list("pods", NAMESPACE).is_empty(), "the pod is still running");
@@ -212,7 +221,7 @@ async fn a_deleted_target_does_not_block_the_next() {
     let gone = Target { name: "web-9".into(), uid: PodUid::new("gone") };
     let (client, targets) = (lifecycle(&harness), [gone, target]);
     let mut ignore = |_: jiff::Timestamp, _: &Event| {};
-    let evicting = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut ignore);
+    let evicting = run_evictions(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut ignore);
     let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.expect("the eviction finishes");
     assert_eq!(result.outcome, Outcome::Evicted);
 }
@@ -331,7 +340,7 @@ async fn a_new_process_counts_missing_replicas() {
         let first_result = run_until_crash(&crashing, &harness.clock, NAMESPACE, &original_targets).await;
         assert!(first_result.is_none(), "{crash_point:?}");
         let (client, targets) = (lifecycle(&harness), current_targets(&harness));
-        let result = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
+        let result = run_evictions(&client, &harness.clock, NAMESPACE, &targets, Mode::Request, &mut |_, _| {}).await;
         assert_eq!((result.outcome, min_ready_pods.load(Ordering::Relaxed)), (Outcome::Evicted, 3), "{crash_point:?}");
     }
 }
@@ -359,7 +368,7 @@ async fn evict_while_patching(change: serde_json::Value) -> (Option<Outcome>, Ve
         _ => {}
     };
     let client = lifecycle(&harness);
-    let evicting = process(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut on_event);
+    let evicting = run_evictions(&client, &harness.clock, NAMESPACE, &targets, Mode::Drive, &mut on_event);
     let result = tokio::time::timeout(Duration::from_mins(5), evicting).await.ok();
     changing.await.unwrap();
     (result.map(|result| result.outcome), notices, started.len())
@@ -399,7 +408,7 @@ async fn one_pod_waits_for_another_that_is_not_ready() {
         }
     };
     let client = lifecycle(&harness);
-    let result = process(&client, &harness.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut on_event).await;
+    let result = run_evictions(&client, &harness.clock, NAMESPACE, &targets[..1], Mode::Drive, &mut on_event).await;
     assert_eq!((result.outcome, min_ready_pods.load(Ordering::Relaxed)), (Outcome::Evicted, 3));
     assert_eq!(notices, ["waiting for ready pods before the next eviction: 3 of 4 ready"]);
 }

@@ -6,14 +6,14 @@ use wiremock::matchers::any;
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
 use super::process::{Cluster, TestDir};
-use crate::metrics::servers::victoria;
+use crate::metrics::servers::victoria_with_partial_results;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_reports_the_error_that_refuses_a_rollout() {
     let workdir = TestDir::new();
     let cluster = Cluster::start(&workdir).await;
     // A mock of VictoriaMetrics with a storage node down, so that its results are partial.
-    let server = victoria().await;
+    let server = victoria_with_partial_results().await;
     let url = format!("--prometheus-url={}", server.uri());
     let message = format!("{}: returned a partial result (isPartial)", server.uri());
     let checked = workdir.run(&["check", "-n", "shop", &url]);
