@@ -1,6 +1,6 @@
 //! Records a command's terminal output as an animated SVG:
 //!
-//!     cargo run --example picture -- docs/run.svg 96 26 kubectl-kapr rollout deployment/web …
+//!     cargo run --example record_svg -- docs/run.svg 96 26 kubectl-kapr rollout deployment/web …
 //!
 //! The README's animation was recorded this way, on `kubectl kapr sandbox`.
 
@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args().skip(1);
     let (Some(file), Some(columns), Some(rows), Some(program)) = (args.next(), args.next(), args.next(), args.next())
     else {
-        return Err("usage: picture FILE COLUMNS ROWS COMMAND…".into());
+        return Err("usage: record_svg FILE COLUMNS ROWS COMMAND…".into());
     };
     let (columns, rows) = (columns.parse()?, rows.parse()?);
     let master = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY)?;
