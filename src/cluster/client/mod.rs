@@ -8,7 +8,6 @@ pub mod environment;
 mod error;
 pub(crate) mod exec_plugin;
 pub(crate) mod kubeconfig;
-pub(crate) mod kubeconfig_entries;
 pub(crate) mod limiter;
 pub mod middleware;
 mod options;

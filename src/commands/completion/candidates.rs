@@ -9,8 +9,8 @@ use clap_complete::CompletionCandidate;
 
 use crate::cluster::client::connection::{ConnectOptions, Connection, Invocation};
 use crate::cluster::client::environment::{Environment, PluginTerminal};
+use crate::cluster::client::kubeconfig::entries::KubeconfigEntries;
 use crate::cluster::client::kubeconfig::{self, MergedKubeconfig};
-use crate::cluster::client::kubeconfig_entries::KubeconfigEntries;
 use crate::cluster::resources::names;
 use crate::commands::args::global::KubeFlags;
 use crate::commands::args::workload::parse;

@@ -9,7 +9,6 @@
 //! first resize, and grows by one with each.
 
 mod adopt;
-mod adopt_gitops;
 mod analysis;
 mod argo;
 mod capacity;
@@ -23,7 +22,6 @@ mod operator_owned;
 mod outage;
 mod permissions;
 mod persist;
-mod persist_edges;
 mod pod_level;
 mod preflight;
 mod process;

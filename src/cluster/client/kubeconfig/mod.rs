@@ -1,15 +1,17 @@
 //! Kubeconfig loading, merging and context selection, following client-go. Entries are parsed on use, so an unused
 //! invalid entry is harmless.
 
+pub(crate) mod entries;
+
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kube::config::{AuthInfo, Cluster};
 use serde::Deserialize;
 
+use self::entries::{KubeconfigEntries, NamedEntry};
 use super::environment::Environment;
 use super::error::ConnectError;
-use super::kubeconfig_entries::{KubeconfigEntries, NamedEntry};
 use super::options::ConnectOptions;
 
 /// The merged kubeconfig files.

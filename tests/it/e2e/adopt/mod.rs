@@ -1,5 +1,7 @@
 //! Adoption on a real cluster: the same pod UIDs, no restart and no new ReplicaSet.
 
+mod gitops;
+
 use rstest::rstest;
 use serde_json::{Value, json};
 

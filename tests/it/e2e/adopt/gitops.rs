@@ -8,9 +8,9 @@ use rstest::rstest;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::Version::{self, V1_34, V1_37};
-use super::workloads::{CPU, container, workload};
-use super::{TestNamespace, wait_for};
+use crate::e2e::Version::{self, V1_34, V1_37};
+use crate::e2e::workloads::{CPU, container, workload};
+use crate::e2e::{TestNamespace, wait_for};
 
 const SET: &str = "app=requests.cpu=25m";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];

@@ -1,6 +1,8 @@
 //! The admission policies that `rollout --persist` installs, on a real API server: their effect on each kind of write
 //! to the template and on new pods, and what later runs and rollbacks do to them.
 
+mod edge_cases;
+
 use std::cell::RefCell;
 
 use kapr::core::rollout::types::outcome::RunOutcome;

@@ -10,9 +10,9 @@ use kapr::core::persist::{Persist, PersistDecision, PersistRequest, TemplateReso
 use rstest::rstest;
 use serde_json::{Value, json};
 
-use super::TestNamespace;
-use super::Version::{self, V1_38};
-use super::workloads::{deployment, workload};
+use crate::e2e::TestNamespace;
+use crate::e2e::Version::{self, V1_38};
+use crate::e2e::workloads::{deployment, workload};
 
 const PERSIST_ON_TEMPLATE_CHANGE: &str = "--persist=AdmissionOnNextPodTemplateChange";
 const AT_ONCE: [&str; 3] = ["--steps=100%", "--pause=0s", "--min-ready=0s"];
@@ -26,7 +26,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
     ns.kubectl(&["create", "role", "resize", "--verb=patch", "--resource=pods/resize"]);
     ns.kubectl(&["create", "rolebinding", "resize", "--role=resize", "--user=eve"]);
     let can_i = ["auth", "can-i", "patch", "pods", "--subresource=resize", "--as=eve"];
-    super::wait_for("the permission", || ns.try_kubectl(&can_i, "").ok());
+    crate::e2e::wait_for("the permission", || ns.try_kubectl(&can_i, "").ok());
 
     let refused = ns.rollout("web", "app=requests.cpu=25m", &[PERSIST_ON_TEMPLATE_CHANGE, "--as=eve"]).expect(7);
     for part in [
@@ -43,7 +43,7 @@ fn an_administrator_can_apply_the_policy_for_an_unprivileged_user(#[values(V1_38
     let printed = ns.kapr(&["persist", "policy", "deploy/web", "--as=eve"]).expect(0).stdout;
     ns.try_kubectl(&["apply", "-f", "-"], &printed).unwrap();
     // The user cannot read the policy, but a dry run shows that it is active.
-    super::wait_for("the policy to act", || {
+    crate::e2e::wait_for("the policy to act", || {
         let status = ns.kapr(&["persist", "status", "deploy/web", "--as=eve", "-o=json"]).expect(0);
         let status = serde_json::from_str::<Value>(&status.stdout).unwrap();
         assert!(status["policiesUnknown"].as_str().unwrap().contains("forbidden"), "{status}");
@@ -69,7 +69,7 @@ fn values_whose_surge_pod_exceeds_the_quota_are_refused(#[values(V1_38)] version
         "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "small"},
         "spec": {"hard": {"requests.cpu": "50m"}},
     }));
-    super::wait_for("the quota to be counted", || {
+    crate::e2e::wait_for("the quota to be counted", || {
         ns.get(&["resourcequota", "small"])["status"]["used"]["requests.cpu"].as_str().map(str::to_owned)
     });
     // The quota fits the resized pod, but not a surge pod as well.
@@ -117,7 +117,7 @@ fn the_largest_templates_are_within_the_cost_limits(#[values(V1_38)] version: Ve
     let patch =
         json!([{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "kapr.test/busybox:2"}]);
     let change = ["patch", "deployment/web", "--type=json", "--patch", &patch.to_string(), "-o=json"];
-    super::wait_for("the policy to act", || {
+    crate::e2e::wait_for("the policy to act", || {
         let response = ns.kubectl(&[&change[..], &["--dry-run=server"]].concat());
         let response = serde_json::from_str::<Value>(&response).unwrap();
         (last_cpu(&response["spec"]["template"]) == "30m").then_some(())

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::error::ConnectError;
+use crate::cluster::client::error::ConnectError;
 use crate::core::did_you_mean::nearest;
 
 /// An item of a kubeconfig's `contexts`, `clusters` or `users`.
