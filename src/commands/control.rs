@@ -108,7 +108,7 @@ impl ControlArgs {
             workload: self.workload.clone(),
             filename: self.filename.clone(),
             recursive: self.recursive,
-            checked: true,
+            validates_containers: true,
             ..SourceArgs::default()
         };
         let scope = session.source_scope();

@@ -57,7 +57,7 @@ impl InjectArgs {
             set: self.set.clone(),
             resources: self.resources.clone(),
             strict: self.strict,
-            checked: true,
+            validates_containers: true,
             ..SourceArgs::default()
         }
     }

@@ -290,8 +290,13 @@ async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandRes
         parse_all(&args.workload, &session.connection.namespace)?
     } else {
         let (workload, filename) = (args.workload.clone(), args.filename.clone());
-        let source =
-            SourceArgs { workload, filename, recursive: args.recursive, checked: true, ..SourceArgs::default() };
+        let source = SourceArgs {
+            workload,
+            filename,
+            recursive: args.recursive,
+            validates_containers: true,
+            ..SourceArgs::default()
+        };
         let loaded = source.read(&session.source_scope(), None).await?;
         loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
     };

@@ -63,7 +63,7 @@ pub struct SourceArgs {
     pub strict: bool,
     /// Whether the caller validates container names against the workload.
     #[arg(skip)]
-    pub checked: bool,
+    pub validates_containers: bool,
     /// Suppresses notices about skipped entries, which were already printed.
     #[arg(skip)]
     pub quiet: bool,
@@ -165,7 +165,7 @@ impl SourceArgs {
                     recursive: self.recursive,
                     notice: self.notifier(),
                     scope,
-                    validates_containers: self.checked || session.is_some(),
+                    validates_containers: self.validates_containers || session.is_some(),
                     strict: self.strict,
                     named,
                 };
