@@ -41,18 +41,18 @@ impl Clock for TokioClock {
 
 /// An instant on both clocks: the monotonic clock stops during system suspend, and the wall clock can be adjusted.
 #[derive(Clone, Copy, Debug)]
-pub struct DualInstant {
+pub(crate) struct DualInstant {
     pub instant: tokio::time::Instant,
     wall: std::time::SystemTime,
 }
 
 impl DualInstant {
-    pub fn now() -> Self {
+    pub(crate) fn now() -> Self {
         Self { instant: tokio::time::Instant::now(), wall: std::time::SystemTime::now() }
     }
 
     /// The longer of the two elapsed times, so that a suspend is counted.
-    pub fn elapsed(self) -> std::time::Duration {
+    pub(crate) fn elapsed(self) -> std::time::Duration {
         self.instant.elapsed().max(self.wall.elapsed().unwrap_or_default())
     }
 }

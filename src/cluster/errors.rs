@@ -109,7 +109,7 @@ fn status_message(status: &kube::core::Status) -> String {
 }
 
 /// Formats an error from a credential plugin or token source.
-pub fn format_auth_error(error: &AuthError) -> String {
+pub(crate) fn format_auth_error(error: &AuthError) -> String {
     match error {
         AuthError::AuthExecRun { cmd, out } => {
             let detail = String::from_utf8_lossy(&out.stderr);

@@ -25,7 +25,7 @@ pub(crate) struct Write<'a> {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum GitError {
+pub(crate) enum GitError {
     #[error("cannot run git: {0}")]
     Spawn(io::Error),
     /// `output`: the output of git or a hook.

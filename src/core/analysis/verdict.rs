@@ -113,7 +113,7 @@ fn uneven_load_hint(busy_control: usize) -> String {
 
 /// How pod results are aggregated into a verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct AggregationRule {
+pub(crate) struct AggregationRule {
     pub aggregation: Aggregation,
     /// With `PercentageOfPods`, the percentage of pods that may exceed their cutoff.
     pub percent: u8,

@@ -51,7 +51,7 @@ impl BudgetView {
 
 /// Why PDBs block a pod's eviction now.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BudgetBlock<'a> {
+pub(crate) enum BudgetBlock<'a> {
     /// The API server refuses to evict a pod that several budgets select.
     MultipleBudgets(&'a [BudgetView]),
     /// The pod is running but not ready, and the budget protects such pods too.

@@ -184,7 +184,7 @@ impl RequestsDelta {
         total
     }
 
-    pub const fn shrinks(self) -> bool {
+    pub(crate) const fn shrinks(self) -> bool {
         self.millicores < 0 || self.bytes < 0
     }
 

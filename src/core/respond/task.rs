@@ -70,7 +70,7 @@ pub enum ResponderAction {
 
 /// This responder's task in one Eviction.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ResponderTask {
+pub(crate) struct ResponderTask {
     responder: Box<str>,
     /// `None` after the Eviction was deleted.
     eviction: Option<EvictionView>,
@@ -96,7 +96,7 @@ pub(crate) fn is_active_responder(eviction: &EvictionView, responder: &str) -> b
 
 impl ResponderTask {
     /// Creates the task. If an earlier process had started the hook, it is run again.
-    pub fn new(responder: &str, eviction: EvictionView) -> Self {
+    pub(crate) fn new(responder: &str, eviction: EvictionView) -> Self {
         let entry = eviction.responder(responder);
         let resumed = entry.is_some_and(|entry| entry.heartbeat_at.is_some());
         let message = if resumed { "begun again after an interruption" } else { "begun" };
@@ -115,7 +115,7 @@ impl ResponderTask {
         }
     }
 
-    pub fn next(&self, now: Timestamp) -> ResponderAction {
+    pub(crate) fn next(&self, now: Timestamp) -> ResponderAction {
         let entry = match self.active_entry() {
             Ok(entry) => entry,
             Err(reason) if self.hook == HookState::Running => {
@@ -188,12 +188,12 @@ impl ResponderTask {
         }
     }
 
-    pub fn eviction(&self) -> Option<&EvictionView> {
+    pub(crate) fn eviction(&self) -> Option<&EvictionView> {
         self.eviction.as_ref()
     }
 
     /// The current status message.
-    pub fn message(&self) -> &str {
+    pub(crate) fn message(&self) -> &str {
         &self.message
     }
 

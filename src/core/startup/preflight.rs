@@ -29,7 +29,7 @@ const BLOCK_VOLUMES: [&str; 9] = [
 
 /// The API objects that decide whether an extra pod is safe.
 #[derive(Clone, Debug, Default)]
-pub struct TrialContext {
+pub(crate) struct TrialContext {
     pub workload: Value,
     pub services: Vec<Value>,
     /// The `PersistentVolumeClaim`s that the pod template mounts.
@@ -49,14 +49,14 @@ fn name_of(object: &Value) -> String {
 }
 
 impl TrialContext {
-    pub fn refusal(&self, workload: &WorkloadRef, values: &ContainerResources) -> Option<PreflightError> {
+    pub(crate) fn refusal(&self, workload: &WorkloadRef, values: &ContainerResources) -> Option<PreflightError> {
         Some(PreflightError::StartupCheck(StartupCheckError::TrialPodUnsafe {
             workload: workload.clone(),
             reason: self.blocker(workload.kind, values)?,
         }))
     }
 
-    pub fn blocker(&self, kind: WorkloadKind, values: &ContainerResources) -> Option<TrialBlocker> {
+    pub(crate) fn blocker(&self, kind: WorkloadKind, values: &ContainerResources) -> Option<TrialBlocker> {
         let template = TemplateResources::of(&self.workload).unwrap_or_default();
         let injected = values.keys().find(|name| template.get(name).is_none()).cloned();
         let blocker = injected.map(TrialBlocker::InjectedContainer).or_else(|| self.unsafe_kind(kind));

@@ -117,7 +117,7 @@ impl Renderer {
     }
 
     /// Clears the output cache if it is too large. Outputs of trial edits accumulate over many workloads.
-    pub fn trim_cache(&self) {
+    pub(crate) fn trim_cache(&self) {
         const MAX_CACHED: usize = 128;
         let mut outputs = self.outputs.borrow_mut();
         if outputs.len() > MAX_CACHED {

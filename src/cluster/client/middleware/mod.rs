@@ -77,7 +77,7 @@ impl fmt::Display for RequestTrace {
 
 /// A client's deadline and retry behavior; see the fields of [`super::connection::Connection`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ClientMode {
+pub(crate) enum ClientMode {
     Read,
     Write,
     Watch,
@@ -91,7 +91,7 @@ struct CurrentClient {
 }
 
 /// State shared by all clients of a connection.
-pub struct Middleware {
+pub(crate) struct Middleware {
     server: String,
     /// The proxy, if any, for connection errors.
     proxy: Option<String>,
