@@ -106,7 +106,7 @@ metrics='(test(/^e2e::analysis::/) or test(/^contract::prometheus/))'
 # These do not disturb each other. .config/nextest.toml still runs the capacity tests one at a time.
 overlapping='test(/^e2e::(capacity::|outage::a_prometheus_outage)/)'
 kills='test(/^e2e::kills::/)'
-every_version='test(/^cluster_edge::/)'
+every_version='test(/^auth_and_rbac::/)'
 
 # A filter of the caller need not match in every group, but must match somewhere.
 no_tests=fail

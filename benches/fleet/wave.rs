@@ -1,4 +1,6 @@
-//! Times a wave, in which every pod of a workload is patched once, against the bare client and kubectl.
+//! The `wave` benchmark: times one resize of every pod of a workload, against the bare client and kubectl.
+//!
+//! Here, "wave" means that burst of patches, not a wave of a fleet (`--waves`).
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};
@@ -16,8 +18,8 @@ use crate::print_line;
 const SEQUENTIAL_SAMPLE: usize = 60;
 const PARALLEL_SAMPLE: usize = 240;
 
-/// A wave's timing from the audit log.
-struct Wave {
+/// The time to resize every pod once, from the audit log.
+struct ResizeTiming {
     /// From the first patch to the last response.
     patched: Duration,
     /// From the first patch to the last pod status update.
@@ -25,12 +27,12 @@ struct Wave {
     kapr_requests: Vec<AuditEvent>,
 }
 
-impl Wave {
-    async fn since(cursor: &AuditCursor, fleet: &Workloads<'_>) -> Result<Self> {
-        fleet.settle().await?;
+impl ResizeTiming {
+    async fn since(cursor: &AuditCursor, workload: &Workloads<'_>) -> Result<Self> {
+        workload.settle().await?;
         let mut events = cursor.read_events()?;
         let patches = events.iter().filter(|event| event.is_resize());
-        ensure!(patches.clone().count() == fleet.pods.len(), "expected one patch per pod in the audit log");
+        ensure!(patches.clone().count() == workload.pods.len(), "expected one patch per pod in the audit log");
         let (patched, applied) =
             (span(patches), span(events.iter().filter(|event| event.is_resize() || event.is_status_update())));
         events.retain(AuditEvent::is_from_kapr);
@@ -40,66 +42,67 @@ impl Wave {
 
 /// Alternates kapr and the bare client for `rounds` rounds. Compares means, because the server collects garbage in only
 /// some rounds and a median would hide that.
-pub async fn measure(fleet: &Workloads<'_>, rounds: usize) -> Result<()> {
-    let (env, count) = (fleet.env, fleet.pods.len());
-    let (sequential, parallel) = time_kubectl_loops(fleet).await?;
-    fleet.settle().await?;
+pub async fn measure(workload: &Workloads<'_>, rounds: usize) -> Result<()> {
+    let (env, count) = (workload.env, workload.pods.len());
+    let (sequential, parallel) = time_kubectl_loops(workload).await?;
+    workload.settle().await?;
     print_line(&format!("wave of {count} pods"))?;
-    let (mut bare_waves, mut kapr_waves, mut wall_times) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut bare_timings, mut kapr_timings, mut wall_times) = (Vec::new(), Vec::new(), Vec::new());
     for _ in 0..rounds {
         let cursor = AuditCursor::now(env)?;
-        env.bare.wave(&fleet.namespace, &fleet.pods, &fleet.more_cpu()).await?;
-        let bare = Wave::since(&cursor, fleet).await?;
+        env.bare.wave(&workload.namespace, &workload.pods, &workload.more_cpu()).await?;
+        let bare = ResizeTiming::since(&cursor, workload).await?;
         let cursor = AuditCursor::now(env)?;
-        let usage = measure_process(&mut fleet.set_cpu("rollout", &fleet.more_cpu())?)?;
-        let kapr = Wave::since(&cursor, fleet).await?;
+        let usage = measure_process(&mut workload.set_cpu("rollout", &workload.more_cpu())?)?;
+        let kapr = ResizeTiming::since(&cursor, workload).await?;
         print_line(&format!(
             "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {:.0} MB, {:.1?} of processor time",
             kapr.patched, bare.patched, kapr.applied, bare.applied, usage.peak_mb, usage.cpu
         ))?;
-        bare_waves.push(bare);
-        kapr_waves.push(kapr);
+        bare_timings.push(bare);
+        kapr_timings.push(kapr);
         wall_times.push(usage.wall);
     }
-    let compare = |name: &str, metric: fn(&Wave) -> Duration| {
-        let mean =
-            |all: &[Wave]| u32::try_from(rounds.max(1)).map(|rounds| all.iter().map(metric).sum::<Duration>() / rounds);
-        let (kapr, bare) = (mean(&kapr_waves)?, mean(&bare_waves)?);
+    let compare = |name: &str, metric: fn(&ResizeTiming) -> Duration| {
+        let mean = |all: &[ResizeTiming]| {
+            u32::try_from(rounds.max(1)).map(|rounds| all.iter().map(metric).sum::<Duration>() / rounds)
+        };
+        let (kapr, bare) = (mean(&kapr_timings)?, mean(&bare_timings)?);
         print_line(&format!(
             "  {name} in {kapr:.2?}, by the bare client in {bare:.2?}: {:.2} (target <= 1.15)",
             kapr.div_duration_f64(bare)
         ))
     };
-    compare("patched", |wave| wave.patched)?;
-    compare("applied", |wave| wave.applied)?;
+    compare("patched", |timing| timing.patched)?;
+    compare("applied", |timing| timing.applied)?;
     let wall = median(wall_times);
     for (name, time, target) in [("kubectl loop", sequential, "<= 0.10"), ("xargs -P 8", parallel, "< 1")] {
         let ratio = wall.div_duration_f64(time);
         print_line(&format!("  whole command ({wall:.1?}) against {name} ({time:.1?}): {ratio:.3} (target {target})"))?;
     }
-    let events = &kapr_waves.last().context("no round")?.kapr_requests;
+    let events = &kapr_timings.last().context("no round")?.kapr_requests;
     let (per_pod, writes) = (ratio(events.len(), count)?, events.iter().filter(|event| event.writes_record()).count());
     print_line(&format!("  requests per resized pod: {per_pod:.3} (target <= 1.05); writes of the record: {writes}"))
 }
 
 /// kubectl's time for the same patches, sequentially and eight at a time, scaled to all pods.
-async fn time_kubectl_loops(fleet: &Workloads<'_>) -> Result<(Duration, Duration)> {
-    let pods = &fleet.pods;
+async fn time_kubectl_loops(workload: &Workloads<'_>) -> Result<(Duration, Duration)> {
+    let pods = &workload.pods;
     let total = u32::try_from(pods.len())?;
     let scale = |took: Duration, sample_size: usize| Ok::<_, anyhow::Error>(took * total / u32::try_from(sample_size)?);
     let patch_args = |pod: &str, body: String| {
-        let args = ["patch", "pod", pod, "-n", &fleet.namespace, "--subresource", "resize", "-p"];
+        let args = ["patch", "pod", pod, "-n", &workload.namespace, "--subresource", "resize", "-p"];
         args.map(str::to_owned).into_iter().chain([body])
     };
-    let (sequential_pods, cpu) = (&pods[..SEQUENTIAL_SAMPLE.min(pods.len())], fleet.more_cpu());
+    let (sequential_pods, cpu) = (&pods[..SEQUENTIAL_SAMPLE.min(pods.len())], workload.more_cpu());
     let started = Instant::now();
     for pod in sequential_pods {
         run(Command::new("kubectl").args(patch_args(&pod.name, patch(&pod.uid, &cpu).to_string())))?;
     }
     let sequential = scale(started.elapsed(), sequential_pods.len())?;
-    fleet.settle().await?;
+    workload.settle().await?;
     let parallel_pods = &pods[..PARALLEL_SAMPLE.min(pods.len())];
-    let mut body = patch("", &fleet.more_cpu());
+    let mut body = patch("", &workload.more_cpu());
     // xargs sends the same body to every pod, so it cannot have a UID.
     if let Some(object) = body.as_object_mut() {
         object.remove("metadata");

@@ -122,7 +122,7 @@ pub(crate) async fn read_only_preflight(
     if spec.policy.queries_prometheus()
         && let Err(error) = validate_address(&spec.policy.analysis.prometheus)
     {
-        report.prometheus_timing = Err(PreflightError::MetricsUnavailable(error.to_string()));
+        report.analysis_check = Err(PreflightError::MetricsUnavailable(error.to_string()));
     }
     match history {
         Ok(history) => report.usage_history = history,

@@ -154,7 +154,7 @@ impl Session {
 
     /// The workload, if it exists. Unless the session is read-only, this may also mark its last run as persisted.
     pub async fn find_workload(&self, reference: &WorkloadRef) -> CommandResult<Option<WorkloadView>> {
-        Ok(self.preflight().find(reference).await?)
+        Ok(self.preflight().find_and_mark_persisted(reference).await?)
     }
 
     /// Fails if the workload does not exist.

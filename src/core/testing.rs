@@ -161,7 +161,7 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         usage_history: Vec::new(),
         persist: None,
         safety: super::evidence::preflight::SafetyChecks::default(),
-        prometheus_timing: Ok(None),
+        analysis_check: Ok(None),
         resolved_analysis: None,
         notices: Vec::new(),
         input_warnings: Vec::new(),

@@ -49,7 +49,7 @@ async fn try_install(client: &dyn PolicyClient, request: &PersistRequest) -> Res
     let workload = &request.workload;
     let (template, installed) = futures::try_join!(client.template(workload), client.installed(Some(workload)))?;
     let Some(template) = template.filter(|template| template.uid == request.uid) else {
-        return Ok(PersistOutcome::Failed { message: format!("{workload} is gone"), leftovers: false });
+        return Ok(PersistOutcome::Failed { message: format!("{workload} is gone"), policy_may_remain: false });
     };
     let new_pod = match (request.mode, request.owners.first()) {
         (persist::Persist::Pods, Some(owner)) => match client.dry_run_create_pod(workload, owner, None).await? {
@@ -82,9 +82,10 @@ async fn try_install(client: &dyn PolicyClient, request: &PersistRequest) -> Res
 /// Returns a failed outcome after removing the pending policy, because an unverified policy might become active later.
 async fn fail(client: &dyn PolicyClient, request: &PersistRequest, message: String) -> PersistOutcome {
     match remove_pending_policy(client, &request.workload, None).await {
-        Ok(_) => PersistOutcome::Failed { message, leftovers: false },
+        Ok(_) => PersistOutcome::Failed { message, policy_may_remain: false },
         Err(error) => {
-            PersistOutcome::Failed { message: format!("{message}; cleanup also failed: {error}"), leftovers: true }
+            let message = format!("{message}; cleanup also failed: {error}");
+            PersistOutcome::Failed { message, policy_may_remain: true }
         }
     }
 }

@@ -64,8 +64,9 @@ fn message(error: &PreflightError) -> String {
         }
         E::NotAdoptable(inner) => message(inner),
         E::OperatorManaged { workload, reason } => format!("{workload} {reason}"),
-        E::OperatorManagedType { kind, name, source: ResourceSource { by, field, of } } => format!(
-            "{kind} {name:?} cannot be resized in place: {by} sets the resources of its pods; change {field} of {of}"
+        E::OperatorManagedType { kind, name, source: ResourceSource { operator, field, object } } => format!(
+            "{kind} {name:?} cannot be resized in place: {operator} sets the resources of its pods; \
+             change {field} of {object}"
         ),
         E::ArgoUpdateInProgress(workload) => {
             format!("{workload} is in the middle of an update: its stable pods have an older template")

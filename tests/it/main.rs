@@ -6,9 +6,9 @@ pub mod support;
 #[cfg(test)]
 mod architecture;
 #[cfg(test)]
-mod binary;
+mod auth_and_rbac;
 #[cfg(test)]
-mod cluster_edge;
+mod binary;
 #[cfg(test)]
 mod compatibility;
 #[cfg(test)]

@@ -350,7 +350,7 @@ async fn adopt(
     let AdoptTarget { session, label, adoptable } = target;
     // Interrupted while it waited for a slot. The exit code comes from the signal.
     if stop.borrow().is_some() {
-        deploy_gate.set_ready(false);
+        deploy_gate.resolve(false);
         return Ok(Exit::Done);
     }
     let (reference, confirmed) = (adoptable.workload.reference.clone(), adoptable.validated.clone());
@@ -385,10 +385,11 @@ async fn adopt(
     let exit =
         execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
     let exit = exit.map(|result| Exit::from_code(result.exit_code));
-    // Sets the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
+    // Resolves the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
     let is_done = matches!(exit, Ok(Exit::Done));
-    deploy_gate.set_ready(is_done);
+    deploy_gate.resolve(is_done);
     if !is_done {
+        // A hold may already have resolved the gate as ready. Cancelling keeps the deploy command from starting.
         deploy_gate.cancel();
     }
     exit

@@ -15,11 +15,15 @@ use crate::error::CommandResult;
 use crate::render::control;
 use crate::render::term::mode::Mode;
 
-/// If any workload uses manual approval, refuses every workload whose rollout `resume` cannot complete. Returns whether
-/// any run is rolling back. Such a run is resumed, but must not count as a success.
-pub(super) async fn refuse_incomplete(workloads: &mut [Surveyed<'_>], mode: Mode) -> bool {
+pub(super) struct ResumeCheck {
+    /// A run that is rolling back is resumed, but must not count as a success.
+    pub any_rolling_back: bool,
+}
+
+/// If any workload uses manual approval, refuses every workload whose rollout `resume` cannot complete.
+pub(super) async fn refuse_incomplete(workloads: &mut [Surveyed<'_>], mode: Mode) -> ResumeCheck {
     if !workloads.iter().any(|surveyed| surveyed.member.uses_approval) {
-        return false;
+        return ResumeCheck { any_rolling_back: false };
     }
     let assessments = iter(&*workloads)
         .map(|surveyed| assess(&surveyed.target))
@@ -27,7 +31,7 @@ pub(super) async fn refuse_incomplete(workloads: &mut [Surveyed<'_>], mode: Mode
         .inspect(|_| progress::advance())
         .collect::<Vec<_>>();
     let assessments = progress::during(mode, "checking runs", Some(workloads.len()), assessments).await;
-    let mut is_rolling_back = false;
+    let mut any_rolling_back = false;
     for (surveyed, assessment) in workloads.iter_mut().zip(assessments) {
         if surveyed.refusal().is_some() {
             continue;
@@ -35,14 +39,14 @@ pub(super) async fn refuse_incomplete(workloads: &mut [Surveyed<'_>], mode: Mode
         match assessment {
             Err(error) => surveyed.outcome = Some(failed(&error)),
             Ok(None) => {}
-            Ok(Some(Incomplete::RollingBack)) => is_rolling_back = true,
+            Ok(Some(Incomplete::RollingBack)) => any_rolling_back = true,
             Ok(Some(incomplete)) => {
                 let (label, reason) = control::incomplete(incomplete);
                 surveyed.outcome = Some(WorkloadOutcome::new(Exit::Refused, label, reason));
             }
         }
     }
-    is_rolling_back
+    ResumeCheck { any_rolling_back }
 }
 
 /// Why `resume` cannot complete the target's rollout. `None` if it can, or if the command is not `resume`.

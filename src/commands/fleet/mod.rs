@@ -87,14 +87,14 @@ impl<'a> Options<'a> {
 
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut workloads = survey(targets, clusters).await;
-    let is_rolling_back = approval::refuse_incomplete(&mut workloads, clusters.sessions[0].mode()).await;
-    let is_partial = is_rolling_back || options.is_partial || clusters.is_partial;
+    let resume_check = approval::refuse_incomplete(&mut workloads, clusters.sessions[0].mode()).await;
+    let is_partial = resume_check.any_rolling_back || options.is_partial || clusters.is_partial;
     sort_for_execution(&mut workloads);
     if let Some(Waves::Shares(_)) = options.waves {
         // Waves are filled in this order. Workloads with an unfinished or validated run of this revision go first, so
         // that a rerun has the same first waves. Those whose run failed or is rolling back do not go first, so that
         // each wave still tests something.
-        workloads.sort_by_key(|surveyed| !surveyed.member.is_started);
+        workloads.sort_by_key(|surveyed| !surveyed.member.has_unfinished_or_validated_run);
     }
     let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);
     if has_work && !confirm(prompt(&workloads, options), options.yes)? {

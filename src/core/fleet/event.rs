@@ -45,9 +45,9 @@ pub(crate) struct FleetMember {
     /// An earlier run denied the revision.
     #[serde(skip)]
     pub is_denied: bool,
-    /// Its recorded run is for the same revision, and is unfinished or validated.
+    /// Counts only a run of the same revision that is not rolling back.
     #[serde(skip)]
-    pub is_started: bool,
+    pub has_unfinished_or_validated_run: bool,
     /// Its recorded run has `--pause manual`.
     #[serde(skip)]
     pub uses_approval: bool,
@@ -67,7 +67,7 @@ impl FleetMember {
             startup_warning: None,
             lacks_capacity: false,
             is_denied: false,
-            is_started: false,
+            has_unfinished_or_validated_run: false,
             uses_approval: false,
         }
     }
@@ -85,7 +85,7 @@ impl FleetMember {
             | StartDecision::Supersede(_)
             | StartDecision::Denied(_) => RequestsDelta::of(&preflight.plan),
         };
-        let is_started = |run: &Run| {
+        let is_unfinished_or_validated = |run: &Run| {
             let has_failed = matches!(&run.stage, Stage::Ended { outcome, .. } if !outcome.is_validated());
             run.started.revision == spec.revision() && !has_failed && !run.is_rolling_back()
         };
@@ -99,7 +99,7 @@ impl FleetMember {
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
             is_denied: matches!(preflight.start_decision(spec), StartDecision::Denied(_)),
-            is_started: preflight.record.run.as_ref().is_some_and(is_started),
+            has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,
             warning: preflight.too_large_warning(spec).or(shortage),
             startup_warning: preflight.safety.startup_warning.clone(),

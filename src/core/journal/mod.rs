@@ -67,7 +67,7 @@ pub struct Validated<'a> {
 pub enum JournalError {
     #[error("the record was written by a newer kubectl-kapr (schema {0}, this one reads {SCHEMA}): use that version")]
     NewerSchema(u32),
-    #[error("the record is inconsistent: {entry} appears {state}")]
+    #[error("the record is inconsistent: entry {entry:?} appears {state}")]
     Inconsistent { entry: &'static str, state: String },
 }
 

@@ -477,7 +477,7 @@ impl Run {
         for pod in pods {
             let baseline = baselines.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
                 entry: "taken",
-                state: format!("with pod {} referring to a missing baseline", pod.name),
+                state: format!("with no baseline for pod {}", pod.name),
             })?;
             let disposition = PodDisposition::Selected { step };
             let recorded =

@@ -112,8 +112,8 @@ impl RunSnapshot {
         let mut pods = BTreeMap::new();
         for pod in self.pods {
             let baseline = baselines.get(pod.baseline).cloned().ok_or_else(|| JournalError::Inconsistent {
-                entry: "the run snapshot",
-                state: format!("with pod {} referring to a missing baseline", pod.name),
+                entry: "run snapshot",
+                state: format!("with no baseline for pod {}", pod.name),
             })?;
             let PodSnapshot { uid, name, restarts, disposition, settled, .. } = pod;
             pods.insert(uid, RecordedPod { name, baseline, restarts, disposition, ready_at_target: settled });

@@ -72,8 +72,8 @@ pub enum PersistOutcome {
     Pending,
     /// The template has the values.
     InTemplate,
-    /// Persistence failed. `leftovers` is set if the objects already written could not be removed.
-    Failed { message: String, leftovers: bool },
+    /// Persistence failed. `policy_may_remain` is set if the objects already written could not be removed.
+    Failed { message: String, policy_may_remain: bool },
     /// The result of an adoption, which uses no policy.
     Adoption(adopt::AdoptionOutcome),
 }

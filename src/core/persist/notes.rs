@@ -35,11 +35,11 @@ fn new_pods_note(
         "until this run's values are persisted"
     };
     let (state, on_rollback) = if persistence.is_pending() {
-        ("is still pending, so this run removes its policy", "; a rollback restores the policy")
+        ("is still pending, so this run removes its policy", ". A rollback restores the policy")
     } else {
         ("is persisted in the template", "")
     };
-    format!("revision {revision} of run {run} {state}: new pods get {values} from the template {how_long}{on_rollback}")
+    format!("revision {revision} of run {run} {state}. New pods get {values} from the template {how_long}{on_rollback}")
 }
 
 /// Warns that a policy makes the template drift from the deployment tool's source.
@@ -71,13 +71,13 @@ mod tests {
     #[case::waiting(
         false,
         Persist::None,
-        "revision aaaaaaaaaa of run 1 is still pending, so this run removes its policy: new pods get app: \
-         requests.cpu 100m from the template even after this run (use --persist to keep this run's values); a rollback restores the policy"
+        "revision aaaaaaaaaa of run 1 is still pending, so this run removes its policy. New pods get app: \
+         requests.cpu 100m from the template even after this run (use --persist to keep this run's values). A rollback restores the policy"
     )]
     #[case::in_the_template(
         true,
         ON_NEXT_CHANGE,
-        "revision aaaaaaaaaa of run 1 is persisted in the template: new pods get app: requests.cpu 100m from the template until this run's values are persisted"
+        "revision aaaaaaaaaa of run 1 is persisted in the template. New pods get app: requests.cpu 100m from the template until this run's values are persisted"
     )]
     fn the_note_says_what_new_pods_get(#[case] is_in_template: bool, #[case] persist: Persist, #[case] want: &str) {
         let at = Timestamp::UNIX_EPOCH;

@@ -14,18 +14,21 @@ pub struct OperatorOwner {
     pub kind: String,
     pub name: String,
     /// Where the operator takes pod resources from; `None` if its behavior is unknown.
-    pub writes: Option<ResourceSource>,
+    #[serde(rename = "writes")]
+    pub resource_source: Option<ResourceSource>,
 }
 
 /// The field from which an operator sets pod resources.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ResourceSource {
     /// The operator's project name.
-    pub by: String,
+    #[serde(rename = "by")]
+    pub operator: String,
     /// The field to change.
     pub field: String,
     /// The object that has the field: `Service hello`.
-    pub of: String,
+    #[serde(rename = "of")]
+    pub object: String,
 }
 
 /// Kinds whose controller sets pod resources.
@@ -34,19 +37,31 @@ struct KnownOperator {
     group: &'static str,
     kinds: &'static [&'static str],
     field: &'static str,
-    /// The object that has the field, or [`OWNER`].
+    /// The object that has the field, or [`ON_OWNER`].
     object: &'static str,
 }
 
 const KNATIVE: &str = "serving.knative.dev";
 const STRIMZI: &str = "kafka.strimzi.io";
 const TEMPLATE: &str = "spec.template.spec.containers[].resources";
-/// The field is on the owner itself.
-const OWNER: &str = "";
+/// A sentinel for `KnownOperator::object`: the field is on the workload's owner itself.
+const ON_OWNER: &str = "";
 
 const KNOWN_OPERATORS: [KnownOperator; 13] = [
-    known("OpenKruise", "apps.kruise.io", &["CloneSet", "StatefulSet", "DaemonSet", "BroadcastJob"], TEMPLATE, OWNER),
-    known("OpenKruise", "apps.kruise.io", &["UnitedDeployment"], "the containers' resources in spec.template", OWNER),
+    known(
+        "OpenKruise",
+        "apps.kruise.io",
+        &["CloneSet", "StatefulSet", "DaemonSet", "BroadcastJob"],
+        TEMPLATE,
+        ON_OWNER,
+    ),
+    known(
+        "OpenKruise",
+        "apps.kruise.io",
+        &["UnitedDeployment"],
+        "the containers' resources in spec.template",
+        ON_OWNER,
+    ),
     known(
         "Strimzi",
         "core.strimzi.io",
@@ -54,33 +69,39 @@ const KNOWN_OPERATORS: [KnownOperator; 13] = [
         "spec.resources",
         "its KafkaNodePool, KafkaConnect or KafkaMirrorMaker2",
     ),
-    known("Strimzi", STRIMZI, &["Kafka"], "spec.kafka.resources", OWNER),
+    known("Strimzi", STRIMZI, &["Kafka"], "spec.kafka.resources", ON_OWNER),
     known(
         "Strimzi",
         STRIMZI,
         &["KafkaNodePool", "KafkaConnect", "KafkaMirrorMaker2", "KafkaBridge"],
         "spec.resources",
-        OWNER,
+        ON_OWNER,
     ),
-    known("CloudNativePG", "postgresql.cnpg.io", &["Cluster"], "spec.resources", OWNER),
-    known("CloudNativePG", "postgresql.cnpg.io", &["Pooler"], TEMPLATE, OWNER),
-    known("Knative", KNATIVE, &["Service", "Configuration"], TEMPLATE, OWNER),
+    known("CloudNativePG", "postgresql.cnpg.io", &["Cluster"], "spec.resources", ON_OWNER),
+    known("CloudNativePG", "postgresql.cnpg.io", &["Pooler"], TEMPLATE, ON_OWNER),
+    known("Knative", KNATIVE, &["Service", "Configuration"], TEMPLATE, ON_OWNER),
     known("Knative", KNATIVE, &["Revision"], TEMPLATE, "its Service"),
-    known("Prometheus Operator", "monitoring.coreos.com", &["Prometheus", "PrometheusAgent"], "spec.resources", OWNER),
-    known("Prometheus Operator", "monitoring.coreos.com", &["Alertmanager", "ThanosRuler"], "spec.resources", OWNER),
+    known(
+        "Prometheus Operator",
+        "monitoring.coreos.com",
+        &["Prometheus", "PrometheusAgent"],
+        "spec.resources",
+        ON_OWNER,
+    ),
+    known("Prometheus Operator", "monitoring.coreos.com", &["Alertmanager", "ThanosRuler"], "spec.resources", ON_OWNER),
     known(
         "Elastic Cloud on Kubernetes",
         "elasticsearch.k8s.elastic.co",
         &["Elasticsearch"],
         "the containers' resources in spec.nodeSets[].podTemplate",
-        OWNER,
+        ON_OWNER,
     ),
     known(
         "Elastic Cloud on Kubernetes",
         "kibana.k8s.elastic.co",
         &["Kibana"],
         "the containers' resources in spec.podTemplate",
-        OWNER,
+        ON_OWNER,
     ),
 ];
 
@@ -108,34 +129,38 @@ impl OperatorOwner {
         let references = meta["ownerReferences"].as_array()?.iter().filter_map(|reference| {
             let (group, _) = reference["apiVersion"].as_str()?.split_once('/')?;
             let (kind, name) = (reference["kind"].as_str()?, reference["name"].as_str()?);
-            let writes = resource_source(group, kind, name, meta);
-            let owner = Self { group: group.to_owned(), kind: kind.to_owned(), name: name.to_owned(), writes };
+            let resource_source = find_resource_source(group, kind, name, meta);
+            let owner = Self { group: group.to_owned(), kind: kind.to_owned(), name: name.to_owned(), resource_source };
             (!matches!(group, "apps" | "batch")).then_some((reference["controller"] == true, owner))
         });
         // Prefer a known operator to the controller reference: not every operator sets `controller: true`.
-        references.max_by_key(|(is_controller, owner)| (owner.writes.is_some(), *is_controller)).map(|(_, owner)| owner)
+        references
+            .max_by_key(|(is_controller, owner)| (owner.resource_source.is_some(), *is_controller))
+            .map(|(_, owner)| owner)
     }
 
     /// Why the workload's pods must not be resized, as the rest of a sentence that starts with the workload's name.
     pub(crate) fn managed_reason(&self) -> Option<String> {
-        let ResourceSource { by, field, of } = self.writes.as_ref()?;
+        let ResourceSource { operator, field, object } = self.resource_source.as_ref()?;
         let (kind, name) = (&self.kind, &self.name);
-        Some(format!("belongs to {kind} {name}, and {by} sets the resources of its pods: change {field} of {of}"))
+        Some(format!(
+            "belongs to {kind} {name}, and {operator} sets the resources of its pods: change {field} of {object}"
+        ))
     }
 }
 
-fn resource_source(group: &str, kind: &str, name: &str, workload_meta: &Value) -> Option<ResourceSource> {
+fn find_resource_source(group: &str, kind: &str, name: &str, workload_meta: &Value) -> Option<ResourceSource> {
     let known = KNOWN_OPERATORS.iter().find(|known| known.group == group && known.kinds.contains(&kind))?;
     let service_label = workload_meta["labels"][format!("{KNATIVE}/service")].as_str();
     let knative_service = service_label.filter(|_| group == KNATIVE).map(|name| format!("Service {name}"));
-    let owner = if known.object == OWNER { format!("{kind} {name}") } else { known.object.to_owned() };
+    let owner = if known.object == ON_OWNER { format!("{kind} {name}") } else { known.object.to_owned() };
     let workload_name = workload_meta["name"].as_str().unwrap_or_default();
     let is_kafka = group == STRIMZI && kind == "Kafka";
     let component = KAFKA_COMPONENTS.iter().find(|(suffix, _)| is_kafka && workload_name.ends_with(suffix));
     Some(ResourceSource {
-        by: known.project.to_owned(),
+        operator: known.project.to_owned(),
         field: component.map_or(known.field, |(_, field)| field).to_owned(),
-        of: knative_service.unwrap_or(owner),
+        object: knative_service.unwrap_or(owner),
     })
 }
 
@@ -154,8 +179,9 @@ pub(crate) fn operator_managed_type(resource_type: &str) -> Option<(&'static str
     let (known, kind) = KNOWN_OPERATORS
         .iter()
         .find_map(|known| known.kinds.iter().find(|kind| matches_type(known, kind)).map(|kind| (known, kind)))?;
-    let of = if known.object == OWNER { "this object" } else { known.object };
-    let source = ResourceSource { by: known.project.to_owned(), field: known.field.to_owned(), of: of.to_owned() };
+    let object = if known.object == ON_OWNER { "this object" } else { known.object };
+    let source =
+        ResourceSource { operator: known.project.to_owned(), field: known.field.to_owned(), object: object.to_owned() };
     Some((*kind, source))
 }
 
@@ -170,8 +196,8 @@ pub(crate) fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> 
 /// The warning that an unknown owner may overwrite the template.
 pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
-    let owner =
-        operator_owner(workload).filter(|owner| owner.writes.is_none() && !reference.kind.has_immutable_template());
+    let owner = operator_owner(workload)
+        .filter(|owner| owner.resource_source.is_none() && !reference.kind.has_immutable_template());
     let OperatorOwner { group, kind, name, .. } = owner?;
     Some(format!("{reference} belongs to {kind} {name} ({group}), whose controller may overwrite its template"))
 }

@@ -73,8 +73,8 @@ pub struct PreflightReport {
     /// Only with `--persist`.
     pub persist: Option<PersistPreflight>,
     pub safety: SafetyChecks,
-    /// Prometheus's scrape interval and clock skew, for the analysis.
-    pub prometheus_timing: Result<Option<ServerTiming>, PreflightError>,
+    /// Prometheus's scrape interval and clock skew, or why the analysis cannot run.
+    pub analysis_check: Result<Option<ServerTiming>, PreflightError>,
     /// The analysis settings with the discovered Prometheus and the evaluators that `auto` selected.
     pub resolved_analysis: Option<AnalysisPolicy>,
     /// What preflight chose on the user's behalf.
@@ -214,7 +214,7 @@ impl PreflightReport {
             errors.extend(missing.map(PreflightError::MissingPermissions));
             errors.extend(self.last_step_error(spec));
             errors.extend(self.persist.as_ref().and_then(|checked| persist_error(reference, checked)));
-            errors.extend(self.prometheus_timing.as_ref().err().cloned());
+            errors.extend(self.analysis_check.as_ref().err().cloned());
         }
         errors
     }
@@ -405,7 +405,7 @@ impl PreflightReport {
             reason,
             origin: spec.origin.clone(),
             supersedes: None,
-            metrics: self.prometheus_timing.as_ref().ok().copied().flatten(),
+            metrics: self.analysis_check.as_ref().ok().copied().flatten(),
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             version: version.to_owned(),

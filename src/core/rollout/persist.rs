@@ -27,10 +27,11 @@ pub(super) fn outcome(
         }
         // The result of an adoption (`--persist=adopt`), not of an admission policy.
         PersistOutcome::Adoption(_) => (RunOutcome::ValidatedWithoutPersistence, None, None),
-        PersistOutcome::Failed { message, leftovers } => {
+        PersistOutcome::Failed { message, policy_may_remain } => {
             let message = format!("the values are not persisted: {message}");
             let notice = Event::Notice { level: Level::Warning, message };
-            (RunOutcome::ValidatedWithoutPersistence, (!leftovers).then_some(Entry::PersistenceCleared), Some(notice))
+            let cleared = (!policy_may_remain).then_some(Entry::PersistenceCleared);
+            (RunOutcome::ValidatedWithoutPersistence, cleared, Some(notice))
         }
     }
 }
@@ -118,8 +119,8 @@ pub(super) fn restore_removed_policy(
             let message = format!("restored the admission policy of revision {revision}");
             (RestoreState::Restored, Level::Info, message)
         }
-        Some(PersistOutcome::Failed { message, leftovers }) => {
-            let verb = if *leftovers { "may no longer be" } else { "is no longer" };
+        Some(PersistOutcome::Failed { message, policy_may_remain }) => {
+            let verb = if *policy_may_remain { "may no longer be" } else { "is no longer" };
             let message = format!(
                 "revision {revision} {verb} persisted: {message}; to restore it, roll out its values with --persist"
             );

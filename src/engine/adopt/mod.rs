@@ -59,8 +59,8 @@ impl DeployGate {
             && !self.is_cancelled()
     }
 
-    /// Sets whether applying the manifest is safe. Only the first call has an effect.
-    pub(crate) fn set_ready(&self, is_ready: bool) {
+    /// Decides whether applying the manifest is safe. The result is final: only the first call has an effect.
+    pub(crate) fn resolve(&self, is_ready: bool) {
         self.readiness.send_if_modified(|readiness| {
             let is_first = readiness.is_none();
             readiness.get_or_insert(is_ready);
@@ -199,7 +199,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                 Err(outcome) => return outcome,
             };
             if adoption.manifest_deadline.is_some() && snapshot.is_held() {
-                self.gate.set_ready(true);
+                self.gate.resolve(true);
             }
             match next_step(adoption, &snapshot) {
                 AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,

@@ -154,7 +154,7 @@ async fn a_refused_policy_leaves_nothing() {
     let client = FakePolicyClient::with_cpu_request("100m");
     client.0.lock().unwrap().refuses_policies = true;
     let outcome = install_policies(&client, &persist_request("250m", "aaaa")).await;
-    assert_eq!(outcome, PersistOutcome::Failed { message: "denied".into(), leftovers: false });
+    assert_eq!(outcome, PersistOutcome::Failed { message: "denied".into(), policy_may_remain: false });
     assert!(client.0.lock().unwrap().policy.is_none());
 }
 

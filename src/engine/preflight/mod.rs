@@ -138,7 +138,7 @@ impl PreflightRunner<'_> {
         let is_plan_or_run = matches!(depth, PreflightDepth::Plan | PreflightDepth::Run);
         let dry_runs =
             async { if is_plan_or_run { self.dry_runs(&workload, &plan, &pods).await } else { Ok(Vec::new()) } };
-        let (dry_runs, nodes, quotas, node_autoscaler, (runtimes, oversized_volumes)) = tokio::join!(
+        let (dry_runs, nodes, quotas, node_autoscaler, (heap_checks, oversized_volumes)) = tokio::join!(
             dry_runs,
             self.node_capacity(namespace, &plan),
             quotas(read, namespace),
@@ -153,7 +153,7 @@ impl PreflightRunner<'_> {
             record,
             nodes,
             quotas,
-            heap_checks: runtimes,
+            heap_checks,
             oversized_volumes,
             surge_warning: None,
             node_autoscaler,
@@ -161,7 +161,7 @@ impl PreflightRunner<'_> {
             missing_permissions: Vec::new(),
             usage_history: Vec::new(),
             persist: None,
-            prometheus_timing: Ok(None),
+            analysis_check: Ok(None),
             resolved_analysis: None,
             notices: Vec::new(),
             input_warnings: warnings,
@@ -211,7 +211,7 @@ impl PreflightRunner<'_> {
     }
 
     /// Gets the workload. If its template has received the validated values, also marks the run as persisted.
-    pub async fn find(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    pub async fn find_and_mark_persisted(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         let found = self.cluster.get_cached(reference).await?;
         if let Some(workload) =
             found.as_ref().filter(|workload| workload.revision_annotation.is_some() && !self.is_read_only)
@@ -222,9 +222,9 @@ impl PreflightRunner<'_> {
         Ok(found)
     }
 
-    /// Like [`Self::find`], but a missing workload is an error.
+    /// Like [`Self::find_and_mark_persisted`], but a missing workload is an error.
     pub async fn workload(&self, reference: &WorkloadRef) -> Result<WorkloadView, PreflightFailure> {
-        match self.find(reference).await? {
+        match self.find_and_mark_persisted(reference).await? {
             Some(workload) => Ok(workload),
             None => Err(PreflightFailure::NotFound(self.not_found_error(reference).await)),
         }
@@ -259,7 +259,7 @@ impl PreflightRunner<'_> {
     ) -> Result<(StoredRecord, Vec<String>), StoreError> {
         match self.store.get_cached(&RecordOwner::of(workload)).await {
             Ok(mut stored) => {
-                // Applies in memory what `find` would have recorded.
+                // Applies in memory what `find_and_mark_persisted` would have recorded.
                 if let Some(entry) = stored.record.persisted_entry(workload).filter(|_| self.is_read_only) {
                     let append = Append::new(self.clock.now(), self.operator.to_owned(), vec![entry]);
                     stored.record = stored.record.clone().append(append).unwrap_or(stored.record);
@@ -335,7 +335,7 @@ impl PreflightRunner<'_> {
         }
         // A resumed run keeps the analysis settings that it started with.
         if !preflight.is_resumed(spec) && (is_run || spec.policy.analysis.selects(auto::NAME)) {
-            preflight.prometheus_timing = Box::pin(self.check_analysis(preflight, spec, pods)).await;
+            preflight.analysis_check = Box::pin(self.check_analysis(preflight, spec, pods)).await;
         }
         Ok(())
     }

@@ -290,7 +290,7 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     sanitized_fields(page, "too full", shortages);
     let mut errors = preflight.conflict_errors(spec);
     errors.extend(preflight.safety.errors(&preflight.record, spec));
-    errors.extend(preflight.prometheus_timing.as_ref().err().cloned());
+    errors.extend(preflight.analysis_check.as_ref().err().cloned());
     errors.extend(preflight.capacity_errors(spec));
     sanitized_fields(page, "blocked", errors);
     sanitized_fields(page, "note", preflight.side_effect_warnings(spec));

@@ -24,9 +24,9 @@ pub struct Manifests {
     pub path: String,
     /// The manifest files and kustomization files that are deployed from `path`.
     pub entries: Vec<String>,
-    /// Kustomization fields that the owner adds, such as `patches`.
+    /// Kustomization fields that the Argo CD Application or Flux Kustomization adds, such as `patches`.
     pub overlay: Map<String, Value>,
-    /// Components that the owner adds, as kustomization files.
+    /// Components that the Argo CD Application or Flux Kustomization adds, as kustomization files.
     pub components: Vec<String>,
     /// Overrides the namespace of every object.
     pub namespace: Option<String>,
@@ -173,16 +173,18 @@ impl Inputs {
                 Some((path, Some(base))) if is_resource => {
                     self.add_entry(files, &base);
                     self.add(files, path);
+                    // `add` includes the whole directory if `path` is a link. Do the same if a parent directory is one.
                     let is_below_link = files.link_target(path).is_none() && files.canonical(path) != path;
                     if is_below_link {
                         files.under(path).for_each(|file| self.add(files, file));
                     }
                 }
                 Some((path, None)) if files.has(path) => self.add(files, path),
-                // Kustomize also downloads patches and the files of generators.
                 _ => {
-                    self.has_remote |=
-                        is_resource && is_remote(entry) || reference.starts_with("http") && is_remote(reference);
+                    let is_remote_resource = is_resource && is_remote(entry);
+                    // Kustomize also downloads patches and the files of generators.
+                    let is_file_url = reference.starts_with("http") && is_remote(reference);
+                    self.has_remote |= is_remote_resource || is_file_url;
                 }
             }
         }

@@ -44,7 +44,7 @@ async fn plan_and_summary_show_the_values_of_new_pods() {
     let output = run(&[&["rollout", "deploy/web", "--set=app=requests.cpu=150m", persist], &quick[..]].concat());
     assert_eq!(output.code, Some(0), "{output:?}");
 
-    let note = "so this run removes its policy: new pods get app: requests.cpu 100m from the template";
+    let note = "so this run removes its policy. New pods get app: requests.cpu 100m from the template";
     let one_line = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     let planned = run(&["plan", "deploy/web", "--set=app=requests.cpu=200m"]);
     assert!(one_line(&planned.stdout).contains(note), "{planned:?}");

@@ -29,7 +29,9 @@ struct MemoryHeadroom {
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
         lower_bound: Some(Decimal::ZERO),
-        // No upper bound: a pod without data may have had kills, whatever the threshold.
+        // Usage cannot exceed the limit, but with a bound of 1, a pod without data would pass a threshold of 1 even
+        // though it may have had OOM kills.
+        upper_bound: None,
         ..EvaluatorRules::absolute(spec.threshold.unwrap_or(THRESHOLD), policy)
     };
     vec![Box::new(MemoryHeadroom { rules })]

@@ -107,7 +107,7 @@ fn persistence_is_recorded_first_and_requested_once() {
 #[test]
 fn a_persistence_failure_leaves_the_run_validated() {
     let requested = reconcile_once(validated_run(Persist::AdmissionOnNextPodTemplateChange), None, None);
-    let failed = PersistOutcome::Failed { message: "no".into(), leftovers: false };
+    let failed = PersistOutcome::Failed { message: "no".into(), policy_may_remain: false };
     let output = reconcile_once(requested.rollout, Some(failed), None);
     assert_eq!(written(&output), ["ended", "persistenceCleared"]);
     let Some(Event::Result(result)) = output.events.last() else { panic!("{:?}", output.events) };

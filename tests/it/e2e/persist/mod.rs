@@ -347,7 +347,7 @@ fn a_rollback_restores_the_policy(#[values(V1_38)] version: Version) {
     assert!(before.is_some());
     let output = ns.rollout("web", "app=requests.cpu=30m", &AT_ONCE).expect(0);
     assert!(
-        output.stderr.contains("so this run removes its policy: new pods get app: requests.cpu 20m"),
+        output.stderr.contains("so this run removes its policy. New pods get app: requests.cpu 20m"),
         "{}",
         output.stderr
     );
