@@ -6,6 +6,8 @@
 pub(crate) mod credentials;
 pub(crate) mod execute;
 
+use std::collections::BTreeSet;
+
 use futures::future::join_all;
 
 use self::execute::{BackgroundTask, RunTask, execute_run};
@@ -29,6 +31,15 @@ use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
 
 const WAVES_HINT: &str = "--waves takes contexts such as staging,eu, or shares of the workloads such as 10%,100%";
+
+/// Drops repeated contexts. Refuses an empty name in a list, as in `staging,$UNSET`, which would add the current context.
+fn distinct_contexts(contexts: &[Option<String>]) -> CommandResult<Vec<Option<String>>> {
+    if contexts.len() > 1 && contexts.iter().flatten().any(String::is_empty) {
+        return Err(CommandError::usage("--contexts has an empty name").hint("remove the extra comma"));
+    }
+    let mut seen = BTreeSet::new();
+    Ok(contexts.iter().filter(|context| seen.insert(*context)).cloned().collect())
+}
 
 /// The clusters that a command works on.
 pub(crate) struct Clusters {
@@ -80,6 +91,7 @@ impl Clusters {
         output: &OutputFlags,
         verb: &str,
     ) -> CommandResult<Self> {
+        let contexts = distinct_contexts(contexts)?;
         let open = |context: &Option<String>| {
             let kube = KubeFlags { context: context.clone().or_else(|| kube.context.clone()), ..kube.clone() };
             async move { Session::open(&kube, output, verb).await }

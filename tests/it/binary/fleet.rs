@@ -202,6 +202,15 @@ async fn no_workload_starts_once_the_failure_budget_is_exceeded() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_empty_context_is_refused_and_a_repeated_one_counts_once() {
+    let workdir = TestDir::new();
+    let _clusters = two_clusters(&workdir).await;
+    rollout_in_both(&workdir, &["--contexts=two,"]).assert_error(2, &["--contexts has an empty name"]);
+    let output = rollout_in_both(&workdir, &["--contexts=two,two"]);
+    assert_eq!((output.code, outcomes(&output)), (Some(0), counts(&[("validated", 2)])), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn waves_order_clusters_and_an_unreachable_one_is_skipped() {
     let workdir = TestDir::new();
     let [_one, two] = two_clusters(&workdir).await;
