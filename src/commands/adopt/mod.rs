@@ -57,7 +57,7 @@ pub struct AdoptArgs {
     #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
     pub workload: Vec<String>,
     /// Select the namespace's workloads that have these labels and a validated run
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload")]
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "workload", value_parser = super::args::selector::parse_selector)]
     pub selector: Option<String>,
     /// The workloads of these recommendations: a file, directory, URL or -
     ///

@@ -8,4 +8,5 @@ pub(crate) mod policy;
 pub(crate) mod recommendation;
 pub(crate) mod resources;
 pub(crate) mod rollout;
+pub(crate) mod selector;
 pub(crate) mod workload;

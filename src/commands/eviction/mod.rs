@@ -53,7 +53,7 @@ pub struct EvictArgs {
     #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::pods))]
     pub pods_or_workload: Vec<String>,
     /// Label selector of the pods to evict
-    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = selection::parse_selector)]
+    #[arg(short = 'l', long, value_name = "SELECTOR", conflicts_with = "pods_or_workload", value_parser = super::args::selector::parse_selector)]
     pub selector: Option<String>,
     /// Only pods not at the last run's values
     ///

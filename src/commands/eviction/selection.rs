@@ -36,15 +36,6 @@ impl SelectedPods {
     }
 }
 
-/// Rejects an empty selector, such as an unset shell variable, which would match every pod.
-pub(super) fn parse_selector(text: &str) -> Result<String, &'static str> {
-    if text.trim().is_empty() {
-        Err("an empty selector would match every pod in the namespace")
-    } else {
-        Ok(text.to_owned())
-    }
-}
-
 pub(super) async fn select_pods(
     args: &EvictArgs,
     session: &Session,
@@ -205,15 +196,4 @@ async fn replacement_warnings(session: &Session, workload: &WorkloadView, select
     pods.retain(|pod| uids.contains(&pod.uid));
     let holder = LeaseHolder::of(lease.unwrap_or_default(), session.clock.now());
     stored.map(|stored| replacements::warnings(workload, &stored.record, &holder, &pods)).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::parse_selector;
-
-    #[test]
-    fn a_blank_selector_is_refused() {
-        assert_eq!(parse_selector("app=web"), Ok("app=web".to_owned()));
-        assert!(parse_selector("").is_err() && parse_selector(" ").is_err());
-    }
 }
