@@ -95,7 +95,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
     use PreflightError as E;
     let single = |hint: &str| vec![hint.to_owned()];
     match error {
-        E::NamespaceNotFound(_) => single("name another one with -n; kubectl get namespaces lists them"),
+        E::NamespaceNotFound(_) => single("name another one with -n; `kubectl get namespaces` lists them"),
         E::WorkloadNotFound(workload) => {
             vec![format!("kubectl get {} -n {}", workload.kind.plural(), workload.namespace)]
         }

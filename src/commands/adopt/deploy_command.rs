@@ -110,7 +110,7 @@ impl<'a> DeployCommand<'a> {
         };
         gates.iter().for_each(DeployGate::cancel);
         Err(CommandError::from_message(Exit::Unexpected, message)
-            .hint("run `kubectl kapr status` to see what the command applied before it failed")
+            .hint("run `kubectl kapr status -A` to see what the command applied before it failed")
             .hint("fix the command and run adopt again"))
     }
 
@@ -169,5 +169,5 @@ async fn handle_signals(stop: watch::Sender<Option<i32>>, mut is_running: watch:
         }
         Either::Right((second, _)) => second,
     };
-    exit_with_signal(second, "stopped at once; `kubectl kapr status` lists the workloads that are still held")
+    exit_with_signal(second, "stopped at once; `kubectl kapr status -A` lists the workloads that are still held")
 }

@@ -154,6 +154,7 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     let unchanged = workloads.len() - pending.len() - refused.len();
     let failure_budget = match options.max_failed {
         MaxFailed::Percent(100) => String::new(),
+        MaxFailed::Count(0) | MaxFailed::Percent(0) => "; no further workload starts after a failure".to_owned(),
         max_failed => format!("; no further workload starts once more than {max_failed} have failed"),
     };
     let delta = pending.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta));

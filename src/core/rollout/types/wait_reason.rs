@@ -150,7 +150,7 @@ impl WaitReason {
             Self::Deploy => "it is applied or --hold-timeout expires",
             Self::Restoring { .. } => "pod status shows them",
             Self::Lease { .. } => "it is renewed or expires",
-            Self::Resume => "you run kubectl kapr resume, rollback or abort",
+            Self::Resume => "you resume, roll back or abort it",
             Self::ApiServer { .. } => "the API server responds again",
             Self::Responses { .. } => "the API server responds",
         }
