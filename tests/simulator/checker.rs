@@ -250,6 +250,9 @@ impl Checker {
             } else {
                 // Another client resized the pod, so its state can no longer be attributed to kapr alone.
                 (pod.resized_externally, pod.restarting, pod.unavailable) = (Some(now), false, false);
+                if let Some(run) = self.run.as_mut().filter(|run| run.baselines.get(&uid) == Some(&previous.spec)) {
+                    run.resized_from_baseline.insert(uid.clone());
+                }
             }
         }
         self.note_readiness(&uid, &mut pod);
@@ -279,6 +282,7 @@ impl Checker {
             self.check_pdb(uid, &pod.name, previous.resize_pending);
         }
         let run = self.run.as_mut().expect("checked above");
+        run.resized_from_baseline.remove(uid);
         if !run.baselines.contains_key(uid) && previous.resized_externally.is_some() {
             run.other_baselines.insert(uid.to_owned(), previous.spec.clone());
         }
@@ -304,9 +308,11 @@ impl Checker {
             return;
         }
         let run = self.run.as_ref().expect("checked above");
-        let is_skipped = |uid: &String, pod: &Pod| run.baselines.get(uid) == Some(&pod.spec);
+        let is_undone = |uid: &String, pod: &Pod| {
+            run.baselines.get(uid) == Some(&pod.spec) || run.resized_from_baseline.contains(uid)
+        };
         let counts_as_resized =
-            |(other, pod): &(&String, &Pod)| run.resized.contains(*other) && (*other == uid || !is_skipped(other, pod));
+            |(other, pod): &(&String, &Pod)| run.resized.contains(*other) && (*other == uid || !is_undone(other, pod));
         let resized = self.owned().into_iter().filter(counts_as_resized).count();
         let eligible = self.eligible_history.iter().map(|(_, eligible)| *eligible).max().unwrap_or(0);
         let share = run.steps.get(run.step).copied().unwrap_or(Share::Percent(100));

@@ -41,6 +41,8 @@ pub struct Run {
     pub policy_before: Option<Value>,
     /// Pods that kapr has resized in this run.
     pub resized: BTreeSet<String>,
+    /// Pods that another client has resized after they were back at their baseline, and kapr has not resized since.
+    pub resized_from_baseline: BTreeSet<String>,
     pub ended: bool,
     /// The name of the outcome. Empty until the run has ended.
     pub ending: String,
