@@ -265,7 +265,7 @@ impl From<PlacementError> for CommandError {
     fn from(error: PlacementError) -> Self {
         let hint = match &error {
             PlacementError::Absent { .. } => {
-                "check --repo, or name the source with --file, or the chart's last values file with --values-file"
+                "check --repo, name the source with --file, or name the chart's last values file with --values-file"
             }
             PlacementError::SplitValues { .. } => {
                 "pass --values-file with the last -f file of this release's helm upgrade"

@@ -46,7 +46,8 @@ pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsE
     let result = match (&source.url, &source.service) {
         (Some(url), _) => http::parse_url(url).map(drop),
         (None, Some(service)) if service.https && source.via == ServiceTransport::PortForward => {
-            Err(MetricsErrorKind::Settings("port-forward supports only plain HTTP: use the proxy or a URL".to_owned()))
+            let message = "port-forward supports only plain HTTP: use the API server's service proxy or a URL";
+            Err(MetricsErrorKind::Settings(message.to_owned()))
         }
         (None, _) => Ok(()),
     };

@@ -38,13 +38,14 @@ impl DeployMethod {
     pub(super) fn of(lookup: &Lookup<'_>, selected: &CandidateSource, leaf: &Build) -> Self {
         let live = lookup.live;
         if matches!(ManagedBy::of(&live.workload["metadata"]), Some(ManagedBy::ArgoCd | ManagedBy::Flux)) {
-            // Use the first owner that names revisions: the live ones, then those in the repository, innermost first.
+            // Use the first Argo CD or Flux object that names revisions: those in the cluster, then those declared in
+            // the repository, innermost first.
             let declared = selected.resolved.parents.iter().rev().map(|stage| &stage.owner);
             let mut revisions =
                 live.owners.iter().chain(declared).map(|owner| lookup.catalog.source_resolver.synced_revisions(owner));
             return Self::Sync(revisions.find(|found| !found.is_empty()).unwrap_or_else(|| [HEAD.to_owned()].into()));
         }
-        // kubectl and helm would omit the patches and substitutions of a declared owner.
+        // kubectl and helm would omit the patches and substitutions of the Argo CD or Flux object.
         if !selected.resolved.parents.is_empty() {
             return Self::Unknown;
         }

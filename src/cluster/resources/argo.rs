@@ -26,13 +26,13 @@ struct Status {
 pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
     let Some(rollout) = get_resolved_workload(client, reference).await? else { return Ok(None) };
     let rollout = decode(rollout).map_err(|error| read_error(reference, &error))?;
-    let view = view(reference, &rollout);
+    let base_view = view(reference, &rollout);
     let status = rollout.status.unwrap_or_default();
-    let sets = list_replica_sets(client, &view).await?;
+    let sets = list_replica_sets(client, &base_view).await?;
     let is_stable = |set: &&ReplicaSetInfo| status.stable_hash.is_none() || set.template_hash == status.stable_hash;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
     // An update in progress counts as paused, because in both cases new pods may come from an older template.
-    let is_paused = view.is_paused || status.current_pod_hash != status.stable_hash;
+    let is_paused = base_view.is_paused || status.current_pod_hash != status.stable_hash;
     let min_count = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
     let required_collision_count = min_count.filter(|count| *count > status.collision_count);
     Ok(Some(WorkloadView {
@@ -40,7 +40,7 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
         pod_owners,
         is_paused,
         required_collision_count,
-        ..with_replica_sets(view, sets)
+        ..with_replica_sets(base_view, sets)
     }))
 }
 
@@ -50,7 +50,8 @@ fn decode(mut rollout: Value) -> kube::Result<PartialWorkload<Status>> {
 }
 
 /// The lowest `collisionCount` at which the Rollout no longer computes this ReplicaSet's hash. `None` unless the
-/// ReplicaSet's resources were edited.
+/// ReplicaSet's resources were edited. Below this count, applying the old manifest would reuse the edited ReplicaSet
+/// and not restore the old values.
 pub(crate) fn min_collision_count(set: &ObjectMeta) -> Option<i64> {
     if let Some(count) = set.annotations.as_ref().and_then(|annotations| annotations.get(MIN_COLLISION_COUNT)) {
         return count.parse().ok();

@@ -326,7 +326,8 @@ impl Rollout {
                 pod.progress,
                 PodProgress::PatchSent { .. } | PodProgress::Resizing(_) | PodProgress::Failed(..)
             );
-            is_in_flight || pod.disposition.is_some() && pod.observed.resize_outstanding
+            let is_in_run = pod.disposition.is_some();
+            is_in_flight || (is_in_run && pod.observed.resize_outstanding)
         };
         let needs_restore = self.run.adoption.is_some()
             || self.run.has_trial_pod
@@ -357,14 +358,15 @@ impl Rollout {
         if let Some(changed) = self.restore_replacement(&cause, is_abort, observation, out) {
             return changed;
         }
-        if !is_policy_restored
-            || self.counts.restoring > 0
-            || (!is_abort && !self.finish_replacement_wait(observation, out))
-        {
+        if !is_policy_restored || self.counts.restoring > 0 {
             return false;
         }
-        let unrestored = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
-        let not_restored = unrestored.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
+        // An abort does not wait for the replacements of evicted pods.
+        if !is_abort && !self.finish_replacement_wait(observation, out) {
+            return false;
+        }
+        let failed_pods = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
+        let not_restored = failed_pods.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
         let (ending, not_restored) = if let Cause::Requested { by } = &cause
             && is_abort
         {

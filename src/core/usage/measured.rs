@@ -62,7 +62,7 @@ struct IntervalPeaks {
     /// By interval. Empty if there is no data.
     values: Vec<Option<u64>>,
     /// The overall peak and its interval.
-    highest: Option<(Peak, usize)>,
+    overall: Option<(Peak, usize)>,
 }
 
 impl IntervalPeaks {
@@ -70,12 +70,12 @@ impl IntervalPeaks {
         self.values.resize(period.intervals, None);
         self.values[index] = self.values[index].max(Some(value));
         if self.peak().is_none_or(|peak| value > peak.value) {
-            self.highest = Some((Peak { value, pod: pod.into(), at: None }, index));
+            self.overall = Some((Peak { value, pod: pod.into(), at: None }, index));
         }
     }
 
     fn peak(&self) -> Option<&Peak> {
-        self.highest.as_ref().map(|(peak, _)| peak)
+        self.overall.as_ref().map(|(peak, _)| peak)
     }
 
     /// The `PERCENTILE`th percentile of the peaks, by the nearest-rank method.
@@ -141,7 +141,7 @@ impl WorkloadUsage {
             }
             UsageQuery::MemoryPeakTime { .. } => {
                 let value = round_to_u64(series.summary.max);
-                if let Some((peak, _)) = usage.memory.highest.as_mut().filter(|(peak, _)| peak.value == value) {
+                if let Some((peak, _)) = usage.memory.overall.as_mut().filter(|(peak, _)| peak.value == value) {
                     peak.at = Some(series.summary.max_at);
                 }
             }
@@ -169,7 +169,7 @@ impl WorkloadUsage {
     /// The query for the time of each container's memory peak, with the interval to search.
     pub(super) fn peak_time_queries(&self) -> impl Iterator<Item = (UsageQuery, usize)> {
         self.containers.iter().filter_map(|(container, usage)| {
-            let (peak, index) = usage.memory.highest.as_ref()?;
+            let (peak, index) = usage.memory.overall.as_ref()?;
             Some((UsageQuery::MemoryPeakTime { pod: peak.pod.clone(), container: container.clone() }, *index))
         })
     }
@@ -180,6 +180,7 @@ impl WorkloadUsage {
             covered: usage.memory.covered(&self.period),
             memory_steady: usage.memory.percentile(),
             memory_peak: usage.memory.peak().map(|peak| peak.value),
+            // OOM kills of child processes count too, but zero of them does not prove that no container was killed.
             oom_kills: usage.summary.oom_kills.max(usage.child_oom_kills.filter(|pods| *pods > 0)),
             ..usage.summary
         }

@@ -1,5 +1,5 @@
-//! A chain of builds, in which each build renders the owner that describes the next one. For example: an app-of-apps
-//! chart, one of its Applications, and that Application's chart.
+//! A chain of builds, in which each build renders the owner (an Argo CD or Flux object) that describes the next one.
+//! For example: an app-of-apps chart, one of its Applications, and that Application's chart.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -60,7 +60,8 @@ impl Pipeline {
         self.hops.starts_with(&other.hops) && self.root == other.root
     }
 
-    /// The index in the last owner's sources. Only pipelines with the same index are alternatives.
+    /// The index in the last owner's sources. An Application deploys all of its sources, so pipelines with different
+    /// indexes are not alternatives to each other.
     pub(crate) fn source_index(&self) -> usize {
         self.hops.last().map_or(0, |hop| hop.source_index)
     }

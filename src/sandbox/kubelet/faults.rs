@@ -73,6 +73,7 @@ pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
     let now = state.clock.timestamp();
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
     if !may_restart {
+        // The pod enters phase `Failed`, with no `status.reason`.
         kubelet_pod.failure_reason = Some("");
         return status::write(state, uid);
     }

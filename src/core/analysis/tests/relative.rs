@@ -1,4 +1,6 @@
 //! Comparison with the control group and the baseline.
+//!
+//! Samples are `value(throttled percent)` or `used(throttled percent, usage, limit)`, with CPU in millicores.
 
 use super::*;
 use crate::core::analysis::policy::{Aggregation, ControlMode};

@@ -17,6 +17,8 @@ const GATE_OPENS: i64 = 400;
 const WINDOW: i64 = 300;
 /// The default `analysis_timeout`, in seconds.
 const TIMEOUT: i64 = 600;
+/// In seconds.
+const SCRAPE_INTERVAL: i64 = 15;
 
 struct AnalysisHarness {
     policy: AnalysisPolicy,
@@ -32,7 +34,8 @@ impl AnalysisHarness {
     }
 
     fn next(&self, second: i64) -> AnalysisAction {
-        let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
+        let interval = Duration::from_secs(SCRAPE_INTERVAL.unsigned_abs());
+        let server = ServerTiming { interval, skew: Duration::ZERO };
         self.state.next(&self.policy, &self.evaluators, &server, &self.gate, at(second))
     }
 
@@ -133,7 +136,7 @@ fn errors_are_retried_with_backoff_then_inconclusive() {
         assert_eq!(until, second + wait);
         assert!(matches!(why, AnalysisWait::Retry { .. }));
         // A retry also waits for the scrape interval.
-        second = (second + wait).max(second + 15);
+        second = (second + wait).max(second + SCRAPE_INTERVAL);
     }
     harness.round(second, &error());
     assert_eq!(harness.state.errors, MAX_ERRORS);
@@ -158,8 +161,8 @@ fn a_permanent_error_is_inconclusive_at_once_and_retried_on_resume() {
 fn a_successful_query_resets_the_error_count() {
     let mut harness = harness();
     harness.round(GATE_OPENS, &error());
-    harness.round(GATE_OPENS + 15, &error());
-    harness.round(GATE_OPENS + 30, &inconclusive());
+    harness.round(GATE_OPENS + SCRAPE_INTERVAL, &error());
+    harness.round(GATE_OPENS + 2 * SCRAPE_INTERVAL, &inconclusive());
     assert_eq!(harness.state.errors, 0);
 }
 
@@ -172,7 +175,7 @@ fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclu
     let mut second = GATE_OPENS;
     while let AnalysisAction::Query(_) = harness.next(second) {
         harness.round(second, &inconclusive());
-        second += 15;
+        second += SCRAPE_INTERVAL;
     }
     assert_eq!(second, GATE_OPENS + TIMEOUT);
     let why = "1 of 2 canary pods have no data, which could change the result".to_owned();
@@ -187,8 +190,8 @@ fn inconclusive_results_are_retried_until_the_timeout(#[case] action: OnInconclu
 fn a_gate_that_never_opens_is_inconclusive_at_the_timeout() {
     let mut harness = harness();
     harness.gate.opens = None;
-    let (collection_lag, scrape_interval) = (30, 15);
-    let settle_seconds = WINDOW + collection_lag + scrape_interval;
+    let collection_lag = 30;
+    let settle_seconds = WINDOW + collection_lag + SCRAPE_INTERVAL;
     assert_eq!(harness.waits_until(10).0, settle_seconds + TIMEOUT);
     assert!(matches!(harness.decides(settle_seconds + TIMEOUT), AnalysisDecision::Inconclusive { .. }));
 }
@@ -252,7 +255,7 @@ fn a_resumed_run_queries_again() {
     let mut second = GATE_OPENS;
     while let AnalysisAction::Query(_) = harness.next(second) {
         harness.round(second, &inconclusive());
-        second += 15;
+        second += SCRAPE_INTERVAL;
     }
     harness.state.resumed(at(second + 1000));
     assert!(matches!(harness.next(second + 1000), AnalysisAction::Query(_)));
@@ -306,5 +309,5 @@ fn no_control_group_waits_a_full_window_before_retrying() {
     // Missing data is retried sooner.
     let mut harness = self::harness();
     harness.round(GATE_OPENS, &inconclusive());
-    assert_eq!(harness.waits_until(GATE_OPENS + 1).0, GATE_OPENS + 15);
+    assert_eq!(harness.waits_until(GATE_OPENS + 1).0, GATE_OPENS + SCRAPE_INTERVAL);
 }

@@ -15,9 +15,9 @@ impl Rollout {
     /// Returns whether the state changed, or `None` if the run may continue.
     pub(crate) fn recheck_health(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
         let started = &self.run.started;
-        let is_too_late =
-            self.process != ProcessState::Running || matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
-        if is_too_late || started.policy.allow_unhealthy {
+        let is_persisting_or_stopping = self.process != ProcessState::Running;
+        let is_changing_template = matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
+        if is_persisting_or_stopping || is_changing_template || started.policy.allow_unhealthy {
             return None;
         }
         let mut runs = self.history.clone();
@@ -25,6 +25,7 @@ impl Rollout {
         let pods = observation.pods.values().filter(|pod| !self.crashed_only_at_baseline(pod));
         let message = describe(&unhealthy_pods(&runs, &started.target, pods, observation.now))?;
         if self.run.adoption.is_some() {
+            // Before the run ends, cancel stuck resizes and wait for those in flight.
             self.skip_stuck_pods(observation.connected_now, observation, out);
             if self.has_resizes_in_flight() {
                 return Some(false);

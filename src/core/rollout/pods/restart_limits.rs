@@ -55,6 +55,7 @@ impl RestartLimits {
 
     /// Whether this ready pod may restart now. Counts the restart if so, and otherwise sets the limit in `blockers`.
     pub(super) fn admit(&mut self, pod: &TrackedRunPod, view: &PodView, blockers: &mut PatchBlockers) -> bool {
+        // A ready pod counts as unavailable once its restart is pending.
         let remaining = match (pod.unavailable, is_restart_deferred(pod, view)) {
             (false, _) => self.not_pending,
             (true, true) => self.deferred,
@@ -101,11 +102,12 @@ fn restart_slots(
     let is_replacing = !run.is_rolling_back() && evictions::awaited_eviction(run, pods, observation).is_some();
     let mut slots = if is_replacing { 0 } else { run.started.policy.max_unavailable.saturating_sub(unavailable) };
     if run.is_rolling_back() {
-        // A replacement may need capacity that only the rollback frees, so always allow one restart at a time.
+        // A replacement may need capacity that only the rollback frees, so missing pods never take the last slot
+        // while no other pod is restarting.
         let missing =
             evictions::missing_replicas(run, pods, observation) + usize::from(lacks_replacement(run, observation));
-        let min_slots = usize::from(unavailable == 0);
-        slots = slots.min(slots.saturating_sub(missing).max(min_slots));
+        let min_slots = if unavailable == 0 { slots.min(1) } else { 0 };
+        slots = slots.saturating_sub(missing).max(min_slots);
     }
     slots
 }

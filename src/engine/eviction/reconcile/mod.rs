@@ -224,7 +224,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 continue;
             }
             unavailable.add(reduces_availability);
-            // API mode also drives, on objects that exist only in the cache.
+            // kapr acts as the eviction controller in drive mode, and in API mode, whose objects are only in the cache.
             if self.spec.mode != Mode::Request {
                 slot.eviction.drive(&observation);
             }
@@ -447,8 +447,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 let message = format!("{problem}: switching to drive mode");
                 self.emit(&Event::Mode { mode: Mode::Drive, message });
             }
-            Err(reason) if self.stopped.is_none() => {
-                self.stop(EvictStopReason::Refused { message: format!("{problem}, and {reason}") });
+            Err(why_no_fallback) if self.stopped.is_none() => {
+                self.stop(EvictStopReason::Refused { message: format!("{problem}, and {why_no_fallback}") });
             }
             Err(_) => {}
         }
