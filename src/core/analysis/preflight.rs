@@ -155,7 +155,7 @@ pub(crate) fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Res
         format!("the counters lag up to {} behind (--collection-lag)", text(policy.collection_lag))
     };
     Err(format!(
-        "a lookback of {} is too short: {why}, and the window must be four times that; use --lookback {} or more",
+        "a lookback of {} is too short: {why}, and the lookback must be four times as long; use --lookback {} or more",
         text(policy.lookback),
         text(min_lookback)
     ))

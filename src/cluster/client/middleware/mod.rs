@@ -1,7 +1,7 @@
 //! Request middleware: headers, response caching, deadlines, concurrency limits, read retries, credential refresh,
 //! error classification, warnings, tracing and clock skew.
 //!
-//! All clients of a connection share one [`Middleware`], which must not read a kubeconfig or print.
+//! All clients of a connection share one `Middleware`, which must not read a kubeconfig or print.
 
 mod messages;
 

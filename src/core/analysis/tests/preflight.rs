@@ -74,7 +74,7 @@ fn large_clock_skew_is_refused() {
     20,
     30,
     Some(
-        "a lookback of 1m is too short: the counters lag up to 30s behind (--collection-lag), and the window must be four times that; use --lookback 2m or more"
+        "a lookback of 1m is too short: the counters lag up to 30s behind (--collection-lag), and the lookback must be four times as long; use --lookback 2m or more"
     )
 )]
 #[case::scrape_interval(
@@ -82,7 +82,7 @@ fn large_clock_skew_is_refused() {
     60,
     30,
     Some(
-        "a lookback of 3m 20s is too short: Prometheus scrapes these pods every 1m, and the window must be four times that; use --lookback 4m or more"
+        "a lookback of 3m 20s is too short: Prometheus scrapes these pods every 1m, and the lookback must be four times as long; use --lookback 4m or more"
     )
 )]
 #[case::exactly_enough(120, 30, 30, None)]
