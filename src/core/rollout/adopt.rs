@@ -345,10 +345,10 @@ impl Rollout {
     /// Restores pods that were created from the adopted template, which the run has not tracked so far. `undo` is the
     /// reversed adoption, so `undo.previous` has the adopted values.
     ///
-    /// A rollback restores all such pods. A superseding run restores only the unready ones, because its steps select
-    /// only ready pods.
+    /// A rollback restores all such pods. An abort only records them, so that a later rollback finds them. A
+    /// superseding run restores only the unready ones, because its steps select only ready pods.
     fn roll_back_new_pods(&mut self, undo: &Adoption, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let is_rollback = matches!(&self.run.stage, Stage::RollingBack { is_abort: false, .. });
+        let is_rollback = self.run.is_rolling_back();
         let ObservedWorkload::Present(workload) = observation.workload else { return };
         let superseding_step = if let Stage::Stepping { step } = self.run.stage { Some(step) } else { None };
         if !is_rollback && superseding_step.is_none() {
