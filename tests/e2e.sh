@@ -4,16 +4,14 @@
 #
 #   tests/e2e.sh [PART…] [-- NEXTEST ARGUMENTS]
 #
-# Each part has its own clusters. 1.38 needs the most CPU, so 1.37 and 1.34 start when it has ended. `alone` and `serial`
-# run beside all of them, because their tests mostly wait.
+# Each part has its own cluster. 1.38 needs the most CPU, so 1.37 and 1.34 start when it has ended. `alone` runs beside
+# all of them, because its tests mostly wait.
 #
 #   1.38    Kubernetes 1.38.0-rc.0: the commands and the contract suite
-#   1.37    Kubernetes 1.37.2: the contract suite, Argo CD, and evictions without the controllers
+#   1.37    Kubernetes 1.37.2: the contract suite, Argo CD, and evictions with and without the controllers
 #   1.34    Kubernetes 1.34.4: the contract suite, Flux, and behavior that depends on the version
-#   alone   1.38 with Prometheus: tests that fill the node or kill kapr, then the analysis tests, which need a
+#   alone   1.38 with Prometheus: tests that fill the node or stop components, then the analysis tests, which need a
 #           responsive node
-#   serial  each version in turn, one test at a time: outages on 1.38, node capacity and a drain on 1.34, and the
-#           eviction controllers on 1.37
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -23,12 +21,12 @@ parts=()
 while [ $# -gt 0 ]; do
   case $1 in
     --) shift; break ;;
-    1.37 | 1.34 | 1.38 | alone | serial) parts+=("$1"); shift ;;
-    *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone, serial)" >&2; exit 2 ;;
+    1.37 | 1.34 | 1.38 | alone) parts+=("$1"); shift ;;
+    *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone)" >&2; exit 2 ;;
   esac
 done
 more=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(1.38 1.37 1.34 alone serial)
+[ ${#parts[@]} -gt 0 ] || parts=(1.38 1.37 1.34 alone)
 
 if [ ! -x "$kube/cluster" ] || [ "$(id -u)" != 0 ]; then
   echo "tests/e2e.sh: no cluster (needs root and $kube/cluster; KAPR_KUBE_DIR names another folder)" >&2
@@ -78,11 +76,6 @@ up() {
   export "KAPR_E2E_${minor/./}=$dir" KAPR_TEST_KUBECONFIG="$dir/kubeconfig"
 }
 
-# up_1_37 PART [OPTION…]: as `up`, with eviction controllers that stay stopped until a test starts them.
-up_1_37() {
-  up "$1" 1.37.2 --eviction-controllers "${@:2}" && "$kube/cluster" stop eviction-controllers --dir "$folder/$1"
-}
-
 # prometheus PART: exports the URL of this cluster's Prometheus.
 prometheus() {
   local dir=$folder/$1
@@ -105,7 +98,6 @@ exclusive='test(/^e2e::(kills|outage|capacity|evict::controllers)::/)'
 metrics='(test(/^e2e::analysis::/) or test(/^contract::prometheus/))'
 # These do not disturb each other. .config/nextest.toml still runs the capacity tests one at a time.
 overlapping='test(/^e2e::(capacity::|outage::a_prometheus_outage)/)'
-kills='test(/^e2e::kills::/)'
 every_version='test(/^auth_and_rbac::/)'
 
 # A filter of the caller need not match in every group, but must match somewhere.
@@ -120,27 +112,22 @@ part() {
       tests 7 "not test(/V1_3[47]/) - $exclusive - $metrics" || failed=1
       ;;
     1.37)
-      up_1_37 "$name" --argocd || return 1
+      up "$name" 1.37.2 --argocd --eviction-controllers || return 1
+      "$kube/cluster" stop eviction-controllers --dir "$folder/$name"
       tests 6 "(test(/V1_37/) or $every_version) - $exclusive" || failed=1
+      tests 1 "test(/V1_37/) and $exclusive" || failed=1
       ;;
     1.34)
       up "$name" 1.34.4 --flux || return 1
       tests 6 "(test(/V1_34/) or $every_version) - $exclusive" || failed=1
+      tests 1 "test(/V1_34/) and $exclusive" || failed=1
       ;;
     alone)
       up "$name" 1.38.0-rc.0 --prometheus || return 1
       prometheus "$name" || return 1
       tests 2 "$overlapping - test(/V1_3[47]/)" || failed=1
-      tests 1 "$kills - test(/V1_3[47]/)" || failed=1
+      tests 1 "$exclusive - $overlapping - test(/V1_3[47]/)" || failed=1
       tests 4 "$metrics - test(/V1_3[47]/)" || failed=1
-      ;;
-    serial)
-      (up serial-1.38 1.38.0-rc.0 && tests 1 "$exclusive - $overlapping - $kills - test(/V1_3[47]/)") || failed=1
-      "$kube/cluster" down --dir "$folder/serial-1.38"
-      (up serial-1.34 1.34.4 && tests 1 "test(/V1_34/) and $exclusive") || failed=1
-      "$kube/cluster" down --dir "$folder/serial-1.34"
-      up_1_37 "$name" || return 1
-      tests 1 "test(/V1_37/) and $exclusive" || failed=1
       ;;
   esac
   "$kube/cluster" down --dir "$folder/$name"
@@ -171,10 +158,10 @@ track() {
   return $failed
 }
 
-beside=() # run beside the rest
+beside=() # runs beside the rest
 rest=()
 for name in "${parts[@]}"; do
-  case $name in alone | serial) beside+=("$name") ;; *) rest+=("$name") ;; esac
+  if [ "$name" = alone ]; then beside+=("$name"); else rest+=("$name"); fi
 done
 # Each in its own process group, so that a signal reaches all that it started.
 set -m
