@@ -36,12 +36,12 @@ use super::wire::pods_api::PodsApi;
 use super::{
     Cluster, ClusterError, FIELD_MANAGER, PodListing, ResizeResponse, WORKLOAD_MANAGER, WatchEvent, WriteMode,
 };
+use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::preflight::limit_range::LimitRanges;
-use crate::core::rollout::types::effect::Resize;
-use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::run::effect::Resize;
+use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
 
 const SERVICES_TTL: Duration = Duration::from_mins(10);
 

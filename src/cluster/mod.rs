@@ -9,8 +9,8 @@ use jiff::Timestamp;
 
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
-use crate::core::rollout::types::effect::Resize;
-use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::run::effect::Resize;
+use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
 
 pub(crate) mod adopt;
 pub(crate) mod cache;

@@ -132,7 +132,7 @@ mod tests {
     use crate::core::journal::Denial;
     use crate::core::model::resources::ContainerResources;
     use crate::core::model::workload::WorkloadKind;
-    use crate::core::rollout::types::cause::Cause;
+    use crate::core::run::cause::Cause;
 
     fn record(revisions: &[&str]) -> Record {
         let mut record = Record::default();

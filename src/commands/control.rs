@@ -80,7 +80,7 @@ pub struct ControlArgs {
     #[arg(long)]
     pub supersede: bool,
     /// Stop after this long; the run can be resumed
-    #[arg(long, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long)]

@@ -16,10 +16,10 @@ use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, permissions_for}
 use crate::core::digest::hex_digest;
 use crate::core::exit::Exit;
 use crate::core::fleet::{MaxFailed, Parallel};
-use crate::core::model::policy::Pause;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::persist::Persist;
 use crate::core::preflight::RunSpec;
+use crate::core::run::policy::Pause;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::Export;

@@ -16,9 +16,10 @@ use crate::cluster::persist::{AdmissionRejection, PolicyClient};
 use crate::cluster::{Cluster, ClusterError};
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record, Validated};
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{
-    self, InstalledPolicy, ManagedBy, Persist, PersistDecision, PersistRequest, PolicyRole, TemplateResources,
+    self, InstalledPolicy, Persist, PersistDecision, PersistRequest, PolicyRole, TemplateResources,
 };
 use crate::engine;
 use crate::error::{CommandError, CommandResult};

@@ -38,7 +38,7 @@ pub struct PlanArgs {
     #[arg(long, help_heading = DEFAULT_HEADING)]
     pub exit_code: bool,
     /// Compare the new values with the usage over this period; requires Prometheus
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
     pub history: Option<Duration>,
     #[command(flatten)]
     pub fleet: FleetArgs,

@@ -15,7 +15,7 @@ use crate::core::exit::{Exit, SIGINT};
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::preflight::PermissionPurpose;
 use crate::core::respond::event::Event;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::{CommandError, CommandResult};
 use crate::hook::{Command, Endpoint, Hook};

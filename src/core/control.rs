@@ -3,9 +3,9 @@
 use super::journal::{Entry, PodDisposition, Record, Run, Stage};
 use super::preflight::capacity::preemption::RollbackCapacity;
 use super::preflight::start_decision::can_roll_back;
-use super::rollout::types::cause::Cause;
-use super::rollout::types::observation::Command;
-use super::rollout::types::outcome::RunOutcome;
+use super::run::cause::Cause;
+use super::run::observation::Command;
+use super::run::outcome::RunOutcome;
 
 /// An action on a recorded run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -186,9 +186,9 @@ pub(crate) mod tests {
     use super::*;
     use crate::core::journal::{Append, CompactedHistory, Generations, RunStarted, SCHEMA, SelectedPod};
     use crate::core::model::pod::PodUid;
-    use crate::core::model::policy::Policy;
     use crate::core::model::revision::Revision;
-    use crate::core::rollout::types::outcome::StopReason;
+    use crate::core::run::outcome::StopReason;
+    use crate::core::run::policy::Policy;
     use crate::core::testing::containers;
 
     /// A run that has selected two of five pods, followed by the entries in `more`.

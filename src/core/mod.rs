@@ -31,6 +31,7 @@ pub(crate) mod recommend;
 pub(crate) mod report;
 pub mod respond;
 pub mod rollout;
+pub mod run;
 pub mod startup;
 pub mod status;
 #[cfg(test)]

@@ -5,17 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use proptest::prelude::*;
 
 use super::journal::{Record, RunStarted};
+use super::model::hpa::{Hpa, UtilizationTarget};
 use super::model::pod::{
     ContainerRole, ContainerState, ContainerView, FractionalBytes, PodPhase, PodUid, PodView, QosClass, RestartsOn,
 };
-use super::model::policy::Policy;
 use super::model::quantity::{Bytes, Millicores};
 use super::model::resources::{ContainerResources, ResourceKey, Resources};
 use super::model::revision::Revision;
 use super::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
-use super::preflight::hpa::{Hpa, UtilizationTarget};
 use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
+use super::run::policy::Policy;
 
 /// Parses `requests.cpu=250m,limits.memory=1Gi`.
 pub(crate) fn parse_resources(text: &str) -> Resources {

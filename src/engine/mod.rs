@@ -30,7 +30,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::cluster::ClusterError;
-use crate::core::rollout::types::event::Event;
+use crate::core::run::event::Event;
 use crate::store::StoreError;
 
 /// Sleeps until the deadline, or forever if there is none.

@@ -18,7 +18,7 @@ use crate::core::journal::Record;
 use crate::core::lease::LeaseView;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::status::{LeaseHolder, Status, status};
 use crate::store::{RecordOwner, Store, StoreError, StoredRecord, Version};
 

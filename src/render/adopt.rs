@@ -9,9 +9,9 @@ use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
-use crate::core::rollout::types::event::{Event, Level};
-use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
-use crate::core::rollout::types::wait_reason::WaitReason;
+use crate::core::run::event::{Event, Level};
+use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+use crate::core::run::wait_reason::WaitReason;
 use crate::core::status::command;
 
 /// The reporter of one workload. Results go to stdout, everything else to stderr.

@@ -99,7 +99,7 @@ fn step_lines(prefix: &str, step: &StepRecord) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::rollout::types::outcome::RunOutcome;
+    use crate::core::run::outcome::RunOutcome;
     use crate::render::record_fixtures::{self, RecordBuilder};
 
     const REVISION_DIGIT: char = '3';

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
     use crate::core::control::tests::record;
     use crate::core::journal::Entry;
-    use crate::core::rollout::types::cause::Cause;
+    use crate::core::run::cause::Cause;
     use crate::render::record_fixtures::reference;
 
     /// The prompt without its title.

@@ -13,10 +13,10 @@ use crate::core::model::resources::{Amounts, ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::steps::{Share, Steps};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
-use crate::core::rollout::types::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
-use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::run::cause::Cause;
+use crate::core::run::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
+use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
+use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 
 /// Builds a sequence of timestamped events.
 pub(crate) struct EventScript {

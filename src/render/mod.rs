@@ -43,7 +43,7 @@ use self::rollout::view_model::RunViewModel;
 use self::term::live::{Live, LiveView, SizeFn};
 use self::term::mode::{Mode, OutputFlag, Progress};
 use self::term::sink::Sink;
-use crate::core::rollout::types::event::Event;
+use crate::core::run::event::Event;
 
 /// A consumer of events, by default those of a run. Write errors are deferred to `finish`.
 pub trait Reporter<E = Event>: Send {

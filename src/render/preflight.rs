@@ -4,13 +4,13 @@ use std::fmt;
 
 use crate::core::evidence::recheck;
 use crate::core::journal::Denial;
+use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::operator_owner::ResourceSource;
 use crate::core::model::resources::{ContainerResources, ResourceKey, format_set_flags};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::persist::owner::ResourceSource;
 use crate::core::preflight::argo;
 use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, PreflightError, StartupCheckError};
-use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::preflight::runtime;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
 use crate::core::startup::trial_blocker::TrialBlocker;
@@ -374,7 +374,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::rollout::types::cause::Cause;
+    use crate::core::run::cause::Cause;
     use crate::core::testing::{containers, run_started, workload};
 
     /// Only new pods get exclusive CPUs, so a retry cannot help under the static CPU manager policy.

@@ -10,7 +10,7 @@ use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams, TeeReporter};
 use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState, ResponderTotals};
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 
 /// The maximum number of pods named in the result line.
 const MAX_NAMES: usize = 10;

@@ -5,7 +5,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::json::{self, string};
-use crate::core::persist::ManagedBy;
+use crate::core::model::managed_by::ManagedBy;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnerKind {

@@ -22,10 +22,10 @@ use serde::Serialize;
 use self::diagnostic::{Diagnostic, InputError, escape_unprintable};
 pub use self::files::Notice;
 pub(crate) use self::url::{UrlError, is_url};
-use crate::core::model::policy::PolicyPatch;
 use crate::core::model::recommendation::{Recommendation, RecommendationError};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::RecommenderOptions;
+use crate::core::run::policy::PolicyPatch;
 
 /// A recommendation loaded from a source.
 #[derive(Clone, PartialEq, Eq, Debug)]

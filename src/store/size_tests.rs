@@ -11,11 +11,11 @@ use crate::core::journal::{
     Append, CompactedHistory, Entry, ExclusionReason, Generations, Record, RunStarted, SCHEMA, SelectedPod,
 };
 use crate::core::model::pod::PodUid;
-use crate::core::model::policy::Policy;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
+use crate::core::run::policy::Policy;
 use crate::core::testing;
 
 const PODS: usize = 10_000;

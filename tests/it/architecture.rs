@@ -296,3 +296,34 @@ fn word_matching_respects_identifier_boundaries() {
     assert!(!has_word("let x: MyHashMap;", "HashMap") && !has_word("let x: HashMaps;", "HashMap"));
     assert_eq!(imported_modules("use crate::core::x; crate::store::y").collect::<Vec<_>>(), ["core", "store"]);
 }
+
+/// The modules of `core` that `source` refers to as `crate::core::MODULE` or through `super`, outside of its tests.
+fn imported_core_modules(source: &Source) -> Vec<(usize, &str)> {
+    let depth = source.path.iter().count() - 2 - usize::from(source.path.ends_with("mod.rs"));
+    let prefixes = ["crate::core::".to_owned(), format!("use {}", "super::".repeat(depth))];
+    let production = source.code().take_while(|(_, code)| !code.starts_with("mod tests {"));
+    let imports = production.filter_map(|(line, code)| {
+        let (_, rest) = prefixes.iter().find_map(|prefix| code.split_once(prefix.as_str()))?;
+        Some((line, rest.split(|c: char| !c.is_alphanumeric() && c != '_').next()?))
+    });
+    imports.collect()
+}
+
+#[test]
+fn the_model_imports_no_feature_and_only_status_imports_the_state_machine() {
+    let mut violations = Vec::new();
+    for source in sources().iter().filter(|source| !source.path.ends_with("tests.rs")) {
+        let Some(module) = source.path.strip_prefix("src/core").ok().and_then(|path| path.iter().next()) else {
+            continue;
+        };
+        for (line, other) in imported_core_modules(source) {
+            if module == "model" && !["model", "digest"].contains(&other) {
+                violations.push(source.violation(line, format!("model may not import {other}")));
+            }
+            if other == "rollout" && module != "rollout" && module != "status" {
+                violations.push(source.violation(line, "only status may import rollout; shared types are in run"));
+            }
+        }
+    }
+    assert_no_violations(&violations);
+}

@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use kapr::core::model::policy::OnDeferred;
 use kapr::core::model::steps::Share;
+use kapr::core::run::policy::OnDeferred;
 use kapr::sandbox::{LoggedRequest, Phase};
 use serde_json::Value;
 use tokio::time::Instant;

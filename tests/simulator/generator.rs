@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use kapr::core::model::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::core::model::workload::WorkloadKind;
 use kapr::core::persist::Persist;
+use kapr::core::run::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::core::startup::StartupMode;
 use kapr::sandbox::SeededRng;
 

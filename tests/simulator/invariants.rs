@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use kapr::core::model::steps::Share;
-use kapr::core::rollout::types::event::PodState;
-use kapr::core::rollout::types::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
+use kapr::core::run::event::PodState;
+use kapr::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
 use serde_json::Value;
 use tokio::time::Instant;
 

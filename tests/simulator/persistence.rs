@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

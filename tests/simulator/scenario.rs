@@ -3,8 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
-use kapr::core::model::policy::Policy;
 use kapr::core::model::workload::WorkloadKind;
+use kapr::core::run::policy::Policy;
 use kapr::core::startup::StartupMode;
 use serde::{Deserialize, Serialize};
 

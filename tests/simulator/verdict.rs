@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
-use kapr::core::model::policy::OnDeferred;
+use kapr::core::run::policy::OnDeferred;
 
 use crate::invariants::{Invariant, Violation};
 use crate::scenario::Scenario;

@@ -5,9 +5,9 @@ use kube::api::ListParams;
 use kube::{Api, Client};
 
 use crate::cluster::ClusterError;
+use crate::core::model::hpa::{Hpa, UtilizationTarget};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::preflight::hpa::{Hpa, UtilizationTarget};
 
 pub(crate) async fn list_hpas(client: &Client, reference: &WorkloadRef) -> Result<Vec<Hpa>, ClusterError> {
     let api = Api::<HorizontalPodAutoscaler>::namespaced(client.clone(), &reference.namespace);

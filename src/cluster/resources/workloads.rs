@@ -16,8 +16,10 @@ use crate::cluster::wire::convert::template_resources;
 use crate::cluster::wire::partial_pod::PartialResources;
 use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resource};
 use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::workload::{ConflictingController, RelatedWorkload, WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::persist::{ManagedBy, OperatorOwner, REVISION};
+use crate::core::persist::REVISION;
 
 /// Workloads per list request. Decoded, each takes about 17 kB, mostly for its managed fields.
 pub(crate) const PAGE_SIZE: u32 = 100;

@@ -78,7 +78,7 @@ pub struct AdoptArgs {
     #[arg(long, conflicts_with = "command")]
     pub hold: bool,
     /// Maximum time to hold the workloads
-    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::core::model::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = crate::core::run::policy::parse_timeout)]
     pub hold_timeout: Duration,
     /// Check that a new pod can start with the values
     ///

@@ -13,7 +13,7 @@ use crate::core::analysis::policy::{
     Aggregation, AnalysisPatch, ControlMode, EvaluatorSpec, OnInconclusive, PromqlCheck,
 };
 use crate::core::analysis::source::{LabelNames, PrometheusSource, ServiceRef, ServiceTransport};
-use crate::core::model::policy::{parse_duration, parse_timeout};
+use crate::core::run::policy::{parse_duration, parse_timeout};
 
 // Each flag is a field of `spec.policy.analysis` in the recommendation file.
 #[derive(Args, Clone, Debug, Default)]

@@ -322,7 +322,7 @@ impl FromStr for RequestTimeout {
             Err(_) => humantime::parse_duration(text)
                 .map_err(|_| "expected a duration with a unit, such as 10s, 2m or 1h (0 means no timeout)")?,
         };
-        let duration = crate::core::model::policy::within_a_year(duration)?;
+        let duration = crate::core::run::policy::within_a_year(duration)?;
         Ok(Self(Some(duration).filter(|duration| !duration.is_zero())))
     }
 }

@@ -7,9 +7,9 @@ use clap::builder::{PossibleValue, TypedValueParser};
 
 use super::analysis::AnalysisFlags;
 use super::global::{DEFAULT_HEADING, choice};
-use crate::core::model::policy::{OnDeferred, OnInfeasible, Pause, PolicyPatch, parse_duration, parse_timeout};
 use crate::core::model::steps::Steps;
 use crate::core::persist::Persist;
+use crate::core::run::policy::{OnDeferred, OnInfeasible, Pause, PolicyPatch, parse_duration, parse_timeout};
 use crate::core::startup::StartupMode;
 
 // Each flag is a field of `spec.policy` in the recommendation file.

@@ -28,7 +28,7 @@ pub struct RolloutArgs {
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "TEXT")]
     pub reason: Option<String>,
     /// Stop after this long; the run can be resumed
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
+    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long, help_heading = DEFAULT_HEADING)]

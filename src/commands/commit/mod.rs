@@ -70,7 +70,7 @@ pub struct CommitArgs {
     #[arg(long)]
     pub offline: bool,
     /// Timeout for each run of kubectl kustomize or helm
-    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::core::model::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = crate::core::run::policy::parse_timeout)]
     pub render_timeout: Duration,
     /// Print the changes as a diff without committing
     #[arg(long)]

@@ -29,7 +29,7 @@ use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::requester::request_name;
 use crate::core::exit::Exit;
 use crate::core::preflight::PermissionPurpose;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 use crate::engine::eviction::{EvictionRunner, EvictionSpec};
 use crate::error::{CommandError, CommandResult};
 use crate::render::eviction::reporter;
@@ -79,7 +79,7 @@ pub struct EvictArgs {
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
     /// Withdraw pending evictions after this long
-    #[arg(long, value_name = "DURATION", value_parser = crate::core::model::policy::parse_timeout)]
+    #[arg(long, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long)]

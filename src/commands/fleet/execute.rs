@@ -22,7 +22,7 @@ use crate::core::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, ScheduleSlot, Waves,
     WorkloadOutcome, promotion,
 };
-use crate::core::rollout::types::event::{Event as RunEvent, Level};
+use crate::core::run::event::{Event as RunEvent, Level};
 use crate::engine::DeployGate;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::{plural, sanitize};

@@ -7,9 +7,9 @@ use crate::commands::args::rollout::RolloutArgs;
 use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
 use crate::commands::session::Session;
 use crate::core::exit::Exit;
-use crate::core::model::policy::Pause;
 use crate::core::preflight::RunSpec;
-use crate::core::rollout::types::observation::Command;
+use crate::core::run::observation::Command;
+use crate::core::run::policy::Pause;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
 

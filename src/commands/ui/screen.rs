@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use jiff::Timestamp;
 
 use crate::clock::{Clock, SystemClock};
-use crate::core::rollout::types::event::Event;
+use crate::core::run::event::Event;
 use crate::render::{Reporter, TICK};
 
 pub struct Screen<E = Event> {

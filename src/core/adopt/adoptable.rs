@@ -10,10 +10,10 @@ use crate::core::evidence::preflight::{has_passed_startup, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
-use crate::core::model::policy::Policy;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
+use crate::core::run::policy::Policy;
 use crate::core::startup::{StartupMode, preflight as startup};
 
 /// A workload whose pods allow an adoption.

@@ -5,18 +5,19 @@ use jiff::Timestamp;
 use super::snapshot::WorkloadSnapshot;
 use super::{AdoptionPlan, plan_adoption, with_live_requests};
 use crate::core::journal::{Record, Run, RunStarted, Stage, outcome_name};
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::policy::Policy;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{HoldMethod, WorkloadRef, WorkloadView};
-use crate::core::persist::{ManagedBy, with_earlier_values};
+use crate::core::persist::with_earlier_values;
 use crate::core::preflight::eligibility::Eligible;
 use crate::core::preflight::error::{AdoptionError, PreflightError};
 use crate::core::preflight::operator::owner_error;
 use crate::core::preflight::plan::{Plan, PodPlan};
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
+use crate::core::run::policy::Policy;
 
 /// The values that all pods of a workload had when its last run ended.
 #[derive(Clone, PartialEq, Debug)]

@@ -6,10 +6,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::core::model::pod::{ContainerRole, ContainerState, PodPhase, PodUid, PodView};
+use crate::core::model::pod_health::Restarts;
 use crate::core::model::quantity::Bytes;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::rollout::health::Restarts;
 
 /// A pod's group in the comparison.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use super::objects::{ResponderState, ResponderView};
 use super::outcome::EvictResult;
 use super::pod_state::PodState;
 use crate::core::model::pod::PodUid;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]

@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::analysis::measurement::MeasurementOutcome;
 use super::analysis::verdict::Verdict;
 use super::journal::{Run, RunSummary, StepRecord};
-use super::rollout::types::cause::Cause;
+use super::run::cause::Cause;
 use super::startup::StartupCheck;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]

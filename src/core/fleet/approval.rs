@@ -3,11 +3,11 @@
 
 use crate::core::journal::{Record, Run, Stage};
 use crate::core::model::pod::{PodPhase, PodView};
-use crate::core::model::policy::Pause;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
+use crate::core::run::policy::Pause;
 use crate::core::startup::StartupCheck;
 
 /// Why resuming a workload's run, if it has one, cannot complete its rollout.
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
     use crate::core::control::tests::record;
     use crate::core::persist::Persist;
-    use crate::core::rollout::types::cause::Cause;
+    use crate::core::run::cause::Cause;
     use crate::core::testing::{containers, pod, workload};
 
     const NEW: &str = "requests.cpu=250m";

@@ -12,9 +12,9 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::event::{Event as RunEvent, PodState};
-use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use crate::core::run::cause::Cause;
+use crate::core::run::event::{Event as RunEvent, PodState};
+use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use crate::core::usage::{UsageHistory, UsageRisk};
 
 /// A planned workload of the fleet.

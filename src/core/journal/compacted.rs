@@ -13,8 +13,8 @@ use super::takeover::Takeover;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::startup::StartupCheck;
 
 /// The summary of a finished run.

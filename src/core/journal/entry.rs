@@ -11,13 +11,13 @@ use crate::core::adopt::Adoption;
 use crate::core::analysis::gate::ServerTiming;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::model::pod::PodUid;
-use crate::core::model::policy::{Pause, Policy};
+use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
-use crate::core::rollout::health::Restarts;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::{RunOutcome, StopReason};
+use crate::core::run::policy::{Pause, Policy};
 use crate::core::startup::StartupCheck;
 use crate::core::usage::UsageHistory;
 

@@ -24,11 +24,11 @@ pub use run::{PodDisposition, Run, Stage};
 
 use self::snapshot::RunSnapshot;
 
-use super::model::policy::Policy;
 use super::model::resources::ContainerResources;
 use super::model::revision::Revision;
-use super::rollout::types::cause::Cause;
-use super::rollout::types::outcome::RunOutcome;
+use super::run::cause::Cause;
+use super::run::outcome::RunOutcome;
+use super::run::policy::Policy;
 use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that

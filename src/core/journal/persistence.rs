@@ -10,7 +10,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, contains_va
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{Persist, PersistRequest};
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
 
 impl Persistence {
     pub(super) fn pending(run: &RunStarted, since: Timestamp) -> Self {

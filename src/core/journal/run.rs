@@ -17,10 +17,10 @@ use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::state::AnalysisState;
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
-use crate::core::rollout::health::Restarts;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::startup::StartupCheck;
 
 /// The recorded state of a pod that the run has selected.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::core::analysis::source::LabelNames;
-use crate::core::model::policy::Policy;
+use crate::core::run::policy::Policy;
 use crate::core::startup::StartupMode;
 
 #[derive(Serialize, Deserialize)]

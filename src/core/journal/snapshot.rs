@@ -13,9 +13,9 @@ use super::takeover::Takeover;
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::state::AnalysisState;
 use crate::core::model::pod::PodUid;
+use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
-use crate::core::rollout::health::Restarts;
-use crate::core::rollout::types::outcome::StopReason;
+use crate::core::run::outcome::StopReason;
 use crate::core::startup::StartupCheck;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Entry, Record, Run, Stage};
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
 
 /// A different operator resumed the run, or reopened it after it ended.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

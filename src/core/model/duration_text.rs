@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serializer};
 
 /// Parses a duration without the one-year limit of `policy::parse_duration`.
-pub(super) fn parse_unbounded(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_unbounded(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text)
         .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))
 }

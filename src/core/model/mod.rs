@@ -1,11 +1,15 @@
-//! Domain types: pods, workloads, resources, recommendations and run settings.
+//! Domain types: pods, workloads, resources and recommendations. They import no feature.
 
 pub(crate) mod containers;
 pub mod duration_text;
 pub(crate) mod effective_resources;
+pub(crate) mod hpa;
+pub mod ineligible;
+pub(crate) mod managed_by;
+pub(crate) mod operator_owner;
 pub mod pod;
+pub(crate) mod pod_health;
 pub(crate) mod pod_level;
-pub mod policy;
 pub(crate) mod qos;
 pub mod quantity;
 pub mod recommendation;

@@ -6,7 +6,7 @@
 
 use super::pod::{ContainerView, PodView};
 use super::resources::{ResourceKey, Resources};
-use crate::core::preflight::ineligible::IneligibleReason;
+use crate::core::model::ineligible::IneligibleReason;
 
 /// The pod-level resources after the containers change to the values from `resources_of`. Only defaulted values change.
 /// `template` is the pod template's `spec.resources`.

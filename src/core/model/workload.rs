@@ -9,8 +9,9 @@ use super::pod::PodView;
 use super::resources::{ContainerResources, Resources, contains_values};
 pub(crate) use super::workload_kind::HoldMethod;
 pub use super::workload_kind::WorkloadKind;
-use crate::core::persist::{ManagedBy, OperatorOwner};
-use crate::core::preflight::hpa::Hpa;
+use crate::core::model::hpa::Hpa;
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::operator_owner::OperatorOwner;
 
 /// A workload by kind, namespace and name. It has no UID, because a recommendation file has none.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]

@@ -9,10 +9,8 @@
 
 mod block;
 mod cel;
-mod managed_by;
 mod manifest;
 pub(crate) mod notes;
-pub(crate) mod owner;
 mod policy_blocks;
 mod preconditions;
 mod probe;
@@ -20,7 +18,6 @@ mod request;
 mod role;
 mod template;
 
-pub(crate) use self::managed_by::ManagedBy;
 pub use self::manifest::PolicyManifest;
 pub(crate) use self::manifest::{InstalledPolicy, PolicyType, policy_name};
 pub(crate) use self::policy_blocks::PolicyBlocks;
@@ -28,7 +25,6 @@ pub(crate) use self::preconditions::{PersistRefusal, check_can_clear, run_to_per
 pub use self::request::{PersistDecision, PersistRequest, decide};
 pub(crate) use self::request::{earlier_revision_policy, unsupported_reason, with_earlier_values};
 pub(crate) use block::{ResourceBlock, ResourceBlocks};
-pub(crate) use owner::OperatorOwner;
 pub use probe::Probe;
 pub(crate) use role::PolicyRole;
 pub use template::TemplateResources;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use super::Persist;
 use super::manifest::{InstalledPolicy, PolicyManifest, PolicyType};
 use super::policy_blocks::PolicyBlocks;
 use super::template::TemplateResources;
-use super::{OperatorOwner, Persist};
 use crate::core::journal::RunStarted;
+use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 

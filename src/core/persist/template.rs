@@ -3,7 +3,9 @@
 use serde_json::Value;
 
 use super::block::{ResourceBlock, ResourceBlocks};
-use super::{ManagedBy, OPT_OUT, OperatorOwner, REVISION};
+use super::{OPT_OUT, REVISION};
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::operator_owner::OperatorOwner;
 use crate::core::model::resources::ContainerResources;
 
 /// The annotation in which `kubectl apply` stores the manifest.

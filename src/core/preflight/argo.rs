@@ -1,13 +1,13 @@
 //! Preflight and status rules that apply only to Argo Rollouts.
 
 use super::error::PreflightError;
-use super::ineligible::PodWarning;
 use super::plan::Plan;
 use crate::core::journal::Record;
+use crate::core::model::ineligible::PodWarning;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
-use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::observation::{Observation, ObservedWorkload};
+use crate::core::run::outcome::RunOutcome;
 
 /// Refuses a run during an update: the stable pods are about to be replaced, and Argo Rollouts is analyzing the canary.
 pub(crate) fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<PreflightError> {

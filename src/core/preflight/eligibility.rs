@@ -4,17 +4,17 @@
 
 use std::sync::Arc;
 
-use super::ineligible::{IneligibleReason, PodWarning, qos_class_name};
 use super::reversibility::forbids_memory_limit_decrease;
 use crate::core::did_you_mean::nearest;
+use crate::core::model::ineligible::{IneligibleReason, PodWarning, qos_class_name};
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodView, UnresizablePod};
+use crate::core::model::pod_health;
 use crate::core::model::pod_level;
-use crate::core::model::policy::Policy;
 use crate::core::model::qos::qos_class;
 use crate::core::model::resize::{ResizeState, classify, may_keep_pod_memory_limit, raises_memory_limit};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{ConflictingController, WorkloadView};
-use crate::core::rollout::health;
+use crate::core::run::policy::Policy;
 
 /// The inputs besides the pod and the target.
 #[derive(Clone, Debug, Default)]
@@ -210,7 +210,7 @@ fn container_change<'a>(
         ContainerState::Terminated(end) => Some(format!("terminated: {}", end.reason)),
         ContainerState::Unknown => Some("no status yet".to_owned()),
     };
-    let addresses_oom_loop = health::is_oom_looping(view) && raises_memory_limit(&view.desired, target);
+    let addresses_oom_loop = pod_health::is_oom_looping(view) && raises_memory_limit(&view.desired, target);
     if let Some(state) = not_running_state.filter(|_| !addresses_oom_loop) {
         return Err(IneligibleReason::ContainerNotRunning { container: container(), state });
     }

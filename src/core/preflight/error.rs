@@ -3,16 +3,17 @@
 use super::MissingPermissions;
 use super::capacity::Shortage;
 use super::capacity::preemption::Preemption;
-use super::ineligible::IneligibleReason;
 use super::reversibility::IrreversibleChange;
 use super::runtime;
 use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::journal::Denial;
+use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::managed_by::ManagedBy;
+use crate::core::model::operator_owner::ResourceSource;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::owner::ResourceSource;
-use crate::core::persist::{ManagedBy, Persist};
+use crate::core::persist::Persist;
 use crate::core::startup::trial_blocker::TrialBlocker;
 
 #[derive(Clone, PartialEq, Debug)]

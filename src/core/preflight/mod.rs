@@ -7,8 +7,6 @@ pub mod capacity;
 pub(crate) mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
-pub(crate) mod hpa;
-pub(crate) mod ineligible;
 pub(crate) mod limit_range;
 pub(crate) mod oom_denials;
 pub(crate) mod operator;
@@ -24,21 +22,22 @@ use self::capacity::node_autoscaler::NodeAutoscaler;
 use self::capacity::preemption::{self, Preemption, unresolved_shortages};
 use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, quota_surge_warnings, rollback_capacity_warning};
 use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
-use self::ineligible::IneligibleReason;
 use self::plan::Plan;
 use self::start_decision::{StartDecision, decide_start};
 use super::analysis::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
 use super::evidence::preflight::{SafetyChecks, needs_startup_check};
 use super::journal::{Denial, Entry, Record, RunStarted};
-use super::model::policy::Policy;
+use super::model::operator_owner;
 use super::model::recommendation::Recommendation;
 use super::model::resources::ContainerResources;
 use super::model::revision::Revision;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use super::persist::{self, Persist, TemplateResources, owner};
-use super::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
+use super::persist::{self, Persist, TemplateResources};
+use super::run::observation::{DisruptionBudget, ResizePatchResult};
+use super::run::policy::Policy;
 use super::usage::{UsageHistory, UsageRisk};
+use crate::core::model::ineligible::IneligibleReason;
 
 /// A recommendation with resolved settings: flags override the file, and the file overrides the defaults.
 #[derive(Clone, Debug)]
@@ -285,7 +284,7 @@ impl PreflightReport {
         if spec.policy.allow_preemption {
             notes.extend(self.preemption().map(|victims| victims.message(&workload.reference)));
         }
-        notes.extend(owner::unknown_owner_warning(workload).filter(|_| is_new_run));
+        notes.extend(operator_owner::unknown_owner_warning(workload).filter(|_| is_new_run));
         notes.extend(runtime::heap_warnings(&self.heap_checks));
         notes.extend(self.oversized_volumes.iter().map(ToString::to_string));
         if is_new_run {

@@ -4,7 +4,7 @@
 use crate::core::analysis::evaluators::memory_headroom;
 use crate::core::journal::{Denial, Record};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
-use crate::core::rollout::types::cause::Cause;
+use crate::core::run::cause::Cause;
 
 /// One warning per container, for the highest limit at which it was OOM-killed. A denial of `target` itself is skipped,
 /// because it is reported as an error.

@@ -1,8 +1,8 @@
 //! Preflight errors for workloads whose resources an operator manages.
 
 use super::error::PreflightError;
+use crate::core::model::operator_owner::{OperatorOwner, operator_managed_type, operator_owner};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::persist::owner::{OperatorOwner, operator_managed_type, operator_owner};
 
 /// The error for a workload whose resources an operator manages.
 pub(crate) fn operator_managed_error(workload: &WorkloadView) -> Option<PreflightError> {

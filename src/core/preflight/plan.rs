@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use super::capacity::PodResize;
 use super::eligibility::{self, Eligible};
-use super::ineligible::IneligibleReason;
 use super::reversibility::{IrreversibleChange, forbids_memory_limit_decrease, irreversible_in_container};
+use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
 use crate::core::model::pod_level;
-use crate::core::model::policy::Policy;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, Resources};
 use crate::core::model::stable_hash;
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadView;
+use crate::core::run::policy::Policy;
 
 /// The plan for one workload.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use super::limit_range::LimitRange;
+use crate::core::model::hpa::{AutoscaledValues, Hpa, exclude_autoscaled};
 use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags, format_values};
@@ -163,7 +163,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::preflight::hpa::UtilizationTarget;
+    use crate::core::model::hpa::UtilizationTarget;
     use crate::core::testing::{containers, parse_resources, pod, workload};
 
     fn inputs(workload: &WorkloadView) -> FitInputs<'_> {

@@ -2,7 +2,7 @@
 
 use crate::core::journal::{Denial, Record, Run, Stage};
 use crate::core::model::revision::Revision;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum StartDecision<'a> {

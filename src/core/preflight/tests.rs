@@ -4,9 +4,9 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
-use crate::core::model::policy::OnInfeasible;
 use crate::core::model::resources::ResourceKey;
-use crate::core::rollout::types::cause::Cause;
+use crate::core::run::cause::Cause;
+use crate::core::run::policy::OnInfeasible;
 use crate::core::testing::{self, containers, parse_resources};
 
 /// The preflight of a workload with two pods, whose container `app` goes from `before` to `target`.

@@ -17,17 +17,17 @@ use self::sizing::Sizing;
 pub(crate) use self::skip::SkipReason;
 use super::fleet::RequestsDelta;
 use super::journal::Record;
+use super::model::hpa::exclude_autoscaled;
 use super::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
-use super::model::policy::Policy;
 use super::model::recommendation::Recommendation;
 use super::model::resources::{ContainerResources, ResourceKey, Resources};
 use super::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
-use super::preflight::hpa::exclude_autoscaled;
 use super::preflight::limit_range::LimitRanges;
 use super::preflight::operator::operator_managed_error;
 use super::preflight::reversibility::forbids_memory_limit_decrease;
 use super::preflight::runtime::{HeapCheck, heap_warnings};
 use super::preflight::{PreflightReport, RunSpec, oom_denials};
+use super::run::policy::Policy;
 use super::usage::{UsageHistory, UsageQuery, UsageSummary, UsageTarget, WorkloadUsage};
 
 /// With less data, a daily peak may be missing.

@@ -12,7 +12,7 @@ use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::plan::plan;
 use crate::core::preflight::runtime::{Heap, MaxHeap, Runtime};
-use crate::core::rollout::types::cause::Cause;
+use crate::core::run::cause::Cause;
 use crate::core::testing::{self, parse_resources};
 use crate::core::usage::Period;
 

@@ -7,7 +7,7 @@ use crate::core::model::pod::{ContainerView, PodPhase, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{Amounts, ContainerResources, Resources};
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::status::history::HistoryEntry;
 
 /// Total CPU and memory requests, before and after a run.

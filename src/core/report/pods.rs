@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use super::run::TargetValue;
 use crate::core::journal::{PodDisposition, RecordedPod, Run};
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::pod_health::{Restarts, restart_counts};
 use crate::core::model::resources::{ContainerResources, Resources};
-use crate::core::persist::ManagedBy;
-use crate::core::rollout::health::{Restarts, restart_counts};
 
 /// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]

@@ -11,7 +11,7 @@ use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
 use crate::core::model::resources::{self, ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::status::history::{HistoryEntry, history_entries};
 use crate::core::status::{LeaseHolder, command, next_subcommands};
 

@@ -14,8 +14,8 @@ use crate::core::model::pod::{ContainerRole, PodPhase, PodUid, PodView};
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::status::LeaseHolder;
 use crate::core::testing;
 

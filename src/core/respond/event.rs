@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::core::eviction::objects::Target;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[serde(tag = "kind", rename_all_fields = "camelCase")]

@@ -9,9 +9,6 @@ use super::pods::selection;
 use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use super::result::current_template;
-use super::types::event::PodState;
-use super::types::observation::{Observation, ObservedWorkload};
-use super::types::outcome::{RunOutcome, StopReason};
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask, with_live_requests};
 use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Stage};
 use crate::core::model::pod::{PodUid, PodView};
@@ -19,6 +16,9 @@ use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::{ResourceBlock, with_earlier_values};
+use crate::core::run::event::PodState;
+use crate::core::run::observation::{Observation, ObservedWorkload};
+use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::time::ConnectedInstant;
 
 /// Adoption state that is kept in memory only.

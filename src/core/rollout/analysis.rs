@@ -9,11 +9,6 @@ use jiff::Timestamp;
 use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, Rollout};
-use super::types::cause::Cause;
-use super::types::event::Event;
-use super::types::observation::{CompletedQuery, Observation};
-use super::types::outcome::StopReason;
-use super::types::wait_reason::{WaitReason, WaitingOn};
 use crate::core::analysis::compare::Fails;
 use crate::core::analysis::evaluator::{Evaluator, evaluators};
 use crate::core::analysis::expected::{CanaryPod, ExpectedPods};
@@ -24,6 +19,11 @@ use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::state::{self, AnalysisDecision, AnalysisState, AnalysisWait, build_queries};
 use crate::core::journal::{Entry, Run};
 use crate::core::model::pod::PodUid;
+use crate::core::run::cause::Cause;
+use crate::core::run::event::Event;
+use crate::core::run::observation::{CompletedQuery, Observation};
+use crate::core::run::outcome::StopReason;
+use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 
 /// Maximum pods listed in a failure message.
 const MAX_LISTED_PODS: usize = 3;

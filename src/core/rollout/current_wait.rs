@@ -8,11 +8,11 @@ use super::pods::evictions;
 use super::pods::patches::PatchBlockers;
 use super::pods::state::{PodGoal, PodProgress, SERVER_REQUEST_TIMEOUT};
 use super::reconciler::{ProcessState, Rollout};
-use super::types::event::PodState;
-use super::types::observation::{DisruptionBudget, Observation};
-use super::types::wait_reason::{WaitReason, WaitingOn};
 use crate::core::adopt::AdoptionState;
 use crate::core::journal::Stage;
+use crate::core::run::event::PodState;
+use crate::core::run::observation::{DisruptionBudget, Observation};
+use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::time::after;
 
 pub(super) fn current_wait(

@@ -14,13 +14,13 @@ use super::pods::pod_reconciler::{PodReconciler, reconcile_pod};
 use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
 use super::result::{pod_result, result};
-use super::types::event::{PodEvent, PodState};
-use super::types::observation::Observation;
-use super::types::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
-use super::types::wait_reason::WaitingOn;
 use crate::core::journal::{PodDisposition, Record, RecordedPod, Run, Stage, StepRecord};
 use crate::core::model::pod::PodUid;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::run::event::{PodEvent, PodState};
+use crate::core::run::observation::Observation;
+use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
+use crate::core::run::wait_reason::WaitingOn;
 use crate::core::time::{ConnectedInstant, elapsed};
 
 /// A snapshot of a run and its pods.
@@ -212,11 +212,11 @@ mod tests {
     use super::*;
     use crate::core::journal::RunStarted;
     use crate::core::model::pod::{PodView, ResizeCondition};
-    use crate::core::model::policy::Policy;
     use crate::core::model::workload::WorkloadKind;
-    use crate::core::rollout::types::cause::Cause;
-    use crate::core::rollout::types::observation::ObservedWorkload;
-    use crate::core::rollout::types::wait_reason::WaitReason;
+    use crate::core::run::cause::Cause;
+    use crate::core::run::observation::ObservedWorkload;
+    use crate::core::run::policy::Policy;
+    use crate::core::run::wait_reason::WaitReason;
     use crate::core::testing;
     use crate::core::time::after;
 

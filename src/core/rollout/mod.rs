@@ -16,7 +16,6 @@ mod reconciler;
 mod result;
 mod stages;
 mod startup;
-pub mod types;
 
 pub(crate) use self::reconciler::ReconcileOutput;
 pub use self::reconciler::{Rollout, reconcile};

@@ -5,14 +5,14 @@ use std::collections::BTreeSet;
 
 use super::reconciler::{PendingOutput, Rollout};
 use super::result::current_template;
-use super::types::event::{Event, Level};
-use super::types::observation::{Observation, ObservedWorkload};
-use super::types::outcome::RunOutcome;
 use crate::core::journal::Entry;
 use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::contains_values;
 use crate::core::persist::{Persist, PersistOutcome, PersistRequest};
+use crate::core::run::event::{Event, Level};
+use crate::core::run::observation::{Observation, ObservedWorkload};
+use crate::core::run::outcome::RunOutcome;
 
 /// The run's outcome, the journal entry and the user notice for a persistence result.
 pub(super) fn outcome(

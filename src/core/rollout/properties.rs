@@ -6,17 +6,17 @@ use std::time::Duration;
 use jiff::Timestamp;
 use proptest::prelude::*;
 
-use super::types::cause::Cause;
-use super::types::effect::{Effect, Resize};
-use super::types::observation::{Command, Observation, ObservedWorkload, ResizePatchResult};
-use super::types::outcome::{Conclusion, RunOutcome, StopReason};
 use super::{Rollout, reconcile};
 use crate::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::policy::Policy;
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::run::cause::Cause;
+use crate::core::run::effect::{Effect, Resize};
+use crate::core::run::observation::{Command, Observation, ObservedWorkload, ResizePatchResult};
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::run::policy::Policy;
 use crate::core::testing::{containers, pod};
 use crate::core::time::{ConnectedInstant, after, elapsed};
 

@@ -7,23 +7,24 @@ use super::persist::RestoreState;
 use super::pods::selection;
 use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
-use super::types::cause::Cause;
-use super::types::effect::Effect;
-use super::types::event::{Event, PodState};
-use super::types::observation::{Observation, ObservedWorkload};
-use super::types::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::adopt::AdoptionState;
 use crate::core::evidence::Checks;
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
+use crate::core::model::ineligible::IneligibleReason;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::PodUid;
-use crate::core::model::policy::OnDeferred;
 use crate::core::model::resources::{
     ContainerResources, Resources, contains_values, format_set_flags, restrict_to_keys, template_differences,
 };
-use crate::core::persist::{ManagedBy, Persist};
+use crate::core::persist::Persist;
 use crate::core::preflight::eligibility;
-use crate::core::preflight::ineligible::IneligibleReason;
+use crate::core::run::cause::Cause;
+use crate::core::run::effect::Effect;
+use crate::core::run::event::{Event, PodState};
+use crate::core::run::observation::{Observation, ObservedWorkload};
+use crate::core::run::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
+use crate::core::run::policy::OnDeferred;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
 

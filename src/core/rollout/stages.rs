@@ -12,15 +12,15 @@ use super::pods::evictions;
 use super::pods::selection::{self, StepSlots};
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
-use super::types::cause::Cause;
-use super::types::event::Event;
-use super::types::observation::{Observation, ObservedWorkload};
-use super::types::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::control::resized_pods;
 use crate::core::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
 use crate::core::model::pod::PodUid;
-use crate::core::model::policy::Pause;
 use crate::core::persist::Persist;
+use crate::core::run::cause::Cause;
+use crate::core::run::event::Event;
+use crate::core::run::observation::{Observation, ObservedWorkload};
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::run::policy::Pause;
 use crate::core::startup::StartupCheck;
 
 impl Rollout {

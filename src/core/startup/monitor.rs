@@ -6,7 +6,7 @@ use humantime::format_duration;
 
 use super::StartupFailure;
 use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodUid, PodView};
-use crate::core::model::policy::Policy;
+use crate::core::run::policy::Policy;
 use crate::core::time::{ConnectedInstant, Deadlines};
 
 /// Container waiting reasons that CPU and memory values cannot cause.

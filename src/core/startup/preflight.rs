@@ -9,7 +9,7 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::persist::TemplateResources;
 use crate::core::preflight::error::{PreflightError, StartupCheckError};
-use crate::core::rollout::types::observation::DisruptionBudget;
+use crate::core::run::observation::DisruptionBudget;
 
 pub const NOT_TESTED: &str =
     "startup was not tested with the lower limit; --verify-startup checks that a new pod can start with it";

@@ -4,11 +4,11 @@ use super::Status;
 use crate::core::adopt::WorkloadSnapshot;
 use crate::core::adopt::preflight::{adoptable_values, check_workload, count_pods_to_resize, is_created_since};
 use crate::core::journal::Record;
-use crate::core::model::policy::Policy;
 use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
-use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::run::observation::{Observation, ObservedWorkload};
+use crate::core::run::policy::Policy;
 
 #[derive(Clone, PartialEq, Debug)]
 pub enum AdoptionBlocker {

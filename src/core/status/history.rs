@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{LeaseHolder, state_name};
 use crate::core::journal::{Record, Run, RunSummary, outcome_name};
-use crate::core::rollout::types::cause::Cause;
+use crate::core::run::cause::Cause;
 
 /// A finished or active run.
 #[derive(Clone, PartialEq, Debug)]

@@ -20,15 +20,15 @@ use super::evidence::Checks;
 use super::evidence::recheck::{self, UnhealthyPod};
 use super::journal::{Record, Run, Stage, outcome_name};
 use super::lease::LeaseView;
+use super::model::managed_by::ManagedBy;
 use super::model::pod::{ContainerView, PodUid, PodView};
 use super::model::resources::{self, ContainerResources, ResourceKey, Resources};
 use super::model::workload::WorkloadRef;
-use super::persist::ManagedBy;
 use super::preflight::argo;
 use super::rollout::inspection::{RunInspection, inspect_run};
-use super::rollout::types::event::{PodEvent, PodState};
-use super::rollout::types::observation::{Observation, ObservedWorkload};
-use super::rollout::types::outcome::{RunOutcome, StopReason};
+use super::run::event::{PodEvent, PodState};
+use super::run::observation::{Observation, ObservedWorkload};
+use super::run::outcome::{RunOutcome, StopReason};
 
 /// A snapshot of a workload.
 #[derive(Clone, PartialEq, Debug)]

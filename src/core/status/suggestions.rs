@@ -2,9 +2,9 @@
 
 use super::LeaseHolder;
 use crate::core::journal::{Run, Stage};
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::ManagedBy;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
 
 /// The command line that runs `subcommand` on a workload. Flags in `subcommand` are moved to the end.
 pub fn command(subcommand: &str, workload: &WorkloadRef) -> String {

@@ -11,9 +11,9 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::steps::Share;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::rollout::inspection::RunInspection;
-use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, Started};
-use crate::core::rollout::types::outcome::StopReason;
-use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::run::event::{Event, Level, PodEvent, PodState, Started};
+use crate::core::run::outcome::StopReason;
+use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 
 /// Turns snapshots of a run into events. Its fields hold what has been reported so far.
 #[derive(Debug, Default)]
@@ -212,10 +212,10 @@ mod tests {
 
     use super::*;
     use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
-    use crate::core::model::policy::Policy;
     use crate::core::model::revision::Revision;
     use crate::core::model::workload::WorkloadKind;
-    use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
+    use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+    use crate::core::run::policy::Policy;
     use crate::core::testing;
 
     fn at(second: i64) -> Timestamp {
@@ -370,7 +370,7 @@ mod tests {
             "the event has the time of the state change"
         );
         assert_eq!(reported(&mut watcher, &started_record(), &inspection_of(&[PodState::Chosen]), 6), [""; 0]);
-        let cause = crate::core::rollout::types::cause::Cause::Requested { by: "ana@laptop".into() };
+        let cause = crate::core::run::cause::Cause::Requested { by: "ana@laptop".into() };
         let record = write(started_record(), 6, vec![Entry::RollbackStarted { cause, is_abort: false }]);
         let mut restored = inspection_of(&[PodState::Restored]);
         restored.pods.values_mut().for_each(|pod| pod.restoring = true);

@@ -7,8 +7,8 @@ use crate::core::journal::RunStarted;
 use crate::core::lease::LeaseView;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::testing::run_started;
 use crate::store::LeaseClaim;
 

@@ -39,8 +39,8 @@ use crate::core::preflight::plan::{Plan, plan};
 use crate::core::preflight::{
     DryRunResult, PermissionPurpose, PersistPreflight, PreflightReport, RunSpec, restart_blocked,
 };
-use crate::core::rollout::types::effect::Resize;
-use crate::core::rollout::types::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::run::effect::Resize;
+use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
 use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};
 
 /// The clients and identity for preflight reads.

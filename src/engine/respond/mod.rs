@@ -16,7 +16,7 @@ use crate::cluster::{KubeLifecycle, WatchEvent};
 use crate::core::eviction::objects::EvictionView;
 use crate::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
 use crate::core::respond::task::is_active_responder;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 use crate::hook::Hook;
 
 /// Receives responder events.

@@ -14,7 +14,7 @@ use crate::core::eviction::objects::{EvictionView, TargetPod};
 use crate::core::eviction::write::{EvictionObjectRef, ResponderReport};
 use crate::core::respond::event::{Event, ResponderTaskEvent, ResponderTaskState};
 use crate::core::respond::task::{HookOutcome, ResponderAction, ResponderTask};
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 use crate::core::time::elapsed;
 use crate::hook::{Hook, HookInput, HookLine, HookResult};
 

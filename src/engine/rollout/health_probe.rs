@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use crate::core::journal::Entry;
-use crate::core::rollout::types::wait_reason::WaitingOn;
+use crate::core::run::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal, WRITE_RETRY_DELAY};
 use crate::store::{RecordOwner, Store, StoreError};
 

@@ -10,7 +10,7 @@ use crate::core::journal::{Entry, Record};
 use crate::core::model::pod::PodUid;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadView;
-use crate::core::rollout::types::observation::Command;
+use crate::core::run::observation::Command;
 use crate::engine::adopt::DeployGate;
 use crate::engine::lease::ProcessIdentity;
 use crate::metrics::Metrics;

@@ -11,7 +11,7 @@ use crate::core::eviction::objects::ResponderView;
 use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 use crate::render::Reporter;
 use crate::render::term::sink::Sink;
 use crate::render::term::text;

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
-use crate::core::rollout::types::event::Event as RunEvent;
+use crate::core::run::event::Event as RunEvent;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::{state_style, wording};
 use crate::render::term::live::LiveView;

@@ -11,8 +11,8 @@ use crate::core::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, MaxFailed, RequestsDelta, WorkloadOutcome,
 };
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::rollout::types::event::Event as RunEvent;
-use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
+use crate::core::run::event::Event as RunEvent;
+use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::event_fixtures::{EventScript, SharedBuffer};

@@ -12,13 +12,13 @@ use super::term::page::Page;
 use super::term::table::{Column, Table, TruncateAt};
 use super::term::text;
 use super::usage;
-use crate::core::model::policy::Pause;
+use crate::core::model::operator_owner;
 use crate::core::model::resources::{BeforeAfter, ContainerResources, ResourceKey, Resources};
-use crate::core::persist::owner;
 use crate::core::preflight::capacity::Shortage;
 use crate::core::preflight::plan::{Plan, PodPlan};
 use crate::core::preflight::runtime;
 use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::run::policy::Pause;
 use crate::core::startup::preflight::description;
 
 pub(crate) struct PlanView<'a> {
@@ -365,7 +365,7 @@ pub(crate) fn json<'a>(view: &PlanView<'a>) -> Document<'a> {
         "objections": view.preflight.errors(view.spec).into_iter().map(|error| error.to_string()).collect::<Vec<_>>(),
         "notes": view.preflight.side_effect_warnings(view.spec),
         "history": view.preflight.usage_history,
-        "owner": owner::operator_owner(&view.preflight.workload),
+        "owner": operator_owner::operator_owner(&view.preflight.workload),
         "runtimes": view.preflight.heap_checks.iter().map(runtime_json).collect::<Vec<_>>(),
         "wayBack": view.preflight.rollback_warning(),
         "counts": {

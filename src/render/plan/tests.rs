@@ -6,7 +6,7 @@ use super::*;
 use crate::core::model::pod::PodPhase;
 use crate::core::model::resources::ResourceKey;
 use crate::core::preflight::DryRunResult;
-use crate::core::rollout::types::observation::ResizePatchResult;
+use crate::core::run::observation::ResizePatchResult;
 use crate::core::testing;
 use crate::render::record_fixtures;
 

@@ -8,8 +8,8 @@ use crate::core::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
     RunReport, TargetValue, UnknownEffect,
 };
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
 use crate::render::term::text::{self, plural};
 
 /// A sentence and its optional command.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::wording;
 use crate::core::evidence::{CheckResult, Checks};
 use crate::core::fleet::FleetMember;
-use crate::core::rollout::types::outcome::RunResult;
+use crate::core::run::outcome::RunResult;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::render::term::text;
 

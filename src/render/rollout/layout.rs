@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use super::state_style::{self, DisplayPriority, STATE_ORDER, StateCounts, StateStyle};
 use super::view_model::{Row, RunHeader, RunViewModel, StepPhase, StepRow};
 use super::wording;
-use crate::core::rollout::types::event::{Level, PodState};
+use crate::core::run::event::{Level, PodState};
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
 
@@ -325,7 +325,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::rollout::types::event::{Event, ResumedStep};
+    use crate::core::run::event::{Event, ResumedStep};
     use crate::render::event_fixtures::{self, EventScript};
 
     /// The view model `seconds` after the start, and that time.

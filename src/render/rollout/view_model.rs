@@ -10,9 +10,9 @@ use super::state_style::{DisplayPriority, StateCounts, StateStyle};
 use super::wording;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::model::steps::Share;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::event::{Event, Level, PodEvent, PodState, ResumedStep, Started};
-use crate::core::rollout::types::wait_reason::WaitingOn;
+use crate::core::run::cause::Cause;
+use crate::core::run::event::{Event, Level, PodEvent, PodState, ResumedStep, Started};
+use crate::core::run::wait_reason::WaitingOn;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text;
 

@@ -2,9 +2,9 @@
 
 use super::wording;
 use crate::core::exit::Exit;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::event::Event;
-use crate::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
+use crate::core::run::cause::Cause;
+use crate::core::run::event::Event;
+use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::render::term::text;
 
 /// Keeps a message near the 1 kB limit of `events.k8s.io`.

@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use crate::core::journal::{PodDisposition, Record, Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::ManagedBy;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::status::{LeaseHolder, next_subcommands, state_name, state_since, step_of};
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;

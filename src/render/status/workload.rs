@@ -14,8 +14,8 @@ use crate::core::model::resources::{ResourceKey, Resources, format_set_flags};
 use crate::core::model::revision::SHORT_LENGTH;
 use crate::core::preflight::argo::repair_command;
 use crate::core::preflight::start_decision::can_roll_back;
-use crate::core::rollout::types::event::PodState;
-use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
+use crate::core::run::event::PodState;
+use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{
     Drift, LeaseHolder, PodStatus, Status, command, next_subcommands, persist_subcommand, state_name, state_since,

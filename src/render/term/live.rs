@@ -12,7 +12,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::sink::Sink;
 use super::text;
-use crate::core::rollout::types::event::Event;
+use crate::core::run::event::Event;
 use crate::render::Reporter;
 use crate::render::rollout::view_model::RunViewModel;
 
@@ -351,11 +351,11 @@ mod tests {
         term.replay(&script);
         let started = script.now();
         for (i, pod) in pods.enumerate() {
-            let event = crate::core::rollout::types::event::PodEvent {
+            let event = crate::core::run::event::PodEvent {
                 name: EventScript::name(pod),
                 node: None,
                 step: 0,
-                state: crate::core::rollout::types::event::PodState::Ready,
+                state: crate::core::run::event::PodState::Ready,
                 message: String::new(),
                 restoring: false,
             };

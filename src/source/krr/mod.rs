@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::diagnostic::{Diagnostic, InputError, escape_unprintable, quote};
 use super::{LoadedRecommendation, Origin, SourceContents, Sources, UnusableEntry, quantity};
-use crate::core::model::policy::PolicyPatch;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::recommender::RecommenderOptions;
+use crate::core::run::policy::PolicyPatch;
 
 /// KRR's placeholders for a missing recommendation.
 const NO_VALUE: [&str; 6] = ["", "?", "unset", "none", "null", "nan"];

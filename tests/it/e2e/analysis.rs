@@ -3,8 +3,8 @@
 //! The scrape timeout is two seconds. A node too loaded to respond in time has no series, and these tests fail.
 
 use jiff::Timestamp;
-use kapr::core::rollout::types::cause::Cause;
-use kapr::core::rollout::types::outcome::RunOutcome;
+use kapr::core::run::cause::Cause;
+use kapr::core::run::outcome::RunOutcome;
 use kapr::metrics::Metrics as _;
 use rstest::rstest;
 use serde_json::{Value, json};

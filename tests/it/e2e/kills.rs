@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kapr::core::journal::Stage;
-use kapr::core::rollout::types::outcome::RunOutcome;
+use kapr::core::run::outcome::RunOutcome;
 use rstest::rstest;
 use serde_json::json;
 

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kapr::core::model::policy::Policy;
 use kapr::core::preflight::capacity::NodeDetail;
+use kapr::core::run::policy::Policy;
 use kapr::sandbox::{DenyRule, Fault, LoggedRequest, NodeConfig, Phase, SandboxConfig, StatusError, Version};
 use kapr::store::Store as _;
 use rstest::rstest;

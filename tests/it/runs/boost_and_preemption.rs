@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kapr::core::model::policy::Policy;
-use kapr::core::rollout::types::cause::Cause;
-use kapr::core::rollout::types::observation::Command;
-use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::run::cause::Cause;
+use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::run::policy::Policy;
 use kapr::sandbox::{NodeConfig, Sandbox, SandboxConfig, Version};
 use rstest::rstest;
 use serde_json::json;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use kapr::cluster::Cluster as _;
 use kapr::cluster::rbac::{RbacFeature, permissions_for};
 use kapr::core::exit::Exit;
-use kapr::core::model::policy::Policy;
-use kapr::core::rollout::types::event::PodState;
-use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::event::PodState;
+use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::policy::Policy;
 use kapr::sandbox::{DenyRule, Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use rstest::rstest;
 

@@ -4,10 +4,10 @@
 use bytes::Bytes;
 use kapr::cluster::Cluster as _;
 use kapr::core::journal::Entry;
-use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
-use kapr::core::rollout::types::observation::Command;
-use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::core::run::policy::Policy;
 use kapr::sandbox::DenyRule;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kapr::core::control::ControlAction;
 use kapr::core::model::workload::WorkloadKind;
-use kapr::core::rollout::types::observation::Command;
+use kapr::core::run::observation::Command;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 

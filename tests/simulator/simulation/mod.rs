@@ -11,8 +11,8 @@ use std::task::Poll;
 use std::time::Duration;
 
 use kapr::core::control::ControlAction;
-use kapr::core::rollout::types::event::Event;
-use kapr::core::rollout::types::outcome::{Conclusion, RunResult, StopReason};
+use kapr::core::run::event::Event;
+use kapr::core::run::outcome::{Conclusion, RunResult, StopReason};
 use kapr::engine::RunError;
 use kapr::sandbox::Sandbox;
 use serde_json::Value;

@@ -7,11 +7,11 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::journal::{Append, CompactedHistory, Entry, SCHEMA};
-use crate::core::model::policy::Policy;
 use crate::core::model::revision::Revision;
 use crate::core::persist::Persist;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
+use crate::core::run::policy::Policy;
 use crate::core::testing::{containers, pod, run_started, workload};
 
 const fn ended(ending: RunOutcome) -> Entry {

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::core::journal::{Append, CompactedHistory, SCHEMA, SelectedPod};
 use crate::core::model::pod::PodUid;
-use crate::core::model::policy::Policy;
-use crate::core::rollout::types::cause::Cause;
+use crate::core::run::cause::Cause;
+use crate::core::run::policy::Policy;
 use crate::core::testing::{self, containers, run_started};
 
 fn revision(digit: char) -> Revision {

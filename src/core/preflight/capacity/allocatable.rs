@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::core::model::policy::OnInfeasible;
 use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::preflight::plan::PodPlan;
 use crate::core::preflight::{DryRunResult, PreflightReport, RunSpec};
-use crate::core::rollout::types::observation::ResizePatchResult;
+use crate::core::run::observation::ResizePatchResult;
+use crate::core::run::policy::OnInfeasible;
 
 impl PreflightReport {
     /// The plan indices of the pods whose new requests exceed their node's allocatable resources. If the node was not

@@ -50,7 +50,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::persist::ManagedBy;
+    use crate::core::model::managed_by::ManagedBy;
     use crate::core::testing::{containers, workload};
 
     const PREFIX: &str = "Karpenter manages this cluster's nodes: a rescheduled pod gets app: requests.cpu \

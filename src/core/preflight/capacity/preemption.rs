@@ -193,8 +193,8 @@ mod tests {
     use super::*;
     use crate::core::journal::{Append, CompactedHistory, Entry, Record, SCHEMA, SelectedPod};
     use crate::core::model::pod::PodUid;
-    use crate::core::model::policy::Policy;
     use crate::core::preflight::plan::plan;
+    use crate::core::run::policy::Policy;
     use crate::core::testing::{self, parse_resources};
 
     fn node_pod(name: &str, priority: i32, requests: &str, age_seconds: i64) -> NodePod {

@@ -2,8 +2,8 @@
 
 use crate::core::model::pod::{ContainerState, PodView};
 use crate::core::rollout::reconciler::Rollout;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::observation::Observation;
+use crate::core::run::cause::Cause;
+use crate::core::run::observation::Observation;
 
 /// The number of readiness losses that counts as flapping. A single loss is tolerated.
 const FLAPPING_THRESHOLD: u8 = 2;

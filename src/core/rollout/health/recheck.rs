@@ -7,8 +7,8 @@ use crate::core::evidence::recheck::{describe, unhealthy_pods};
 use crate::core::model::pod::PodView;
 use crate::core::rollout::pods::state::PodProgress;
 use crate::core::rollout::reconciler::{PendingOutput, ProcessState, Rollout};
-use crate::core::rollout::types::observation::Observation;
-use crate::core::rollout::types::outcome::{RunOutcome, StopReason};
+use crate::core::run::observation::Observation;
+use crate::core::run::outcome::{RunOutcome, StopReason};
 
 impl Rollout {
     /// Ends or stops the run if pods have crashed at its values. A template change that has begun is always completed.

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crate::core::journal::{RecordedPod, Run};
 use crate::core::model::pod::PodView;
+use crate::core::model::pod_health::{Unhealthy, was_last_oom_killed};
 use crate::core::model::resize;
-use crate::core::rollout::health::Unhealthy;
-use crate::core::rollout::types::cause::Cause;
+use crate::core::run::cause::Cause;
 
 /// Status lags behind the runtime: an OOM kill reported this soon after the kubelet accepted the resize may have
 /// happened at the old limit. Shorter than the first crash-loop backoff (10 s), so a continuing loop is still detected.
@@ -26,7 +26,7 @@ fn is_recovering_container(run: &Run, recorded: &RecordedPod, view: &PodView, na
     let mut earlier_values = run.superseded_targets.iter().filter_map(|target| target.get(name)).chain([baseline]);
     recorded.restarts.contains_key(name)
         && earlier_values.any(|from| resize::raises_memory_limit(from, &desired))
-        && view.containers.get(name).is_some_and(super::was_last_oom_killed)
+        && view.containers.get(name).is_some_and(was_last_oom_killed)
 }
 
 /// The cause for an unhealthy pod. If the new limit may never have been in effect, it is `Inconclusive`, which does not

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 
 use crate::core::rollout::reconciler::Rollout;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::observation::Observation;
+use crate::core::run::cause::Cause;
+use crate::core::run::observation::Observation;
 
 /// One revert may be a manual edit, so the step selects another pod instead.
 const TOLERATED_REVERTS: usize = 1;

@@ -3,7 +3,7 @@
 use super::{readiness, reverts};
 use crate::core::journal::Stage;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
-use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::run::observation::{Observation, ObservedWorkload};
 
 impl Rollout {
     /// Starts the rollback before the step can select more pods. A failed pod or a deleted workload takes precedence.

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::state::PodGoal;
 use crate::core::journal::{RecordedPod, Run};
 use crate::core::model::pod::PodView;
+use crate::core::model::pod_health::Restarts;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
-use crate::core::rollout::health::Restarts;
 use crate::core::rollout::health::reverts::describe_manager;
 
 /// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a

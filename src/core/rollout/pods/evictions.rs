@@ -9,8 +9,8 @@ use crate::core::eviction::objects::Target;
 use crate::core::journal::{PodDisposition, Run};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::WorkloadView;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::observation::{Observation, ObservedWorkload};
+use crate::core::run::cause::Cause;
+use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::time::ConnectedInstant;
 
 /// The pod that the step waits on: the one with the oldest pending eviction, or else the last evicted pod, whose

@@ -12,8 +12,8 @@ use crate::core::journal::{Run, Stage};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize;
 use crate::core::model::resources::ContainerResources;
-use crate::core::rollout::types::effect::Resize;
-use crate::core::rollout::types::observation::Observation;
+use crate::core::run::effect::Resize;
+use crate::core::run::observation::Observation;
 use crate::core::time::ConnectedInstant;
 
 /// Maximum resizes in flight per node. A kubelet applies them serially.

@@ -8,7 +8,7 @@ use super::patches::PatchBlockers;
 use super::state::{PodProgress, TrackedRunPod};
 use crate::core::journal::Run;
 use crate::core::model::pod::{PodUid, PodView};
-use crate::core::rollout::types::observation::{DisruptionBudget, Observation};
+use crate::core::run::observation::{DisruptionBudget, Observation};
 use crate::core::startup::StartupCheck;
 
 /// The restarts that each limit still allows.

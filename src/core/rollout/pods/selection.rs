@@ -9,11 +9,11 @@ use super::counts::PodCounts;
 use super::state::{PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::journal::{Entry, PodDisposition, Run, SelectedPod};
 use crate::core::model::pod::{ContainerView, PodUid, PodView};
+use crate::core::model::pod_health;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::stable_hash::stable_order;
 use crate::core::model::steps::Share;
-use crate::core::rollout::health;
 
 /// The pod slots of a step.
 #[derive(Clone, Copy, Debug)]
@@ -97,7 +97,7 @@ pub(crate) fn entry_with_baselines<'a>(
             baselines.push(baseline.clone());
             baselines.len() - 1
         });
-        let restarts = health::restart_counts(view);
+        let restarts = pod_health::restart_counts(view);
         pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: index, restarts });
     }
     Entry::PodsSelected { step, wanted: desired, baselines, pods }

@@ -8,9 +8,9 @@ use crate::core::backoff::Backoff;
 use crate::core::journal::{ExclusionReason, PodDisposition};
 use crate::core::model::resize::ResizeState;
 use crate::core::rollout::health::readiness::ReadinessLosses;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::event::PodState;
-use crate::core::rollout::types::observation::ResizePatchResult;
+use crate::core::run::cause::Cause;
+use crate::core::run::event::PodState;
+use crate::core::run::observation::ResizePatchResult;
 use crate::core::time::ConnectedInstant;
 
 const PATCH_BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::from_secs(15) };

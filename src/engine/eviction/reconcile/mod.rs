@@ -29,7 +29,7 @@ use crate::core::eviction::requester::{DesiredEviction, PodEviction};
 use crate::core::eviction::status::pod_event;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 use crate::core::time::{after, elapsed};
 use crate::engine::sleep_until_deadline;
 

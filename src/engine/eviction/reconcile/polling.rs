@@ -15,7 +15,7 @@ use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
-use crate::core::rollout::types::event::Level;
+use crate::core::run::event::Level;
 use crate::core::time::after;
 use crate::engine::eviction::pod_slot::PodSlot;
 use crate::engine::eviction::watches::Watches;

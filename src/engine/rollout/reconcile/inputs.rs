@@ -9,8 +9,8 @@ use super::{
 use crate::clock::DualInstant;
 use crate::cluster::{Cluster, ClusterError, WatchEvent};
 use crate::core::lease::format_holder;
-use crate::core::rollout::types::observation::{Command, ResizePatchResult};
-use crate::core::rollout::types::outcome::StopReason;
+use crate::core::run::observation::{Command, ResizePatchResult};
+use crate::core::run::outcome::StopReason;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, RenewResult};
 use crate::engine::rollout::periodic_task::PeriodicTask;

@@ -30,13 +30,11 @@ use crate::cluster::{Cluster, ClusterError, PodListing, WatchEvent};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::PersistOutcome;
-use crate::core::rollout::types::event::Event;
-use crate::core::rollout::types::observation::{
-    Command, CompletedQuery, DisruptionBudget, Observation, ResizePatchResult,
-};
-use crate::core::rollout::types::outcome::{RunResult, StopReason};
-use crate::core::rollout::types::wait_reason::{WaitReason, WaitingOn};
 use crate::core::rollout::{ReconcileOutput, Rollout, add_preempted, reconcile, stopped_result};
+use crate::core::run::event::Event;
+use crate::core::run::observation::{Command, CompletedQuery, DisruptionBudget, Observation, ResizePatchResult};
+use crate::core::run::outcome::{RunResult, StopReason};
+use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::startup::trial;
 use crate::core::time::elapsed;
 use crate::engine::journal::Journal;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::core::lease::format_holder;
-use crate::core::rollout::types::outcome::StopReason;
+use crate::core::run::outcome::StopReason;
 use crate::engine::journal::Journal;
 use crate::store::Store;
 

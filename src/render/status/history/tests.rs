@@ -3,8 +3,8 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
 use crate::core::status::history::history_entries;
 use crate::render::record_fixtures::{self, RecordBuilder};
 

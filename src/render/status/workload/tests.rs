@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::*;
 use crate::core::journal::{Entry, Record};
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::outcome::RunOutcome;
+use crate::core::run::cause::Cause;
+use crate::core::run::outcome::RunOutcome;
 use crate::render::record_fixtures::{self, RecordBuilder};
 use crate::render::status::json as status_json;
 

@@ -17,7 +17,7 @@ use kapr::core::eviction::outcome::Outcome;
 use kapr::core::eviction::pod_state::PodState;
 use kapr::core::exit::Exit;
 use kapr::core::model::pod::PodUid;
-use kapr::core::model::policy::{OnDeferred, OnInfeasible, Policy};
+use kapr::core::run::policy::{OnDeferred, OnInfeasible, Policy};
 use kapr::sandbox::{Behavior, ClusterSnapshot, NodeConfig, SandboxConfig};
 use serde_json::{Value, json};
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kapr::core::model::policy::Policy;
-use kapr::core::rollout::types::cause::Cause;
-use kapr::core::rollout::types::event::{Event, PodState};
-use kapr::core::rollout::types::observation::Command;
-use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, StopReason};
-use kapr::core::rollout::types::wait_reason::WaitReason;
+use kapr::core::run::cause::Cause;
+use kapr::core::run::event::{Event, PodState};
+use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
+use kapr::core::run::policy::Policy;
+use kapr::core::run::wait_reason::WaitReason;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ fn deployment_path() -> String {
     "/apis/apps/v1/namespaces/shop/deployments/web".to_owned()
 }
 
-async fn rollout(harness: &RunHarness) -> kapr::core::rollout::types::outcome::RunResult {
+async fn rollout(harness: &RunHarness) -> kapr::core::run::outcome::RunResult {
     harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap()
 }
 

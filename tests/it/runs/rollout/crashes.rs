@@ -8,10 +8,10 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
-use kapr::core::model::policy::Policy;
 use kapr::core::persist::Persist;
-use kapr::core::rollout::types::observation::Command;
-use kapr::core::rollout::types::outcome::Conclusion;
+use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::Conclusion;
+use kapr::core::run::policy::Policy;
 use kapr::sandbox::{Fault, LoggedRequest, Phase};
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -202,12 +202,12 @@ fn selected_pod_names(body: &[u8]) -> Vec<String> {
 }
 
 fn validated(conclusion: &Conclusion) -> bool {
-    use kapr::core::rollout::types::outcome::RunOutcome;
+    use kapr::core::run::outcome::RunOutcome;
     *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence)
 }
 
 fn rolled_back(conclusion: &Conclusion) -> bool {
-    use kapr::core::rollout::types::outcome::RunOutcome;
+    use kapr::core::run::outcome::RunOutcome;
     matches!(conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. }))
 }
 
@@ -292,7 +292,7 @@ async fn a_rollback() {
 }
 
 fn aborted(conclusion: &Conclusion) -> bool {
-    use kapr::core::rollout::types::outcome::RunOutcome;
+    use kapr::core::run::outcome::RunOutcome;
     matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. }))
 }
 

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use kapr::core::model::policy::Policy;
-use kapr::core::rollout::types::cause::Cause;
-use kapr::core::rollout::types::event::PodState;
-use kapr::core::rollout::types::observation::Command;
-use kapr::core::rollout::types::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::cause::Cause;
+use kapr::core::run::event::PodState;
+use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use kapr::core::run::policy::Policy;
 use kapr::engine::{LeaseError, RunError};
 use rstest::rstest;
 use tokio::time::Instant;

@@ -6,17 +6,17 @@ mod transitions;
 use std::time::Duration;
 
 use crate::core::journal::{PodDisposition, RecordedPod, Run, Stage};
+use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{ContainerView, PodPhase, PodUid, PodView};
+use crate::core::model::pod_health;
 use crate::core::model::resize::{self, ResizeState};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::preflight::eligibility;
-use crate::core::preflight::ineligible::IneligibleReason;
 use crate::core::preflight::plan;
-use crate::core::rollout::health;
 use crate::core::rollout::health::{readiness, recovery, reverts};
 use crate::core::rollout::pods::desired::{causes_restart, check_not_foreign, desired_resources};
 use crate::core::rollout::pods::state::{PodFacts, PodGoal, PodProgress, SpecMatches, TrackedRunPod};
-use crate::core::rollout::types::observation::ObservedWorkload;
+use crate::core::run::observation::ObservedWorkload;
 use crate::core::time::{ConnectedInstant, Deadlines};
 
 /// Minimum ready time of a restarted container, because a crash-looping one is also briefly ready.
@@ -76,7 +76,7 @@ pub(crate) fn reconcile_pod(
         && pod.goal == PodGoal::Target
         && reconciler.restart_predates_resize(recorded, view, &pod)
     {
-        pod.observed.restarted_early = health::restart_counts(view) != recorded.restarts;
+        pod.observed.restarted_early = pod_health::restart_counts(view) != recorded.restarts;
     }
     Some(reconciler.evaluate(recorded, view, pod))
 }
@@ -199,7 +199,7 @@ impl PodReconciler<'_> {
         };
         let mut deadlines = Deadlines::at(self.now);
         let min_ready = self.run.started.policy.min_ready;
-        let has_restarted = health::restart_counts(view).values().any(|count| *count > 0);
+        let has_restarted = pod_health::restart_counts(view).values().any(|count| *count > 0);
         let required_ready_time = if has_restarted { min_ready.max(MIN_READY_AFTER_RESTART) } else { min_ready };
         let recorded = self.run.pods.get(uid);
         let observed = self.observe(recorded, view);

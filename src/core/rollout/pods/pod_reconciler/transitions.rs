@@ -5,14 +5,14 @@ use std::time::Duration;
 use super::{MIN_READY_AFTER_RESTART, PodReconciler};
 use crate::core::journal::RecordedPod;
 use crate::core::model::pod::PodView;
-use crate::core::model::policy::{OnDeferred, OnInfeasible};
+use crate::core::model::pod_health;
 use crate::core::model::resize::{self, ResizeState};
-use crate::core::rollout::health;
 use crate::core::rollout::health::recovery;
 use crate::core::rollout::pods::desired::{expected_restarts, unremovable_keys};
 use crate::core::rollout::pods::state::{PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state};
-use crate::core::rollout::types::cause::Cause;
-use crate::core::rollout::types::event::PodState;
+use crate::core::run::cause::Cause;
+use crate::core::run::event::PodState;
+use crate::core::run::policy::{OnDeferred, OnInfeasible};
 use crate::core::time::{ConnectedInstant, Deadlines};
 
 /// How long a resize error is tolerated. The kubelet retries on every sync (10 s), and a container that has just
@@ -99,7 +99,7 @@ impl PodReconciler<'_> {
         if matches!(pod.progress, PodProgress::Resizing(_) | PodProgress::AtTarget { .. })
             && !self.restart_predates_resize(recorded, view, pod)
             && let Some(unhealthy) =
-                health::check_pod(view, &recorded.restarts, &expected_restarts(self.run, recorded, view))
+                pod_health::check_pod(view, &recorded.restarts, &expected_restarts(self.run, recorded, view))
         {
             let cause = recovery::cause(self.run, recorded, view, unhealthy, self.server_minor);
             return PodTransition::failed(PodState::Unhealthy, cause);

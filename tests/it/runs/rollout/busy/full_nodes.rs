@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kapr::core::model::policy::{OnDeferred, Policy};
-use kapr::core::rollout::types::event::{Event, PodState};
-use kapr::core::rollout::types::outcome::RunResult;
-use kapr::core::rollout::types::wait_reason::WaitReason;
+use kapr::core::run::event::{Event, PodState};
+use kapr::core::run::outcome::RunResult;
+use kapr::core::run::policy::{OnDeferred, Policy};
+use kapr::core::run::wait_reason::WaitReason;
 use kapr::sandbox::{Fault, NodeConfig, Phase, SandboxConfig};
 use tokio::time::Instant;
 

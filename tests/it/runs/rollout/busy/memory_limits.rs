@@ -3,8 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kapr::core::model::policy::Policy;
-use kapr::core::rollout::types::event::{Event, PodState};
+use kapr::core::run::event::{Event, PodState};
+use kapr::core::run::policy::Policy;
 use kapr::sandbox::{Behavior, SandboxConfig};
 use serde_json::Value;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::duration_text::{self, parse_unbounded};
-use super::steps::Steps;
 use crate::core::analysis::policy::{AnalysisPatch, AnalysisPolicy};
+use crate::core::model::duration_text::{self, parse_unbounded};
+use crate::core::model::steps::Steps;
 use crate::core::persist::Persist;
 use crate::core::startup::StartupMode;
 

@@ -10,10 +10,11 @@ use super::outcome::StopReason;
 use super::wait_reason::{WaitReason, WaitingOn};
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::analysis::series::QueryResult;
+use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadView;
-use crate::core::persist::{ManagedBy, PersistOutcome};
+use crate::core::persist::PersistOutcome;
 use crate::core::startup::trial;
 use crate::core::time::ConnectedInstant;
 
