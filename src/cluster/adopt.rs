@@ -1,7 +1,5 @@
 //! The API calls that put validated values into a pod template without replacing pods (adoption).
 
-use futures::FutureExt as _;
-use futures::future::BoxFuture;
 use kube::Client;
 use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
 use kube::core::Request as RequestBuilder;
@@ -21,7 +19,7 @@ use crate::core::model::workload::WorkloadRef;
 
 /// The result of a write.
 #[derive(Clone, PartialEq, Debug)]
-pub enum WriteOutcome {
+pub(crate) enum WriteOutcome {
     /// The resulting object.
     Done(Value),
     /// A conflict, a deleted object or an overloaded server: read again and retry.
@@ -30,128 +28,91 @@ pub enum WriteOutcome {
     Refused(String),
 }
 
-/// The cluster operations that an adoption needs.
-pub trait AdoptionApi: Send + Sync {
-    /// The field manager of all writes to workloads.
-    fn workload_manager(&self) -> &str;
-
+impl KubeCluster {
     /// Reads the workload with its ReplicaSets or, for a kind that has none, its pods. `None` if it does not exist.
-    fn snapshot<'a>(
-        &'a self,
-        workload: &'a WorkloadRef,
-    ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>>;
+    pub(crate) async fn snapshot(&self, workload: &WorkloadRef) -> Result<Option<WorkloadSnapshot>, ClusterError> {
+        let Some(object) = get_workload(&self.read, workload).await? else { return Ok(None) };
+        // Read after `object`, so that `view.template_hash` is at least as new as the template in `object`.
+        let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
+        let has_replica_sets = workload.kind.has_replica_sets();
+        let sets =
+            if has_replica_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
+        let is_owned = |set: &Value| {
+            let mut owners = set["metadata"]["ownerReferences"].as_array().into_iter().flatten();
+            owners.any(|owner| owner["controller"] == true && owner["uid"] == view.uid.as_str())
+        };
+        let pods = if has_replica_sets {
+            Vec::new()
+        } else {
+            let api = PodsApi::new(&self.read, &workload.namespace);
+            list_pods(&api, &view.selector, &self.interner, pod_view).await?.pods
+        };
+        Ok(Some(WorkloadSnapshot {
+            kind: workload.kind,
+            replica_sets: sets.into_iter().filter(is_owned).map(ReplicaSet).collect(),
+            update_revision: view.template_hash.clone(),
+            pods: pods.into_iter().filter(|pod| view.owns(pod) && !pod.terminating).collect(),
+            workload: object,
+        }))
+    }
 
     /// The workload's `metadata.generation`; `None` if it cannot be read.
-    fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>>;
+    pub(crate) async fn generation(&self, workload: &WorkloadRef) -> Option<i64> {
+        get_workload(&self.read, workload).await.ok()??["metadata"]["generation"].as_i64()
+    }
 
     /// Sends one write, without retries. After an error it is unknown whether it was applied.
-    fn write<'a>(
-        &'a self,
-        workload: &'a WorkloadRef,
-        write: &'a AdoptionWrite,
+    pub(crate) async fn write(
+        &self,
+        workload: &WorkloadRef,
+        write: &AdoptionWrite,
         dry_run: bool,
-    ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>>;
-}
-
-impl AdoptionApi for KubeCluster {
-    fn workload_manager(&self) -> &str {
-        &self.workload_manager
-    }
-
-    fn snapshot<'a>(
-        &'a self,
-        workload: &'a WorkloadRef,
-    ) -> BoxFuture<'a, Result<Option<WorkloadSnapshot>, ClusterError>> {
-        async move {
-            let Some(object) = get_workload(&self.read, workload).await? else { return Ok(None) };
-            // Read after `object`, so that `view.template_hash` is at least as new as the template in `object`.
-            let Some(view) = workloads::read(&self.read, workload).await? else { return Ok(None) };
-            let has_replica_sets = workload.kind.has_replica_sets();
-            let sets =
-                if has_replica_sets { replica_sets(&self.read, workload, &view.selector).await? } else { Vec::new() };
-            let is_owned = |set: &Value| {
-                let mut owners = set["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-                owners.any(|owner| owner["controller"] == true && owner["uid"] == view.uid.as_str())
-            };
-            let pods = if has_replica_sets {
-                Vec::new()
-            } else {
-                let api = PodsApi::new(&self.read, &workload.namespace);
-                list_pods(&api, &view.selector, &self.interner, pod_view).await?.pods
-            };
-            Ok(Some(WorkloadSnapshot {
-                kind: workload.kind,
-                replica_sets: sets.into_iter().filter(is_owned).map(ReplicaSet).collect(),
-                update_revision: view.template_hash.clone(),
-                pods: pods.into_iter().filter(|pod| view.owns(pod) && !pod.terminating).collect(),
-                workload: object,
-            }))
-        }
-        .boxed()
-    }
-
-    fn generation<'a>(&'a self, workload: &'a WorkloadRef) -> BoxFuture<'a, Option<i64>> {
-        async move { get_workload(&self.read, workload).await.ok()??["metadata"]["generation"].as_i64() }.boxed()
-    }
-
-    fn write<'a>(
-        &'a self,
-        workload: &'a WorkloadRef,
-        write: &'a AdoptionWrite,
-        dry_run: bool,
-    ) -> BoxFuture<'a, Result<WriteOutcome, ClusterError>> {
-        async move {
-            let field_manager = Some(self.workload_manager.clone());
-            let params = PatchParams { dry_run, field_manager, ..PatchParams::default() };
-            let json_patch = |requests: RequestBuilder, name: &str, patch: &Value| {
-                as_json_patch(requests.patch(name, &params, &Patch::Merge(patch)))
-            };
-            let (target, request) = match write {
-                AdoptionWrite::Workload(patch) => {
-                    ("the template", json_patch(workload_requests(workload), &workload.name, patch))
-                }
-                AdoptionWrite::Status(patch) => {
-                    let requests = workload_requests(workload);
-                    let request = requests.patch_subresource("status", &workload.name, &params, &Patch::Merge(patch));
-                    ("the status", as_json_patch(request))
-                }
-                AdoptionWrite::ReplicaSet { name, patch } => {
-                    ("a ReplicaSet", json_patch(replica_set_requests(workload), name, patch))
-                }
-                AdoptionWrite::DeleteReplicaSet { name, uid, version } => {
-                    let preconditions =
-                        Some(Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) });
-                    let params = DeleteParams { dry_run, preconditions, ..DeleteParams::default() };
-                    ("a ReplicaSet", replica_set_requests(workload).delete(name, &params))
-                }
-                AdoptionWrite::Pod { name, patch } => {
-                    ("a pod", json_patch(core_requests(workload, "pods"), name, patch))
-                }
-            };
-            let operation = format!("cannot write {target} of {workload}");
-            match send_json(&self.write, request).await {
-                Ok(written) => Ok(WriteOutcome::Done(written)),
-                Err(kube::Error::Api(status)) => match ApiErrorClass::of(&status) {
-                    ApiErrorClass::Conflict
-                    | ApiErrorClass::NotFound
-                    | ApiErrorClass::Retryable
-                    | ApiErrorClass::WebhookUnavailable => Ok(WriteOutcome::Retry),
-                    // The patch's `test` of the UID failed: the pod was replaced by one with the same name.
-                    ApiErrorClass::Invalid if matches!(write, AdoptionWrite::Pod { .. }) => Ok(WriteOutcome::Retry),
-                    ApiErrorClass::Denied
-                    | ApiErrorClass::Invalid
-                    | ApiErrorClass::TooLarge
-                    | ApiErrorClass::NamespaceTerminating => {
-                        Ok(WriteOutcome::Refused(errors::one_line(&status.message)))
-                    }
-                    ApiErrorClass::Unauthorized | ApiErrorClass::UnknownOutcome => {
-                        Err(ClusterError::of(operation, &kube::Error::Api(status)))
-                    }
-                },
-                Err(error) => Err(ClusterError::of(operation, &error)),
+    ) -> Result<WriteOutcome, ClusterError> {
+        let field_manager = Some(self.workload_manager.clone());
+        let params = PatchParams { dry_run, field_manager, ..PatchParams::default() };
+        let json_patch = |requests: RequestBuilder, name: &str, patch: &Value| {
+            as_json_patch(requests.patch(name, &params, &Patch::Merge(patch)))
+        };
+        let (target, request) = match write {
+            AdoptionWrite::Workload(patch) => {
+                ("the template", json_patch(workload_requests(workload), &workload.name, patch))
             }
+            AdoptionWrite::Status(patch) => {
+                let requests = workload_requests(workload);
+                let request = requests.patch_subresource("status", &workload.name, &params, &Patch::Merge(patch));
+                ("the status", as_json_patch(request))
+            }
+            AdoptionWrite::ReplicaSet { name, patch } => {
+                ("a ReplicaSet", json_patch(replica_set_requests(workload), name, patch))
+            }
+            AdoptionWrite::DeleteReplicaSet { name, uid, version } => {
+                let preconditions =
+                    Some(Preconditions { uid: Some(uid.clone()), resource_version: Some(version.clone()) });
+                let params = DeleteParams { dry_run, preconditions, ..DeleteParams::default() };
+                ("a ReplicaSet", replica_set_requests(workload).delete(name, &params))
+            }
+            AdoptionWrite::Pod { name, patch } => ("a pod", json_patch(core_requests(workload, "pods"), name, patch)),
+        };
+        let operation = format!("cannot write {target} of {workload}");
+        match send_json(&self.write, request).await {
+            Ok(written) => Ok(WriteOutcome::Done(written)),
+            Err(kube::Error::Api(status)) => match ApiErrorClass::of(&status) {
+                ApiErrorClass::Conflict
+                | ApiErrorClass::NotFound
+                | ApiErrorClass::Retryable
+                | ApiErrorClass::WebhookUnavailable => Ok(WriteOutcome::Retry),
+                // The patch's `test` of the UID failed: the pod was replaced by one with the same name.
+                ApiErrorClass::Invalid if matches!(write, AdoptionWrite::Pod { .. }) => Ok(WriteOutcome::Retry),
+                ApiErrorClass::Denied
+                | ApiErrorClass::Invalid
+                | ApiErrorClass::TooLarge
+                | ApiErrorClass::NamespaceTerminating => Ok(WriteOutcome::Refused(errors::one_line(&status.message))),
+                ApiErrorClass::Unauthorized | ApiErrorClass::UnknownOutcome => {
+                    Err(ClusterError::of(operation, &kube::Error::Api(status)))
+                }
+            },
+            Err(error) => Err(ClusterError::of(operation, &error)),
         }
-        .boxed()
     }
 }
 

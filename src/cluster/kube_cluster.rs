@@ -1,4 +1,4 @@
-//! [`KubeCluster`]: the kube implementation of [`Cluster`], with the informers and caches that a fleet shares. Reads
+//! [`KubeCluster`]: the engine's access to a cluster, with the informers and caches that a fleet shares. Reads
 //! are retried by the client; writes are sent once.
 
 use std::collections::BTreeMap;
@@ -33,9 +33,7 @@ use super::service_client::{ServiceClient, ServiceInfo};
 use super::wire::convert::{pod_view, resize_patch};
 use super::wire::partial_pod::StringInterner;
 use super::wire::pods_api::PodsApi;
-use super::{
-    Cluster, ClusterError, FIELD_MANAGER, PodListing, ResizeResponse, WORKLOAD_MANAGER, WatchEvent, WriteMode,
-};
+use super::{ClusterError, FIELD_MANAGER, PodListing, ResizeResponse, WORKLOAD_MANAGER, WatchEvent, WriteMode};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
@@ -45,6 +43,7 @@ use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
 
 const SERVICES_TTL: Duration = Duration::from_mins(10);
 
+/// A rejected write is a value; an error means that the state is unknown.
 #[derive(Clone)]
 pub struct KubeCluster {
     pub(super) read: kube::Client,
@@ -155,14 +154,14 @@ impl KubeCluster {
     pub(crate) async fn limit_ranges(&self, namespace: &str) -> Result<LimitRanges, ClusterError> {
         limit_ranges::read(&self.read, namespace).await
     }
-}
 
-impl Cluster for KubeCluster {
-    async fn workload(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    /// Gets a workload from the server. `None` if it does not exist.
+    pub async fn workload(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         workloads::read(&self.read, reference).await
     }
 
-    async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
+    /// Gets a workload from the informer cache if there is one, otherwise from the server.
+    pub async fn get_cached(&self, reference: &WorkloadRef) -> Result<Option<WorkloadView>, ClusterError> {
         if reference.kind == WorkloadKind::Deployment
             && let Some(informers) = self.informers(&reference.namespace)
         {
@@ -174,16 +173,19 @@ impl Cluster for KubeCluster {
         self.workload(reference).await
     }
 
-    async fn conflicting_controllers(&self, reference: &WorkloadRef) -> Vec<ConflictingController> {
+    /// Other controllers that act on the same resources. Those the user cannot list are omitted.
+    pub async fn conflicting_controllers(&self, reference: &WorkloadRef) -> Vec<ConflictingController> {
         workloads::conflicting_controllers(&self.read, reference).await
     }
 
-    async fn pods(&self, workload: &WorkloadView) -> Result<PodListing, ClusterError> {
+    /// Every pod that the workload's selector matches, listed in pages.
+    pub async fn pods(&self, workload: &WorkloadView) -> Result<PodListing, ClusterError> {
         let api = PodsApi::new(&self.read, &workload.reference.namespace);
         pod_watch::list_pods(&api, &workload.selector, &self.interner, pod_view).await
     }
 
-    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent> {
+    /// Watches the workload's pods, starting from the list `from` or from a new list. Ends only if access is denied.
+    pub fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent> {
         let (namespace, selector) = (&workload.reference.namespace, &workload.selector);
         // A caller that passes no list wants a fresh one, so the cache is bypassed.
         if let Some(listing) = &from
@@ -196,13 +198,15 @@ impl Cluster for KubeCluster {
         pod_watch::watch(api, selector.clone(), self.interner.clone(), pod_view, from)
     }
 
-    async fn pod(&self, namespace: &str, name: &str) -> Result<Option<PodView>, ClusterError> {
+    /// One pod, read from the server (never from a cache).
+    pub async fn pod(&self, namespace: &str, name: &str) -> Result<Option<PodView>, ClusterError> {
         let api = PodsApi::new(&self.read, namespace);
         let pod = api.get(name).await.map_err(|e| ClusterError::of(format!("cannot read pod {name}"), &e))?;
         Ok(pod.as_ref().and_then(|pod| pod_view(pod, &self.interner)))
     }
 
-    async fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> ResizeResponse {
+    /// Patches `pods/resize` with the changed keys and the pod's UID. Does not retry.
+    pub async fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> ResizeResponse {
         let api = PodsApi::new(&self.write, namespace);
         let params = PatchParams {
             dry_run: mode == WriteMode::DryRun,
@@ -231,7 +235,9 @@ impl Cluster for KubeCluster {
         }
     }
 
-    async fn preempted(
+    /// The pods that `preemptors` have preempted after `since`, as `namespace/name` by UID. Based on events, which are
+    /// retained for an hour. Limited to the namespace if the user cannot list events cluster-wide.
+    pub async fn preempted(
         &self,
         namespace: &str,
         by: &[PodUid],
@@ -242,7 +248,8 @@ impl Cluster for KubeCluster {
         preemptions::preempted(&self.read, cache, namespace, by, since).await
     }
 
-    async fn budget(&self, workload: &WorkloadView) -> Result<DisruptionBudget, ClusterError> {
+    /// The disruptions that the workload's `PodDisruptionBudget`s currently allow.
+    pub async fn budget(&self, workload: &WorkloadView) -> Result<DisruptionBudget, ClusterError> {
         let api = Api::<PodDisruptionBudget>::namespaced(self.read.clone(), &workload.reference.namespace);
         let pdbs = match api.list(&ListParams::default()).await {
             Ok(pdbs) => pdbs,

@@ -1,16 +1,10 @@
-//! The Kubernetes interface and its kube implementation. `kube::Error` does not leave this module, and no rollout
+//! The Kubernetes client. `kube::Error` does not leave this module, and no rollout
 //! decision is made here.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures::stream::BoxStream;
-use jiff::Timestamp;
-
-use crate::core::model::pod::{PodUid, PodView};
-use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
-use crate::core::run::effect::Resize;
-use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::model::pod::PodView;
+use crate::core::run::observation::ResizePatchResult;
 
 pub(crate) mod adopt;
 pub(crate) mod cache;
@@ -40,51 +34,6 @@ pub(crate) const FIELD_MANAGER: &str = "kubectl-kapr";
 
 /// The default field manager for workloads. Flux reverts fields owned by managers whose name starts with `kubectl`.
 pub(crate) const WORKLOAD_MANAGER: &str = "kapr";
-
-/// The engine's interface to a cluster. A rejected write is a value; an error means that the state is unknown.
-pub trait Cluster: persist::PolicyClient + adopt::AdoptionApi + startup::StartupApi {
-    /// Gets a workload from the server. `None` if it does not exist.
-    fn workload(
-        &self,
-        reference: &WorkloadRef,
-    ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;
-
-    /// Gets a workload from the informer cache if there is one, otherwise from the server.
-    fn get_cached(
-        &self,
-        reference: &WorkloadRef,
-    ) -> impl Future<Output = Result<Option<WorkloadView>, ClusterError>> + Send;
-
-    /// Other controllers that act on the same resources. Those the user cannot list are omitted.
-    fn conflicting_controllers(
-        &self,
-        reference: &WorkloadRef,
-    ) -> impl Future<Output = Vec<ConflictingController>> + Send;
-
-    /// Every pod that the workload's selector matches, listed in pages.
-    fn pods(&self, workload: &WorkloadView) -> impl Future<Output = Result<PodListing, ClusterError>> + Send;
-
-    /// Watches the workload's pods, starting from the list `from` or from a new list. Ends only if access is denied.
-    fn watch(&self, workload: &WorkloadView, from: Option<PodListing>) -> BoxStream<'static, WatchEvent>;
-
-    /// One pod, read from the server (never from a cache).
-    fn pod(&self, namespace: &str, name: &str) -> impl Future<Output = Result<Option<PodView>, ClusterError>> + Send;
-
-    /// Patches `pods/resize` with the changed keys and the pod's UID. Does not retry.
-    fn resize(&self, namespace: &str, resize: &Resize, mode: WriteMode) -> impl Future<Output = ResizeResponse> + Send;
-
-    /// The pods that `preemptors` have preempted after `since`, as `namespace/name` by UID. Based on events, which are
-    /// retained for an hour. Limited to the namespace if the user cannot list events cluster-wide.
-    fn preempted(
-        &self,
-        namespace: &str,
-        preemptors: &[PodUid],
-        since: Timestamp,
-    ) -> impl Future<Output = Result<BTreeMap<PodUid, String>, ClusterError>> + Send;
-
-    /// The disruptions that the workload's `PodDisruptionBudget`s currently allow.
-    fn budget(&self, workload: &WorkloadView) -> impl Future<Output = Result<DisruptionBudget, ClusterError>> + Send;
-}
 
 /// A consistent list of pods.
 #[derive(Debug)]

@@ -18,13 +18,13 @@ use crate::core::persist::{InstalledPolicy, PolicyManifest, PolicyType, Probe, T
 
 /// A permanent rejection by the API server or an admission plugin.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct AdmissionRejection(pub String);
+pub(crate) struct AdmissionRejection(pub String);
 
 /// The inner error is a rejection. The outer one is an unknown outcome or a missing permission.
 pub(crate) type AdmissionFuture<'a, T> = BoxFuture<'a, Result<Result<T, AdmissionRejection>, ClusterError>>;
 
 /// The cluster operations that persistence needs.
-pub trait PolicyClient: Send + Sync {
+pub(crate) trait PolicyClient: Send + Sync {
     /// A workload's template; `None` if the workload does not exist.
     fn template<'a>(
         &'a self,

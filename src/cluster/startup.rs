@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::try_join_all;
 use kube::api::{DeleteParams, GetParams, ListParams, PostParams, Preconditions};
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -18,19 +17,12 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::startup::preflight::{TrialContext, claim_names};
 use crate::core::startup::trial::{Action, Request, Response, TRIAL, load_balancer_gate, manifest, pod_name};
 
-pub trait StartupApi: Send + Sync {
-    /// Performs one request. Writes are not retried.
-    fn startup_request<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Response>;
-}
-
-impl StartupApi for KubeCluster {
-    fn startup_request<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Response> {
-        async move { self.perform(request).await.unwrap_or_else(|error| error_response(&error, Response::Retry)) }
-            .boxed()
-    }
-}
-
 impl KubeCluster {
+    /// Performs one request. Writes are not retried.
+    pub(crate) async fn startup_request(&self, request: &Request) -> Response {
+        self.perform(request).await.unwrap_or_else(|error| error_response(&error, Response::Retry))
+    }
+
     pub(crate) async fn trial_context(&self, workload: &WorkloadRef) -> Result<TrialContext, ClusterError> {
         let context = self.read_trial_context(workload).await;
         context

@@ -14,7 +14,7 @@ use super::status::{list_records, none_recorded};
 use super::ui::printer::document;
 use super::ui::progress;
 use crate::clock::Clock as _;
-use crate::cluster::{Cluster as _, ClusterError};
+use crate::cluster::ClusterError;
 use crate::core::analysis::decimal::Decimal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;

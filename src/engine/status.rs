@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::EngineError;
 use super::pod_cache::PodCache;
 use crate::clock::Clock;
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::journal::Record;
 use crate::core::lease::LeaseView;
 use crate::core::model::pod::{PodUid, PodView};
@@ -32,8 +32,8 @@ const WORKLOAD_POLL_INTERVAL: Duration = Duration::from_secs(10);
 const BATCH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The clients for reading status.
-pub struct StatusReader<'a, C, S> {
-    pub cluster: &'a C,
+pub struct StatusReader<'a, S> {
+    pub cluster: &'a KubeCluster,
     pub store: &'a S,
     pub clock: &'a dyn Clock,
     /// The API server's minor version.
@@ -52,7 +52,7 @@ struct RecordAndLease {
 pub(crate) type StatusCallback<'a> =
     &'a mut (dyn FnMut(&Status, Timestamp, Option<&WorkloadView>) -> ControlFlow<()> + Send);
 
-impl<C: Cluster + Sync, S: Store + Sync> StatusReader<'_, C, S> {
+impl<S: Store + Sync> StatusReader<'_, S> {
     /// The status of an existing workload.
     pub async fn get(&self, workload: &WorkloadView) -> Result<Status, EngineError> {
         let owner = RecordOwner::of(workload);

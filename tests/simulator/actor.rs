@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::client::connection::Connection;
 use kapr::cluster::discovery::ServerVersion;
-use kapr::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle};
+use kapr::cluster::{ClusterError, KubeCluster, KubeLifecycle};
 use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::adopt::preflight;
 use kapr::core::control::{ControlAction, check_preemption};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use kapr::clock::Clock as _;
+use kapr::cluster::KubeCluster;
 use kapr::cluster::client::connection::Connection;
-use kapr::cluster::{Cluster as _, KubeCluster};
 use kapr::core::analysis::policy::{Aggregation, AnalysisPolicy};
 use kapr::core::analysis::source::PrometheusSource;
 use kapr::core::control::ControlAction;

@@ -9,7 +9,6 @@ use clap::{Args, ValueHint};
 use super::policy::PolicyFlags;
 use super::resources::ResourceFlags;
 use super::workload::parse;
-use crate::cluster::Cluster as _;
 use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
 use crate::commands::session::{Session, write_stderr};

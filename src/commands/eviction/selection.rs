@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::EvictArgs;
 use crate::clock::Clock as _;
+use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
-use crate::cluster::{Cluster as _, KubeLifecycle};
 use crate::commands::args::workload;
 use crate::commands::session::Session;
 use crate::core::eviction::mode::Mode;

@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
+use crate::cluster::KubeLifecycle;
 use crate::cluster::events::EventRecorder;
-use crate::cluster::{KubeCluster, KubeLifecycle};
 use crate::commands::session::{ServerClock, Session};
 use crate::commands::ui::confirm::expect_confirmed_holder;
 use crate::commands::ui::screen::Screen;
@@ -163,7 +163,7 @@ fn runner<'a>(
     session: &'a Session,
     deploy_gate: &'a DeployGate,
     metrics: Option<&'a dyn Metrics>,
-) -> Runner<'a, KubeCluster, KubeStore> {
+) -> Runner<'a, KubeStore> {
     Runner {
         deploy_gate,
         in_flight: None,

@@ -17,7 +17,6 @@ use super::session::{CONCURRENT_READS, Session, write_stderr};
 use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::clock::Clock;
-use crate::cluster::{Cluster as _, KubeCluster};
 use crate::core::exit::Exit;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::{Status, next_subcommands};
@@ -73,7 +72,7 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
 }
 
 /// The read-only status client.
-fn reader(session: &Session) -> StatusReader<'_, KubeCluster, KubeStore> {
+fn reader(session: &Session) -> StatusReader<'_, KubeStore> {
     StatusReader {
         cluster: &session.cluster,
         store: &session.store,

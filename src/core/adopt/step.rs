@@ -45,7 +45,7 @@ pub(crate) enum AdoptionWait {
 
 /// One JSON patch, or a deletion.
 #[derive(Clone, PartialEq, Debug)]
-pub enum AdoptionWrite {
+pub(crate) enum AdoptionWrite {
     Workload(Value),
     /// The status subresource of a Rollout.
     Status(Value),

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::persist::remove_policies;
 use crate::clock::Clock;
 use crate::cluster::adopt::WriteOutcome;
-use crate::cluster::{Cluster, ClusterError};
+use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::adopt::{
     Adoption, AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionStep, AdoptionTask, AdoptionWait, AdoptionWrite,
     WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
@@ -79,13 +79,13 @@ impl DeployGate {
 }
 
 /// Executes the tasks of an adoption.
-pub(super) struct AdoptionExecutor<'a, C> {
-    pub cluster: &'a C,
+pub(super) struct AdoptionExecutor<'a> {
+    pub cluster: &'a KubeCluster,
     pub clock: &'a dyn Clock,
     pub gate: &'a DeployGate,
 }
 
-impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
+impl AdoptionExecutor<'_> {
     pub(crate) async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
         match &request.task {
             AdoptionTask::Plan { manifest_deadline } => self.plan(request, *manifest_deadline).await,
@@ -103,7 +103,7 @@ impl<C: Cluster + Sync> AdoptionExecutor<'_, C> {
                 if changes_strategy && !may_still_be_held {
                     // Best effort: if this write fails, a later apply reports a field conflict whose message says how
                     // to resolve it.
-                    let manager = self.cluster.workload_manager();
+                    let manager = &self.cluster.workload_manager;
                     let _ = self.write_until_done(request, |snapshot| disown_strategy(snapshot, manager)).await;
                 }
                 outcome

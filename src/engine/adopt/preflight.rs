@@ -2,9 +2,8 @@
 
 use jiff::Timestamp;
 
-use crate::cluster::adopt::AdoptionApi as _;
+use crate::cluster::ClusterError;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
-use crate::cluster::{Cluster as _, ClusterError};
 use crate::core::adopt::Adoptable;
 use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight as adoption;

@@ -25,7 +25,7 @@ use crate::cluster::persist::{AdmissionRejection, PolicyClient as _};
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::cluster::resources::quotas::quotas;
 use crate::cluster::resources::{node_autoscalers, pod_config};
-use crate::cluster::{Cluster as _, ClusterError, KubeCluster, KubeLifecycle, WriteMode};
+use crate::cluster::{ClusterError, KubeCluster, KubeLifecycle, WriteMode};
 use crate::core::analysis::auto;
 use crate::core::eviction::mode::Mode;
 use crate::core::journal::{Append, Record, Run};

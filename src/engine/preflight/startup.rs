@@ -1,10 +1,10 @@
 //! Preflight for the startup check (its permissions, and whether its mode is safe) and for the health recheck.
 
 use super::{PreflightFailure, PreflightRunner};
+use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
-use crate::cluster::{Cluster as _, KubeLifecycle};
 use crate::core::eviction::mode::Mode;
 use crate::core::evidence::preflight::SafetyChecks;
 use crate::core::evidence::recheck::unhealthy_pods;

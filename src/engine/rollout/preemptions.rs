@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::cluster::Cluster;
+use crate::cluster::KubeCluster;
 use crate::core::model::pod::PodUid;
 use crate::core::rollout::Rollout;
 
@@ -28,7 +28,7 @@ impl PreemptionTracker {
     /// Starts tracking. If preemption is allowed, every preemption since the start of the run counts, even from before
     /// a resume. If it is forbidden, only those after this call count, unless the earlier ones cannot be read: a
     /// later read could not tell them from the preemptions that this process causes.
-    pub(crate) async fn begin(cluster: &impl Cluster, rollout: &Rollout, workload_pods: &[PodUid]) -> Self {
+    pub(crate) async fn begin(cluster: &KubeCluster, rollout: &Rollout, workload_pods: &[PodUid]) -> Self {
         let earlier = if rollout.forbids_preemption() {
             cluster.preempted(&rollout.workload.namespace, workload_pods, Timestamp::MIN).await.ok()
         } else {
@@ -58,7 +58,7 @@ impl PreemptionTracker {
     }
 
     /// Reads the preempted pods now, best effort, and returns them.
-    pub(crate) async fn refresh(&mut self, cluster: &impl Cluster, namespace: &str) -> Vec<String> {
+    pub(crate) async fn refresh(&mut self, cluster: &KubeCluster, namespace: &str) -> Vec<String> {
         let lookup = cluster.preempted(namespace, &self.resized, self.since);
         if !self.resized.is_empty()
             && let Ok(Ok(preempted)) = tokio::time::timeout(REFRESH_TIMEOUT, lookup).await

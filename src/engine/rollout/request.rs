@@ -5,6 +5,7 @@ use tokio::time::Instant;
 
 use super::in_flight::InFlightByNode;
 use crate::clock::Clock;
+use crate::cluster::KubeCluster;
 use crate::core::eviction::objects::Target;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::pod::PodUid;
@@ -17,8 +18,8 @@ use crate::metrics::Metrics;
 use crate::store::StoredRecord;
 
 /// The identity and clients that execute a run.
-pub struct Runner<'a, C, S> {
-    pub cluster: &'a C,
+pub struct Runner<'a, S> {
+    pub cluster: &'a KubeCluster,
     pub store: &'a S,
     pub clock: &'a dyn Clock,
     /// `None` without an analysis.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use kapr::clock::{Clock, TokioClock};
 use kapr::cluster::client::connection::Connection;
-use kapr::cluster::{Cluster as _, KubeCluster, KubeLifecycle};
+use kapr::cluster::{KubeCluster, KubeLifecycle};
 use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::adopt::preflight;
 use kapr::core::analysis::gate::ServerTiming;
@@ -297,7 +297,7 @@ impl TestProcess {
         Box::pin(self.runner().run(request, &mut report)).await
     }
 
-    fn runner(&self) -> Runner<'_, KubeCluster, KubeStore> {
+    fn runner(&self) -> Runner<'_, KubeStore> {
         Runner {
             metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
             deploy_gate: &self.deploy_gate,

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kapr::cluster::Cluster as _;
 use kapr::cluster::rbac::{RbacFeature, permissions_for};
 use kapr::core::exit::Exit;
 use kapr::core::run::event::PodState;

@@ -2,7 +2,6 @@
 //! or an abort does to the policies.
 
 use bytes::Bytes;
-use kapr::cluster::Cluster as _;
 use kapr::core::journal::Entry;
 use kapr::core::persist::Persist;
 use kapr::core::run::observation::Command;

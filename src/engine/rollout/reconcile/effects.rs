@@ -8,7 +8,7 @@ use futures::stream::StreamExt;
 use tokio::time::Instant;
 
 use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost_to_unknown_holder};
-use crate::cluster::{Cluster, ClusterError, ResizeResponse, WriteMode};
+use crate::cluster::{ClusterError, ResizeResponse, WriteMode};
 use crate::core::adopt::AdoptionRequest;
 use crate::core::journal::Entry;
 use crate::core::persist::{PersistOutcome, PersistRequest};
@@ -36,7 +36,7 @@ const LEASE_NOT_RENEWED: &str = "the lease must be renewed first";
 /// release the workload in bounded time.
 const MAX_ADOPTION_PAUSE: Duration = Duration::from_secs(10);
 
-impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
+impl<S: Store + Sync> ReconcileLoop<'_, S> {
     /// Performs effects in order. Returns `false` if the process must stop, skipping the remaining effects.
     pub(super) async fn perform(
         &mut self,

@@ -7,7 +7,7 @@ use super::{
     WORKLOAD_POLL_INTERVAL, lost_to_unknown_holder,
 };
 use crate::clock::DualInstant;
-use crate::cluster::{Cluster, ClusterError, WatchEvent};
+use crate::cluster::{ClusterError, WatchEvent};
 use crate::core::lease::format_holder;
 use crate::core::run::observation::{Command, ResizePatchResult};
 use crate::core::run::outcome::StopReason;
@@ -16,7 +16,7 @@ use crate::engine::lease::{HeldLease, RenewResult};
 use crate::engine::rollout::periodic_task::PeriodicTask;
 use crate::store::{Store, StoreError};
 
-impl<C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'_, C, S> {
+impl<S: Store + Sync> ReconcileLoop<'_, S> {
     pub(super) fn handle_input(&mut self, input: Input, journal: &mut Journal) {
         match input {
             Input::Resized(uid, result, pod) => {

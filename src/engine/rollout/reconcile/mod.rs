@@ -26,7 +26,7 @@ use super::periodic_task::PeriodicTask;
 use super::preemptions::PreemptionTracker;
 use super::request::{RunRequest, Runner};
 use crate::clock::DualInstant;
-use crate::cluster::{Cluster, ClusterError, PodListing, WatchEvent};
+use crate::cluster::{ClusterError, PodListing, WatchEvent};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::PersistOutcome;
@@ -88,8 +88,8 @@ enum Input {
     Record(Version, Box<Result<Option<StoredRecord>, StoreError>>),
 }
 
-struct ReconcileLoop<'a, C, S> {
-    runner: &'a Runner<'a, C, S>,
+struct ReconcileLoop<'a, S> {
+    runner: &'a Runner<'a, S>,
     reference: WorkloadRef,
     pod_watch: BoxStream<'static, WatchEvent>,
     /// Commands for the running process, such as an interrupt signal.
@@ -140,8 +140,8 @@ struct ReconcileLoop<'a, C, S> {
 
 /// Reconciles a run until it ends or this process must stop. Returns the lease for the caller to release. `listing` is
 /// a fresh pod list.
-pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
-    runner: &Runner<'_, C, S>,
+pub(crate) async fn run_reconcile_loop<S: Store + Sync, E>(
+    runner: &Runner<'_, S>,
     request: RunRequest<'_, E>,
     listing: PodListing,
     mut rollout: Rollout,
@@ -209,8 +209,8 @@ pub(crate) async fn run_reconcile_loop<C: Cluster + Sync, S: Store + Sync, E>(
     }
 }
 
-impl<'a, C: Cluster + Sync, S: Store + Sync> ReconcileLoop<'a, C, S> {
-    fn new<E>(runner: &'a Runner<'a, C, S>, request: RunRequest<'_, E>, listing: PodListing, lease: HeldLease) -> Self {
+impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
+    fn new<E>(runner: &'a Runner<'a, S>, request: RunRequest<'_, E>, listing: PodListing, lease: HeldLease) -> Self {
         let RunRequest { workload, read_at, initial_command, commands, deadline, .. } = request;
         let now = Instant::now();
         Self {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::RunError;
-use crate::cluster::Cluster;
+
 use crate::core::journal::Entry;
 use crate::core::lease::format_holder;
 use crate::core::model::revision::Revision;
@@ -22,7 +22,7 @@ use crate::store::{LeaseClaim, RecordOwner, Store};
 /// drains its requests.
 const SUPERSEDE_TIMEOUT: Duration = Duration::from_mins(2);
 
-impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
+impl<S: Store + Sync> Runner<'_, S> {
     /// Acquires the workload's lease. `expected_claim` is the lease's likely state, which saves the first read.
     /// `supersede` is the new run's revision if the current holder should be asked to stop.
     pub(super) async fn acquire_lease<E>(

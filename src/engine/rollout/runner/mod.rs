@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use super::health_probe::{OnWebhookOutage, append_reporting_outage};
 use super::reconcile::run_reconcile_loop;
 use super::request::{RunRequest, Runner};
-use crate::cluster::Cluster;
+
+use crate::cluster::persist::PolicyClient as _;
 use crate::core::journal::{Entry, Record, Run, Stage, StepRecord, most_frequent};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -70,7 +71,7 @@ async fn cancelled<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline:
     }
 }
 
-impl<C: Cluster + Sync, S: Store + Sync> Runner<'_, C, S> {
+impl<S: Store + Sync> Runner<'_, S> {
     /// Runs until the run ends or this process must stop. Always releases the lease.
     pub async fn run<E>(
         &self,
