@@ -1,21 +1,33 @@
 //! Wall clocks. Sleeps use tokio's timer, so that tests can pause time.
 
+use std::sync::Arc;
+
 use jiff::{SignedDuration, Timestamp};
 
 pub trait Clock: Send + Sync {
     fn now(&self) -> Timestamp;
 }
 
-/// The system clock, corrected for skew from the API server, so that records use the cluster's time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SystemClock {
+pub struct SystemClock;
+
+impl Clock for SystemClock {
+    fn now(&self) -> Timestamp {
+        Timestamp::now()
+    }
+}
+
+/// A local clock, corrected for skew from the API server, so that records use the cluster's time.
+#[derive(Clone)]
+pub struct CorrectedClock {
+    pub local: Arc<dyn Clock>,
     /// Server time minus local time.
     pub correction: SignedDuration,
 }
 
-impl Clock for SystemClock {
+impl Clock for CorrectedClock {
     fn now(&self) -> Timestamp {
-        let now = Timestamp::now();
+        let now = self.local.now();
         now.checked_add(self.correction).unwrap_or(now)
     }
 }

@@ -22,7 +22,9 @@ pub mod source;
 pub mod store;
 
 use std::process::ExitCode;
+use std::sync::Arc;
 
+use crate::commands::environment::ProcessEnvironment;
 use crate::core::exit::Exit;
 
 /// Runs the command line of this process, or answers a shell completion request.
@@ -30,15 +32,6 @@ pub fn main() -> ExitCode {
     commands::completion::complete_if_requested(commands::command);
     // Fails only if the embedding program has already installed a provider.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    let cli = match commands::parse(std::env::args_os()) {
-        Ok(cli) => cli,
-        Err(error) => {
-            // Help and version go to stdout with exit code 0, usage errors to stderr with 2. A closed pipe is ignored.
-            let error = commands::help::suggestions::with_tip(error);
-            let _ = error.print();
-            return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(Exit::Usage.code()));
-        }
-    };
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -46,19 +39,8 @@ pub fn main() -> ExitCode {
             return ExitCode::from(Exit::Unexpected.code());
         }
     };
-    let streams_events = cli.streams_events();
-    let exit = match runtime.block_on(commands::run(cli)) {
-        Ok(exit) => exit,
-        Err(error) => {
-            let text = error.render(commands::session::stderr_columns(), commands::session::command_line_flags());
-            commands::session::write_stderr_verbatim(&text);
-            if streams_events {
-                let _ = commands::session::print(&error.event(clock::Clock::now(&clock::SystemClock::default())));
-            }
-            error.exit
-        }
-    };
+    let code = runtime.block_on(commands::run(std::env::args_os().collect(), Arc::new(ProcessEnvironment)));
     // Do not wait for abandoned requests.
     runtime.shutdown_background();
-    ExitCode::from(exit.code())
+    ExitCode::from(code)
 }

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read};
 
+use crate::commands::environment;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::source::SourceError;
@@ -18,7 +19,7 @@ pub(crate) fn read_input(file: &str) -> CommandResult<String> {
         CommandError::new(Exit::Usage, anyhow::Error::new(error).context(format!("cannot read {file}")))
     };
     let size = if file == "-" {
-        io::stdin().lock().take(MAX_BYTES).read_to_end(&mut bytes)
+        environment::current().stdin().take(MAX_BYTES).read_to_end(&mut bytes)
     } else {
         std::fs::File::open(file).and_then(|opened| opened.take(MAX_BYTES).read_to_end(&mut bytes))
     };

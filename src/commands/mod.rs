@@ -9,6 +9,7 @@ pub(crate) mod commit;
 pub(crate) mod completion;
 pub(crate) mod control;
 pub(crate) mod demo;
+pub mod environment;
 pub(crate) mod eviction;
 pub(crate) mod export;
 pub(crate) mod fleet;
@@ -31,6 +32,7 @@ pub(crate) mod ui;
 mod validated_values;
 
 use std::ffi::OsString;
+use std::sync::Arc;
 
 use clap::{CommandFactory, FromArgMatches as _, Parser, Subcommand};
 
@@ -38,6 +40,7 @@ use self::args::fleet::FleetArgs;
 use self::args::global::{KubeFlags, OutputFlags};
 use self::args::rollout::{DryRun, RolloutArgs};
 use self::control::{ControlRequest, ResumeArgs, RollbackArgs};
+use self::environment::{Environment, Stream};
 use self::session::Session;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
@@ -126,7 +129,7 @@ impl Cli {
     }
 
     /// Whether the command prints a JSON event stream, which must end with an event even on error.
-    pub(crate) fn streams_events(&self) -> bool {
+    fn streams_events(&self) -> bool {
         let is_streaming = matches!(
             self.command,
             Command::Rollout(_)
@@ -165,7 +168,12 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
     let try_parse = |words: &[OsString]| {
         let mut command = command();
         let matches = command.try_get_matches_from_mut(words)?;
-        Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+        let mut cli = Cli::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+        if let Command::Adopt(args) = &mut cli.command {
+            // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.
+            args.ends_with_separator = words.last().is_some_and(|last| last == "--");
+        }
+        Ok(cli)
     };
     let parsed = try_parse(&words);
     match help::suggestions::resolve_rollout_alias(&words, parsed.as_ref()) {
@@ -174,8 +182,41 @@ pub fn parse<W: Into<OsString>>(words: impl IntoIterator<Item = W>) -> Result<Cl
     }
 }
 
-pub async fn run(cli: Cli) -> CommandResult {
+/// Runs a command line that starts with the program name, and returns its exit code.
+pub async fn run(words: Vec<OsString>, environment: Arc<dyn Environment>) -> u8 {
+    environment::scope(environment, Box::pin(parse_and_run(words))).await
+}
+
+async fn parse_and_run(words: Vec<OsString>) -> u8 {
+    let cli = match parse(words) {
+        Ok(cli) => cli,
+        Err(error) => return print_usage(&help::suggestions::with_tip(error)),
+    };
     session::set_command_line_flags(cli.connection_flags());
+    let streams_events = cli.streams_events();
+    let exit = dispatch(cli).await.unwrap_or_else(|error| {
+        session::write_stderr_verbatim(&error.render(session::stderr_columns(), &session::command_line_flags()));
+        if streams_events {
+            let _ = session::print(&error.event(environment::current().now()));
+        }
+        error.exit
+    });
+    exit.code()
+}
+
+/// Help and version go to stdout with exit code 0, usage errors to stderr with 2. A closed pipe is ignored.
+fn print_usage(error: &clap::Error) -> u8 {
+    let environment = environment::current();
+    let (stream, mut out) = if error.use_stderr() {
+        (Stream::Stderr, environment.stderr())
+    } else {
+        (Stream::Stdout, environment.stdout())
+    };
+    let _ = if environment.is_terminal(stream) { error.print() } else { write!(out, "{}", error.render()) };
+    u8::try_from(error.exit_code()).unwrap_or(Exit::Usage.code())
+}
+
+async fn dispatch(cli: Cli) -> CommandResult {
     let Cli { command, mut kube, output } = cli;
     kube.is_read_only = command.is_read_only();
     // `report` has its own output formats.
@@ -214,9 +255,9 @@ pub async fn run(cli: Cli) -> CommandResult {
         Command::Inject(args) => inject::run(&args, &kube, &output).await,
         Command::Demo(args) => Box::pin(demo::run(&args, &output)).await,
         Command::Sandbox(args) => sandbox::run(&args).await,
-        Command::Check(args) => check::run(&args, &kube, &output, &mut std::io::stdout()).await,
+        Command::Check(args) => check::run(&args, &kube, &output, &mut environment::current().stdout()).await,
         Command::Completion(args) => {
-            completion::run(&args, &mut std::io::stdout())
+            completion::run(&args, &mut environment::current().stdout())
                 .map_err(|error| CommandError::new(Exit::Unexpected, error))?;
             Ok(Exit::Done)
         }
@@ -234,12 +275,11 @@ pub async fn run(cli: Cli) -> CommandResult {
 /// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. Without `-n`, an
 /// unreadable kubeconfig is an error, because the namespace is part of the revision.
 pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
-    use crate::cluster::client::environment::Environment;
     use crate::cluster::client::kubeconfig::{choose, load};
     let options = kube.connect_options();
     let selects_entry = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
     let needs_kubeconfig = options.namespace.is_none();
-    let selected = match load(&options, &Environment::from_process()).map(|loaded| choose(&loaded, &options)) {
+    let selected = match load(&options, &environment::for_connections()).map(|loaded| choose(&loaded, &options)) {
         // The kubeconfig cannot be loaded.
         Err(error) if needs_kubeconfig => return Err(error.into()),
         // It was loaded, but the selection by --context, --cluster or --user failed.

@@ -1,7 +1,5 @@
 //! `kubectl kapr report`: a shareable report of recorded runs.
 
-use std::io::{self, IsTerminal as _};
-
 use clap::{ArgGroup, Args};
 use futures::stream::{self, StreamExt as _};
 
@@ -15,6 +13,7 @@ use super::ui::printer::document;
 use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::cluster::ClusterError;
+use crate::commands::environment::{self, Stream};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
@@ -73,7 +72,7 @@ pub(crate) async fn run(args: &ReportArgs, session: &Session) -> CommandResult {
         formats::validate(format, "report")?;
     }
     let is_html = matches!(format, OutputFormat::Table | OutputFormat::Html);
-    if is_html && io::stdout().is_terminal() {
+    if is_html && environment::is_terminal(Stream::Stdout) {
         return Err(CommandError::usage("the report is HTML, but stdout is a terminal")
             .hint("write it to a file with `> report.html`, or read it here with `-o markdown`"));
     }

@@ -5,12 +5,13 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::args::formats;
-use super::session::{ServerClock, Session};
+use super::session::Session;
 use super::ui::screen::Screen;
 use super::ui::signals::Signals;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::assignments::{KubeAssignments, responder_permissions};
+use crate::commands::environment;
 use crate::core::exit::{Exit, SIGINT};
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::preflight::PermissionPurpose;
@@ -97,13 +98,13 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
     let screen = session.screen(reporter);
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
-    let first_signal = tokio::spawn(forward_signals(shutdown_sender, screen.clone()));
+    let first_signal = environment::spawn(forward_signals(shutdown_sender, screen.clone()));
     let responder = Responder {
         name: &args.name,
         assignments: &KubeAssignments::new(&session.connection),
         lifecycle: &lifecycle,
         hook,
-        clock: &ServerClock(session.connection.clone()),
+        clock: &session.server_clock(),
         namespace,
         selector: args.selector.clone(),
         context: session.connection.context.clone(),
@@ -125,7 +126,7 @@ async fn forward_signals(shutdown_sender: watch::Sender<ShutdownPhase>, screen: 
     let message = "shutting down: waiting for running hooks; a second signal stops them".to_owned();
     screen.report_now(&Event::Notice { level: Level::Info, message });
     let _ = shutdown_sender.send(ShutdownPhase::Draining);
-    tokio::spawn(async move {
+    environment::spawn(async move {
         signals.next().await;
         let _ = shutdown_sender.send(ShutdownPhase::Stopping);
         // Keep the channel open, or `changed()` would return at once forever.

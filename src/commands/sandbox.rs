@@ -1,6 +1,5 @@
 //! `kubectl kapr sandbox`: serves the embedded cluster for use with kubectl.
 
-use std::io::IsTerminal as _;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,6 +9,7 @@ use clap::builder::{PossibleValue, TypedValueParser};
 
 use super::args::global::choice;
 use super::session::{print, write_stderr};
+use crate::commands::environment::{self, Stream};
 use crate::commands::ui::signals::Signals;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
@@ -78,7 +78,7 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
     let path = args.write_kubeconfig.as_ref().unwrap_or(&temporary);
     server.write_kubeconfig(path)?;
     write_stderr(&startup_message(&format!("http://{}", server.address()), path, args.filename.is_empty()));
-    if args.write_kubeconfig.is_none() && !std::io::stdout().is_terminal() {
+    if args.write_kubeconfig.is_none() && !environment::is_terminal(Stream::Stdout) {
         print(&server.kubeconfig())?;
     }
     Signals::listen()?.next().await;

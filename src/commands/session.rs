@@ -1,20 +1,21 @@
 //! The connection, clients, identity and output streams of a command.
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal, Write};
-use std::sync::{Arc, OnceLock};
+use std::io::{self, Write};
+use std::sync::Arc;
 
 use jiff::{SignedDuration, Timestamp};
+use tokio::sync::Semaphore;
 
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
+use super::environment::{self, Scope, Stream};
 use super::ui::printer::{stdout_columns, summary_writer};
 use super::ui::progress;
 use super::ui::screen::Screen;
 use super::ui::terminal::Terminal;
-use crate::clock::{Clock, SystemClock};
+use crate::clock::{Clock, CorrectedClock};
 use crate::cluster::KubeCluster;
 use crate::cluster::client::connection::{Connection, Invocation};
-use crate::cluster::client::environment::Environment;
 use crate::cluster::client::middleware::{Hook, Hooks, RequestTrace};
 use crate::cluster::discovery::{ServerVersion, server_version};
 use crate::core::exit::Exit;
@@ -35,7 +36,7 @@ pub struct Session {
     pub connection: Connection,
     pub cluster: KubeCluster,
     pub store: KubeStore,
-    pub clock: SystemClock,
+    pub clock: CorrectedClock,
     /// The identity under which this process holds leases and writes records.
     pub process: ProcessIdentity,
     pub version: ServerVersion,
@@ -52,6 +53,7 @@ pub struct Session {
     pub in_flight: InFlightByNode,
     /// The cluster runs inside this process, as in `demo`, so an interrupted run cannot be resumed.
     pub is_embedded: bool,
+    query_permits: Arc<Semaphore>,
     terminal: Terminal,
 }
 
@@ -77,11 +79,8 @@ impl Session {
     }
 
     async fn connect(kube: &KubeFlags, output: &OutputFlags, verb: &str) -> CommandResult<Self> {
-        let unknown = || "unknown".to_owned();
-        // A container often has no passwd entry.
-        let user = whoami::username().ok().or_else(|| std::env::var("USER").ok()).unwrap_or_else(unknown);
-        let host = whoami::hostname().unwrap_or_else(|_| unknown());
-        let process = ProcessIdentity::new(&user, &host);
+        let environment = environment::current();
+        let process = environment.identity();
         let terminal = Terminal::default();
         let invocation = Invocation {
             command: format!("kubectl kapr {verb}"),
@@ -89,15 +88,16 @@ impl Session {
             session: process.identity.rsplit(':').next().unwrap_or_default().to_owned(),
             hooks: client_hooks(output.verbosity_level(), terminal.clone()),
         };
-        let connection = Connection::open(kube.connect_options(), Environment::from_process(), invocation).await?;
+        let connection = Connection::open(kube.connect_options(), environment::for_connections(), invocation).await?;
         let version = server_version(&connection.read).await.map_err(|failure| {
             CommandError::from(failure)
                 .hint("run `kubectl cluster-info` to check whether kubectl can reach this server")
         })?;
-        let clock = SystemClock { correction: connection.clock_skew().unwrap_or_default() };
+        let clock =
+            CorrectedClock { local: environment.clone(), correction: connection.clock_skew().unwrap_or_default() };
         Ok(Self {
             cluster: KubeCluster::new(&connection, &kube.field_manager),
-            store: KubeStore::new(&connection, &kube.field_manager),
+            store: KubeStore::new(&connection, &kube.field_manager).with_clock(move || environment.now()),
             clock,
             process,
             version,
@@ -109,8 +109,13 @@ impl Session {
             connection,
             in_flight: InFlightByNode::default(),
             is_embedded: false,
+            query_permits: Arc::clone(&Scope::current().query_permits),
             terminal,
         })
+    }
+
+    pub(crate) fn server_clock(&self) -> ServerClock {
+        ServerClock { local: Arc::clone(&self.clock.local), connection: self.connection.clone() }
     }
 
     /// The default namespace and context for loading recommendations.
@@ -133,6 +138,7 @@ impl Session {
             operator: &self.process.operator,
             field_manager: &self.field_manager,
             is_read_only: self.is_read_only,
+            query_permits: &self.query_permits,
         }
     }
 
@@ -211,13 +217,13 @@ impl Session {
     }
 
     pub(crate) fn mode_of(output: &OutputFlags) -> Mode {
-        let term = std::env::var("TERM").ok();
+        let term = environment::current().variable("TERM").and_then(|term| term.into_string().ok());
         let environment = TerminalEnv {
-            stdout_is_tty: io::stdout().is_terminal(),
-            stderr_is_tty: io::stderr().is_terminal(),
+            stdout_is_tty: environment::is_terminal(Stream::Stdout),
+            stderr_is_tty: environment::is_terminal(Stream::Stderr),
             is_ci: is_env_set("CI"),
             term: term.as_deref(),
-            no_color: std::env::var_os("NO_COLOR").is_some(),
+            no_color: environment::current().variable("NO_COLOR").is_some(),
             logs_to_stderr: output.verbosity_level() > 0,
             is_windows: cfg!(windows),
         };
@@ -226,7 +232,7 @@ impl Session {
     }
 
     pub fn screen<E: 'static>(&self, reporter: fn(Mode, Streams) -> Box<dyn Reporter<E>>) -> Screen<E> {
-        Screen::new(reporter(self.mode(), self.streams()), self.clock).embedded(self.is_embedded)
+        Screen::new(reporter(self.mode(), self.streams()), self.clock.clone()).embedded(self.is_embedded)
     }
 
     pub(crate) fn streams(&self) -> Streams {
@@ -234,9 +240,9 @@ impl Session {
             stdout: summary_writer(&self.output.output),
             stderr: match self.mode().progress {
                 Progress::Live => Box::new(self.terminal.clone()),
-                _ => Box::new(io::stderr()),
+                _ => environment::current().stderr(),
             },
-            size: Box::new(live::stderr_size),
+            size: Box::new(stderr_size),
             watching: false,
             flags: self.connection_flags.clone(),
         }
@@ -245,12 +251,15 @@ impl Session {
 
 /// Whether the variable is set to anything but `false` or an empty string.
 pub(crate) fn is_env_set(name: &str) -> bool {
-    std::env::var_os(name).is_some_and(|value| !value.is_empty() && value != "false")
+    environment::current().variable(name).is_some_and(|value| !value.is_empty() && value != "false")
 }
 
 fn client_hooks(verbosity: u8, terminal: Terminal) -> Hooks {
-    let warning: Hook<str> = Arc::new(|text| write_stderr(&format!("Warning: {}\n", sanitize(text))));
-    let request: Hook<RequestTrace> = Arc::new(|trace| write_stderr_verbatim(&format!("{trace}\n")));
+    let scope = Scope::current();
+    let warning: Hook<str> = Arc::new(move |text| scope.enter(|| warn(&[text.to_owned()])));
+    let scope = Scope::current();
+    let request: Hook<RequestTrace> =
+        Arc::new(move |trace| scope.enter(|| write_stderr_verbatim(&format!("{trace}\n"))));
     let plugin: Hook<bool> = Arc::new(move |is_running| {
         progress::clear();
         terminal.set_suspended(*is_running);
@@ -264,31 +273,32 @@ const SKEW_PRECISION: SignedDuration = SignedDuration::from_secs(3);
 /// The API server's time, for timestamps that it validates. Unlike `Session::clock`, it uses the latest skew estimate,
 /// so it follows clock changes in a long-running process.
 #[derive(Clone)]
-pub(crate) struct ServerClock(pub Connection);
+pub(crate) struct ServerClock {
+    local: Arc<dyn Clock>,
+    connection: Connection,
+}
 
 impl Clock for ServerClock {
     fn now(&self) -> Timestamp {
         // Ignore a small skew: it may only be latency, and the server rejects a timestamp corrected into the future.
-        let skew = self.0.clock_skew().filter(|skew| skew.abs() >= SKEW_PRECISION);
-        SystemClock { correction: skew.unwrap_or_default() }.now()
+        let skew = self.connection.clock_skew().filter(|skew| skew.abs() >= SKEW_PRECISION);
+        CorrectedClock { local: Arc::clone(&self.local), correction: skew.unwrap_or_default() }.now()
     }
 }
 
-static COMMAND_LINE_FLAGS: OnceLock<ConnectionFlags> = OnceLock::new();
-
 /// Must be called before any output. Only the first call has an effect.
 pub(crate) fn set_command_line_flags(flags: ConnectionFlags) {
-    COMMAND_LINE_FLAGS.get_or_init(|| flags);
+    Scope::current().flags.get_or_init(|| flags);
 }
 
 /// The flags that messages, prompts and errors add to the commands that they suggest.
-pub(crate) fn command_line_flags() -> &'static ConnectionFlags {
-    COMMAND_LINE_FLAGS.get_or_init(ConnectionFlags::default)
+pub(crate) fn command_line_flags() -> ConnectionFlags {
+    Scope::current().flags.get().cloned().unwrap_or_default()
 }
 
 /// Writes preformatted text to stderr, ignoring errors.
 pub(crate) fn write_stderr_verbatim(text: &str) {
-    progress::suspend(|| drop(io::stderr().write_all(text.as_bytes())));
+    progress::suspend(|| drop(environment::current().stderr().write_all(text.as_bytes())));
 }
 
 pub(crate) fn warn(warnings: &[String]) {
@@ -309,9 +319,13 @@ pub(crate) fn write_stderr(text: &str) {
     write_stderr_verbatim(&wrap_paragraphs(&command_line_flags().add_to(text), stderr_columns()));
 }
 
+fn stderr_size() -> Option<(u16, u16)> {
+    environment::is_terminal(Stream::Stderr).then(live::stderr_size).flatten()
+}
+
 /// The width of the terminal on stderr, or `usize::MAX`.
 pub(crate) fn stderr_columns() -> usize {
-    live::stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
+    stderr_size().map_or(usize::MAX, |(columns, _)| usize::from(columns).max(MIN_COLUMNS))
 }
 
 /// Like `write_stderr`, for stdout.
@@ -321,7 +335,7 @@ pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
 
 /// Writes to stdout verbatim. A closed pipe is not an error.
 pub(crate) fn print(text: &str) -> CommandResult<()> {
-    let mut out = io::stdout().lock();
+    let mut out = environment::current().stdout();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
         _ => Ok(()),

@@ -22,7 +22,7 @@ pub use self::rollout::request::{FirstEntriesFn, RunRequest, Runner};
 pub use self::rollout::runner::RunError;
 pub use self::status::StatusReader;
 pub(crate) use self::status::lease_holder;
-pub use self::usage::read_usage;
+pub use self::usage::{query_permits, read_usage};
 pub use adopt::DeployGate;
 pub(crate) use journal::{AppendResult, Journal};
 

@@ -19,8 +19,10 @@ use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus, c
 /// The limit on concurrent history queries, each of which may scan weeks of data.
 const CONCURRENCY: usize = 4;
 
-/// Applies the limit across the concurrent runs of a fleet.
-static QUERY_PERMITS: Semaphore = Semaphore::const_new(CONCURRENCY);
+/// The permits that apply the limit across the concurrent runs of a fleet.
+pub const fn query_permits() -> Semaphore {
+    Semaphore::const_new(CONCURRENCY)
+}
 
 /// Receives the number of finished queries and the total, which grows when a query is split.
 pub(crate) type QueryProgress<'a> = &'a (dyn Fn(usize, usize) + Sync);
@@ -62,8 +64,8 @@ impl PreflightRunner<'_> {
         };
         let source = &self.find_prometheus(source, scope, "usage history", notices).await?;
         let reader = UsageReader::new(targets, source, period);
-        let usage =
-            Box::pin(read_usage(reader, |namespace| connect(source, self.connection, namespace), progress)).await;
+        let connect = |namespace: &str| connect(source, self.connection, namespace);
+        let usage = Box::pin(read_usage(reader, connect, self.query_permits, progress)).await;
         usage.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))
     }
 }
@@ -72,6 +74,7 @@ impl PreflightRunner<'_> {
 pub async fn read_usage(
     mut reader: UsageReader<'_>,
     connect: impl Fn(&str) -> Result<Prometheus, MetricsError>,
+    permits: &Semaphore,
     progress: QueryProgress<'_>,
 ) -> Result<Vec<WorkloadUsage>, MetricsError> {
     let (mut clients, mut in_flight, mut finished) = (BTreeMap::new(), FuturesUnordered::new(), 0);
@@ -88,7 +91,7 @@ pub async fn read_usage(
             };
             let (expression, at) = reader.query(&batch);
             in_flight.push(async move {
-                let _permit = QUERY_PERMITS.acquire().await;
+                let _permit = permits.acquire().await;
                 (batch, client.instant_query(&expression, at).await)
             });
         }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jiff::Timestamp;
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::ConfigMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
@@ -43,6 +44,8 @@ pub struct KubeStore {
     pub(super) read: kube::Client,
     pub(super) write: kube::Client,
     pub(super) field_manager: String,
+    /// The time for leases.
+    pub(super) now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
     /// Record caches by namespace, for fleets.
     caches: Arc<Mutex<BTreeMap<String, Arc<Reflector<ConfigMap>>>>>,
     /// The last successful probe. It has no key, because a probe for any workload counts for all.
@@ -55,9 +58,16 @@ impl KubeStore {
             read: connection.read.clone(),
             write: connection.write.clone(),
             field_manager: field_manager.to_owned(),
+            now: Arc::new(Timestamp::now),
             caches: Arc::default(),
             probe_cache: Arc::default(),
         }
+    }
+
+    /// Replaces the system clock.
+    #[must_use]
+    pub fn with_clock(self, now: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
+        Self { now: Arc::new(now), ..self }
     }
 
     /// Starts an informer for the records of a namespace.

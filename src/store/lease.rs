@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
-use k8s_openapi::jiff::Timestamp;
 use kube::Api;
 use kube::api::{Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
@@ -45,7 +44,7 @@ pub(super) async fn acquire(
     holder: &str,
 ) -> Result<String, StoreError> {
     // Informational only; expiry does not depend on this timestamp.
-    let now = MicroTime(Timestamp::now());
+    let now = MicroTime((store.now)());
     let seconds = i32::try_from(LEASE_DURATION.as_secs()).ok();
     let acquired = LeaseSpec {
         holder_identity: Some(holder.to_owned()),

@@ -85,6 +85,7 @@ const NEVER_IN: &[(&str, &[&str], &str)] = &[
         "render does no I/O; pass the time and environment in as arguments",
     ),
     ("engine", &["println", "std::fs", "std::env", "SystemTime", "Timestamp::now"], "no direct I/O; use `clock`"),
+    ("commands", &["tokio::spawn"], "use `environment::spawn`, which passes the environment on"),
     ("source", &["Timestamp::now", "SystemTime"], "a recommendation does not depend on when it is read"),
 ];
 

@@ -90,6 +90,7 @@ pub struct Actor {
     evictions: EvictionTasks<KubeLifecycle>,
     deploy_gate: DeployGate,
     in_flight: InFlightByNode,
+    query_permits: tokio::sync::Semaphore,
     pub current_wait: CurrentWait,
 }
 
@@ -115,6 +116,7 @@ impl Actor {
             receiver: Mutex::new(Some(receiver)),
             deploy_gate: DeployGate::default(),
             in_flight: InFlightByNode::default(),
+            query_permits: kapr::engine::query_permits(),
             evictions: EvictionTasks {
                 lifecycle: KubeLifecycle::new(&connection, &name),
                 clock: Arc::new(clock.clone()),
@@ -237,6 +239,7 @@ impl Actor {
             operator: &self.holder.operator,
             field_manager: &self.name,
             is_read_only: false,
+            query_permits: &self.query_permits,
         }
     }
 

@@ -124,6 +124,9 @@ async fn make_client(
     environment: &Environment,
     hooks: &Hooks,
 ) -> Result<kube::Client, ConnectError> {
+    if let Some(transport) = &environment.transport {
+        return Ok(transport.0(&resolved.server_url));
+    }
     let mut config = resolved.config.clone();
     let expires_at = exec_plugin::run_exec_plugin(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
     let expires_at =

@@ -1,6 +1,19 @@
 //! A snapshot of the process environment, so that connection setup depends only on its arguments.
 
+use std::ffi::OsString;
+use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Builds the client for a server URL in place of the HTTP transport.
+#[derive(Clone)]
+pub struct Transport(pub Arc<dyn Fn(&str) -> kube::Client + Send + Sync>);
+
+impl fmt::Debug for Transport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Transport")
+    }
+}
 
 /// The environment variables that affect a connection.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +31,7 @@ pub struct Environment {
     /// `$DISABLE_HTTP2`, as in client-go: for proxies that break HTTP/2.
     pub disable_http2: bool,
     pub plugin_terminal: PluginTerminal,
+    pub transport: Option<Transport>,
 }
 
 /// A credential plugin's access to the terminal.
@@ -33,25 +47,20 @@ pub enum PluginTerminal {
 }
 
 impl Environment {
-    /// Reads the environment of this process.
-    pub(crate) fn from_process() -> Self {
-        use std::io::IsTerminal as _;
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
-        let kubeconfig = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
+    pub(crate) fn read(lookup: impl Fn(&str) -> Option<OsString>, home: Option<PathBuf>, stdin_is_tty: bool) -> Self {
+        let variable = |name: &str| lookup(name)?.into_string().ok().filter(|value| !value.trim().is_empty());
+        let kubeconfig = lookup("KUBECONFIG").filter(|list| !list.is_empty());
         let kubeconfig =
             kubeconfig.map(|list| std::env::split_paths(&list).filter(|path| !path.as_os_str().is_empty()).collect());
         Self {
             kubeconfig,
-            home: std::env::home_dir(),
+            home,
+            transport: None,
             https_proxy: variable("HTTPS_PROXY").or_else(|| variable("https_proxy")),
             no_proxy: variable("NO_PROXY").or_else(|| variable("no_proxy")),
             in_cluster: variable("KUBERNETES_SERVICE_HOST").is_some() && variable("KUBERNETES_SERVICE_PORT").is_some(),
             disable_http2: variable("DISABLE_HTTP2").is_some(),
-            plugin_terminal: if std::io::stdin().is_terminal() {
-                PluginTerminal::Interactive
-            } else {
-                PluginTerminal::OutputOnly
-            },
+            plugin_terminal: if stdin_is_tty { PluginTerminal::Interactive } else { PluginTerminal::OutputOnly },
         }
     }
 }

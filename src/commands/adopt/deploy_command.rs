@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use futures::future::{Either, select};
-use tokio::process::Command as Process;
 use tokio::sync::watch;
 
+use crate::commands::environment;
 use crate::commands::session::{Session, stderr_columns, write_stderr_verbatim};
 use crate::commands::ui::signals::{Signals, exit_with_signal};
 use crate::core::exit::Exit;
@@ -48,8 +48,11 @@ impl<'a> DeployCommand<'a> {
         adoptions: impl Future<Output = Vec<CommandResult>> + Unpin,
         gates: &[DeployGate],
     ) -> (Vec<CommandResult>, CommandResult<bool>) {
-        let signals =
-            tokio::spawn(handle_signals(self.stop.clone(), self.is_running.subscribe(), self.command_line.clone()));
+        let signals = environment::spawn(handle_signals(
+            self.stop.clone(),
+            self.is_running.subscribe(),
+            self.command_line.clone(),
+        ));
         let outcome = match select(adoptions, Box::pin(self.run_when_held(gates))).await {
             Either::Left((results, pending_command)) => {
                 let is_adopted = results.iter().all(|result| matches!(result, Ok(Exit::Done)));
@@ -101,7 +104,7 @@ impl<'a> DeployCommand<'a> {
         // kapr never kills the command, because that could leave a release half upgraded. The command receives Ctrl-C
         // from the terminal.
         self.is_running.send_replace(true);
-        let status = Process::new(program).args(arguments).status().await;
+        let status = environment::current().run_program(program, arguments).await;
         self.is_running.send_replace(false);
         let message = match status {
             Ok(status) if status.success() => return Ok(true),

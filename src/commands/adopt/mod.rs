@@ -95,6 +95,8 @@ pub struct AdoptArgs {
     /// The command that applies the manifests, such as `argocd app sync shop`
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<String>,
+    #[arg(skip)]
+    pub ends_with_separator: bool,
 }
 
 /// The number of workloads that are checked concurrently.
@@ -125,8 +127,7 @@ impl AdoptArgs {
 
 pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::validate(&output.output, "adopt")?;
-    // clap accepts a trailing `--` and reports no command, so only the raw arguments reveal it.
-    if args.command.is_empty() && std::env::args_os().next_back().is_some_and(|last| last == "--") {
+    if args.command.is_empty() && args.ends_with_separator {
         return Err(CommandError::usage("expected the command that applies the manifests after --"));
     }
     let Clusters { sessions, is_partial } = if args.contexts_arg.is_set() {
@@ -358,7 +359,7 @@ async fn adopt(
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
         OutputFlag::Text => {
-            Screen::new(Box::new(AdoptReporter::new(label, session.streams(), stderr_columns())), session.clock)
+            Screen::new(Box::new(AdoptReporter::new(label, session.streams(), stderr_columns())), session.clock.clone())
         }
     };
     let new_pods_have_values = adoptable.is_in_template();

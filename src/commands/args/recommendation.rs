@@ -1,8 +1,8 @@
 //! The recommendation flags `-f`, `--set` and `--from`, the loading of what they name, and the fitting of a
 //! recommender's output to the live workload.
 
-use std::io::{self, IsTerminal as _, Read};
-use std::sync::{Mutex, PoisonError};
+use std::io::{self, Read};
+use std::sync::PoisonError;
 
 use clap::{Args, ValueHint};
 
@@ -11,6 +11,7 @@ use super::resources::ResourceFlags;
 use super::workload::parse;
 use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
+use crate::commands::environment::{Scope, Stream};
 use crate::commands::session::{Session, write_stderr};
 use crate::commands::ui::progress;
 use crate::core::digest::MAX_NAME_LEN;
@@ -210,16 +211,16 @@ struct ReplayedStdin {
 
 impl Read for ReplayedStdin {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        static BUFFERED: Mutex<Vec<u8>> = Mutex::new(Vec::new());
-        let mut buffered = BUFFERED.lock().unwrap_or_else(PoisonError::into_inner);
+        let scope = Scope::current();
+        let mut buffered = scope.stdin.lock().unwrap_or_else(PoisonError::into_inner);
         let count = if self.position < buffered.len() {
             (&buffered[self.position..]).read(into)?
         } else {
             // The progress bar would overwrite what the user types.
-            if io::stdin().is_terminal() {
+            if scope.environment.is_terminal(Stream::Stdin) {
                 progress::clear();
             }
-            let count = io::stdin().read(into)?;
+            let count = scope.environment.stdin().read(into)?;
             buffered.extend_from_slice(&into[..count]);
             count
         };

@@ -5,10 +5,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::{Check, Group};
-use crate::clock::{Clock as _, SystemClock};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceClient;
 use crate::commands::args::analysis::PrometheusFlags;
+use crate::commands::environment;
 use crate::core::analysis::evaluator::{NAMES, evaluators};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
 use crate::core::analysis::preflight::query_range;
@@ -42,7 +42,7 @@ async fn prometheus_checks(connection: &Connection, source: &PrometheusSource) -
         Ok(server) => server,
         Err(error) => return vec![Check::warn(ID, sanitize(&error.to_string()).into_owned(), hint)],
     };
-    let clock = SystemClock { correction: jiff::SignedDuration::ZERO };
+    let clock = environment::current();
     let started_at = clock.now();
     let server_time = match server.time().await {
         Ok(server_time) => server_time,
@@ -119,7 +119,7 @@ async fn discovery_checks(connection: &Connection, settings: &PrometheusSource) 
     let scope = SelectorScope::Namespace(&connection.namespace);
     // Discovery sends only instant selectors, so the lookback is unused.
     let selector = SeriesSelector { scope, source: settings, lookback: Duration::ZERO };
-    let now = SystemClock { correction: jiff::SignedDuration::ZERO }.now();
+    let now = environment::current().now();
     match discover(connection, &services, &selector, now).await {
         Ok(source) => {
             let mut checks = vec![Check::pass(ID, format!("discovered {}", sanitize(&source.to_string())))];

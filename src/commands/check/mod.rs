@@ -22,11 +22,11 @@ use super::session::{Session, command_line_flags, write_stderr};
 use super::ui::printer::document;
 use super::ui::progress;
 use crate::cluster::client::connection::{Connection, Invocation};
-use crate::cluster::client::environment::Environment;
 use crate::cluster::client::middleware::{Hook, Hooks};
 use crate::cluster::discovery::{ServerVersion, server_version, serves_resize};
 use crate::cluster::errors::OperationError;
 use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, user_name};
+use crate::commands::environment;
 use crate::core::exit::Exit;
 use crate::core::persist::supports_policies;
 use crate::error::{CommandError, CommandResult};
@@ -146,7 +146,7 @@ pub(crate) async fn run(
     let on_credential_plugin: Hook<bool> = Arc::new(|_| progress::clear());
     let hooks = Hooks { plugin: Some(on_credential_plugin), ..Hooks::default() };
     let invocation = Invocation { command: "kubectl kapr check".to_owned(), hooks, ..Invocation::default() };
-    let open = Connection::open(kube.connect_options(), Environment::from_process(), invocation);
+    let open = Connection::open(kube.connect_options(), environment::for_connections(), invocation);
     let connection = progress::during(mode, "connecting", None, open).await?;
     if let Some(feature) = args.grant {
         return print_grant(&connection, feature, mode, out).await;
@@ -270,7 +270,7 @@ const TOLERATED_SKEW: SignedDuration = SignedDuration::from_secs(5);
 
 fn machine_group(connection: &Connection) -> Group {
     let mut checks = Vec::from_iter(connection.clock_skew().map(skew_check));
-    let path = std::env::var_os("PATH").unwrap_or_default();
+    let path = environment::current().variable("PATH").unwrap_or_default();
     checks.push(shadow_check(&shadowing_plugins(std::env::split_paths(&path))));
     Group { name: "this machine", checks }
 }

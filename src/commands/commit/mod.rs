@@ -22,6 +22,7 @@ use super::ui::confirm::confirm;
 use super::ui::progress;
 use super::ui::signals::Signals;
 use super::validated_values::{add_defaulted_requests, drop_injected_sidecars, recheck_pods, validated_values};
+use crate::commands::environment;
 use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
@@ -144,7 +145,7 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
 /// Prompts on another thread, so that a signal can end the wait: it does not interrupt a read from stdin.
 async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> {
     let (sender, answer) = tokio::sync::oneshot::channel();
-    std::thread::spawn(move || sender.send(confirm(&question, false)).is_ok());
+    std::thread::spawn(environment::inherit(move || sender.send(confirm(&question, false)).is_ok()));
     tokio::select! {
         signal = signals.next() => Err(interrupted(signal, "interrupted; nothing was committed")),
         answer = answer => answer.unwrap_or(Ok(false)),

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::io::IsTerminal as _;
 
 use serde_json::{Value, json};
 use similar::TextDiff;
 
+use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, print as print_text};
 use crate::commands::ui::printer::document;
 use crate::core::model::recommendation::Recommendation;
@@ -101,7 +101,7 @@ pub(crate) fn diff(git: &Git, items: &[CommitItem]) -> String {
         let _ = write!(out, "{}", diff.unified_diff().header(&old_path, &format!("b/{file}")));
     }
     // A piped diff must stay exact, or it would not apply.
-    if std::io::stdout().is_terminal() {
+    if environment::is_terminal(Stream::Stdout) {
         return out.split('\n').map(sanitize).collect::<Vec<_>>().join("\n");
     }
     out

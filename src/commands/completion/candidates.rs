@@ -14,6 +14,7 @@ use crate::cluster::client::kubeconfig::{self, MergedKubeconfig};
 use crate::cluster::resources::names;
 use crate::commands::args::global::KubeFlags;
 use crate::commands::args::workload::parse;
+use crate::commands::environment;
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
@@ -111,7 +112,7 @@ fn candidates(names: Vec<String>) -> Vec<CompletionCandidate> {
 }
 
 fn from_kubeconfig(select: impl FnOnce(MergedKubeconfig) -> KubeconfigEntries) -> Vec<CompletionCandidate> {
-    let loaded = kubeconfig::load(&connect_options_from(std::env::args()), &Environment::from_process());
+    let loaded = kubeconfig::load(&connect_options_from(std::env::args()), &environment::for_connections());
     candidates(loaded.map(select).unwrap_or_default().names().map(str::to_owned).collect())
 }
 
@@ -122,7 +123,7 @@ fn from_cluster<F: Future<Output = Vec<String>>>(query: impl FnOnce(Connection) 
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Vec::new() };
     let lookup = async {
         let invocation = Invocation { command: "kubectl kapr completion".to_owned(), ..Invocation::default() };
-        let environment = Environment { plugin_terminal: PluginTerminal::Silent, ..Environment::from_process() };
+        let environment = Environment { plugin_terminal: PluginTerminal::Silent, ..environment::for_connections() };
         match Connection::open(connect_options_from(std::env::args()), environment, invocation).await {
             Ok(connection) => query(connection).await,
             Err(_) => Vec::new(),

@@ -26,6 +26,7 @@ use super::session::{Session, write_stderr};
 use super::status::{self, StatusArgs};
 use super::ui::signals;
 use crate::cluster::FIELD_MANAGER;
+use crate::commands::environment;
 use crate::core::exit::Exit;
 use crate::core::startup::StartupMode;
 use crate::error::{CommandError, CommandResult};
@@ -51,7 +52,7 @@ const LOOKBACK: Duration = Duration::from_secs(12);
 const COLLECTION_LAG: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(args: &DemoArgs, output: &OutputFlags) -> CommandResult {
-    tokio::spawn(signals::exit_demo_on_signal());
+    environment::spawn(signals::exit_demo_on_signal());
     match (args.scenario, args.scenario.script()) {
         (scenario, Some(script)) => run_script(scenario, &script, output).await,
         (Scenario::Fleet, None) => fleet::run(output).await,
@@ -73,10 +74,10 @@ async fn run_script(scenario: Scenario, script: &Script, output: &OutputFlags) -
     }
     let clusters = Clusters::single(cluster.session(output).await?);
     if scenario == Scenario::Deferred {
-        tokio::spawn(free_capacity(cluster.sandbox.clone()));
+        environment::spawn(free_capacity(cluster.sandbox.clone()));
     }
     if scenario == Scenario::NoData {
-        tokio::spawn(stop_scraping(cluster.sandbox.clone()));
+        environment::spawn(stop_scraping(cluster.sandbox.clone()));
     }
     let uids_before_rollout = cluster.pod_uids();
     let exit = rollout::run_in(&rollout_args(script, scenario), &clusters).await?;

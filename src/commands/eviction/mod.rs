@@ -16,13 +16,14 @@ use tokio::time::Instant;
 use self::selection::SelectedPods;
 use super::args::formats;
 use super::args::rollout::DryRun;
-use super::session::{ServerClock, Session, warn, write_stderr};
+use super::session::{Session, warn, write_stderr};
 use super::ui::confirm::confirm;
 use super::ui::{progress, signals};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::missing_permissions;
+use crate::commands::environment;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::outcome::EvictStopReason;
@@ -213,8 +214,8 @@ async fn execute(
     let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
     let stop = move |signal| drop(stop_sender.send(EvictStopReason::Interrupted { signal }));
-    let signal_task = tokio::spawn(signals::forward(screen.clone(), notice, stop, second_signal_message));
-    let clock = ServerClock(session.connection.clone());
+    let signal_task = environment::spawn(signals::forward(screen.clone(), notice, stop, second_signal_message));
+    let clock = session.server_clock();
     let runner = EvictionRunner {
         lifecycle,
         clock: &clock,

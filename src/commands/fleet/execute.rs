@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::Options;
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
+use crate::commands::environment;
 use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
 use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
 use crate::commands::session::{Session, command_line_flags};
@@ -51,8 +52,8 @@ impl Reporter for MemberReporter {
 /// The output of the whole fleet. Suggested commands repeat the flags of the command line, because those of `session`
 /// name only one of the clusters.
 fn fleet_screen(session: &Session) -> Screen<FleetEvent> {
-    let streams = Streams { flags: command_line_flags().clone(), ..session.streams() };
-    Screen::new(fleet::reporter(session.mode(), streams), session.clock).embedded(session.is_embedded)
+    let streams = Streams { flags: command_line_flags(), ..session.streams() };
+    Screen::new(fleet::reporter(session.mode(), streams), session.clock.clone()).embedded(session.is_embedded)
 }
 
 /// Runs the pending workloads, unless this is a dry run, and reports the outcome of every workload.
@@ -123,7 +124,7 @@ async fn schedule(
     let send = move |signal| {
         let _ = stop_sender.send(Some(signal));
     };
-    let signal_task = tokio::spawn(signals::forward(screen.clone(), notice, send, exit_message));
+    let signal_task = environment::spawn(signals::forward(screen.clone(), notice, send, exit_message));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
     loop {
@@ -184,7 +185,7 @@ const OUTAGE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// Runs one workload. Preflight is repeated first, because the survey may be hours old.
 async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSignal) -> CommandResult<WorkloadOutcome> {
     let (session, deadline) = (target.session, Instant::now() + OUTAGE_TIMEOUT);
-    let screen = Screen::new(Box::new(reporter), session.clock);
+    let screen = Screen::new(Box::new(reporter), session.clock.clone());
     let warn = |warnings: &[String]| {
         for warning in warnings {
             screen.report_now(&RunEvent::Notice { level: Level::Warning, message: sanitize(warning).into_owned() });

@@ -1,8 +1,7 @@
 //! Asks for consent before local credentials are sent to a Prometheus from a record or a downloaded recommendation.
 
-use std::sync::LazyLock;
-
 use super::Warn;
+use crate::commands::environment::Scope;
 use crate::commands::session::Session;
 use crate::commands::ui::confirm::{can_prompt, confirm};
 use crate::core::analysis::policy::AnalysisPolicy;
@@ -10,10 +9,8 @@ use crate::core::analysis::source::PrometheusSource;
 use crate::core::model::workload::WorkloadRef;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
-use crate::metrics::trust::{TrustStore, credential_uses, flags};
+use crate::metrics::trust::{credential_uses, flags};
 use crate::render::term::text::shell_quote;
-
-static TRUSTED: LazyLock<TrustStore> = LazyLock::new(|| TrustStore::new(std::env::home_dir()));
 
 /// Allows local credentials to be sent only to a Prometheus that the user has named or confirmed.
 #[derive(Clone, Copy)]
@@ -47,7 +44,8 @@ impl CredentialGuard<'_> {
     pub(crate) fn authorize(self, source: &PrometheusSource, origin: &str) -> CommandResult<()> {
         let uses = |source| credential_uses(source, self.trusted_source, &self.session.connection.server_url);
         let (required, named) = (uses(source), self.trusted_source.map(uses).unwrap_or_default());
-        let untrusted = required.iter().filter(|usage| !named.contains(usage) && !TRUSTED.contains(usage));
+        let trusted = &Scope::current().trusted;
+        let untrusted = required.iter().filter(|usage| !named.contains(usage) && !trusted.contains(usage));
         let unconfirmed = untrusted.map(|usage| usage.credential.as_str()).collect::<Vec<_>>().join(", ");
         // All uses have the same destination.
         if let Some(first) = required.first().filter(|_| !unconfirmed.is_empty()) {
@@ -63,7 +61,7 @@ impl CredentialGuard<'_> {
             }
         }
         // Remembers the consent for later commands, such as `resume`.
-        if let Some(error) = required.iter().filter_map(|usage| TRUSTED.insert(usage).err()).next_back() {
+        if let Some(error) = required.iter().filter_map(|usage| trusted.insert(usage).err()).next_back() {
             (self.warn)(&[format!(
                 "cannot write to ~/.kube/kapr, so resume will need the Prometheus flags again: {error}"
             )]);

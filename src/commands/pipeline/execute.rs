@@ -11,7 +11,8 @@ use tokio::time::Instant;
 
 use crate::cluster::KubeLifecycle;
 use crate::cluster::events::EventRecorder;
-use crate::commands::session::{ServerClock, Session};
+use crate::commands::environment;
+use crate::commands::session::Session;
 use crate::commands::ui::confirm::expect_confirmed_holder;
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
@@ -103,8 +104,8 @@ pub(crate) async fn execute_run_in(
     let handle = RunHandle { commands: sender.clone(), screen: screen.clone() };
     let reference = task.workload.reference.clone();
     let signal_task = match stop {
-        None => tokio::spawn(forward_signals(sender, screen.clone(), reference.clone())),
-        Some(stop) => tokio::spawn(forward_shared_signal(sender, stop)),
+        None => environment::spawn(forward_signals(sender, screen.clone(), reference.clone())),
+        Some(stop) => environment::spawn(forward_shared_signal(sender, stop)),
     };
     let evictions = eviction_tasks(session, &screen, &reference.namespace);
     let runner =
@@ -200,7 +201,7 @@ fn eviction_tasks(session: &Session, screen: &Screen, namespace: &str) -> Evicti
     let screen = screen.clone();
     EvictionTasks {
         lifecycle: KubeLifecycle::new(&session.connection, &session.field_manager),
-        clock: Arc::new(ServerClock(session.connection.clone())),
+        clock: Arc::new(session.server_clock()),
         namespace: namespace.to_owned(),
         operator: session.process.operator.clone(),
         on_event: Arc::new(move |at, event| {

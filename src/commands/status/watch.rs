@@ -2,7 +2,6 @@
 //! a workload, polls the list of records.
 
 use std::collections::BTreeMap;
-use std::io::IsTerminal;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use crate::commands::args::global::OutputFormat;
+use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, print, write_stderr};
 use crate::commands::ui::printer;
 use crate::commands::ui::screen::Screen;
@@ -107,12 +107,14 @@ async fn watch_as_events(session: &Session, workload: WorkloadView) -> CommandRe
 /// A live view if stdout is a terminal; otherwise one line per change on stdout.
 fn screen(session: &Session) -> Screen {
     let mut mode = session.mode();
-    let mut streams = Streams { stdout: Box::new(std::io::stdout()), watching: true, ..session.streams() };
-    if mode.progress == Progress::Plain || (mode.progress == Progress::Live && !std::io::stdout().is_terminal()) {
+    let mut streams = Streams { stdout: environment::current().stdout(), watching: true, ..session.streams() };
+    if mode.progress == Progress::Plain
+        || (mode.progress == Progress::Live && !environment::is_terminal(Stream::Stdout))
+    {
         mode.progress = Progress::Plain;
-        streams.stderr = Box::new(std::io::stdout());
+        streams.stderr = environment::current().stdout();
     }
-    Screen::new(reporter(mode, streams), session.clock)
+    Screen::new(reporter(mode, streams), session.clock.clone())
 }
 
 /// Runs `watching` until it ends or the user presses Ctrl-C. A watch holds no lease, so it needs no cleanup.

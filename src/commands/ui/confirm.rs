@@ -1,11 +1,12 @@
 //! The confirmation prompt, including consent to take over from another lease holder.
 
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{BufRead as _, BufReader};
 
 use jiff::Timestamp;
 
 use super::signals::{Signals, exit_with_signal};
 use crate::clock::Clock as _;
+use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, command_line_flags, stderr_columns, write_stderr, write_stderr_verbatim};
 use crate::core::exit::Exit;
 use crate::core::lease::{LeaseView, format_holder};
@@ -22,7 +23,7 @@ pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<boo
     if yes {
         return Ok(true);
     }
-    let prompt = prompt.into().with_flags(command_line_flags());
+    let prompt = prompt.into().with_flags(&command_line_flags());
     if !can_prompt() {
         return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {prompt}"))
             .hint("pass --yes to skip the confirmation"));
@@ -30,7 +31,8 @@ pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<boo
     super::progress::clear();
     write_stderr_verbatim(&format!("{}Continue? [y/N] ", prompt.render(stderr_columns())));
     let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
+    // The buffer holds one byte, so that the answers to later prompts stay in the stream.
+    BufReader::with_capacity(1, environment::current().stdin()).read_line(&mut answer)?;
     let confirmed = matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes");
     if !confirmed {
         write_stderr("cancelled; this request changed nothing\n");
@@ -58,7 +60,7 @@ async fn confirm_interruptibly(prompt: Prompt) -> CommandResult<bool> {
     tokio::select! {
         // The leading space separates the message from the `^C` that the terminal echoes.
         signal = signals.next() => exit_with_signal(signal, " cancelled; this request changed nothing"),
-        answer = tokio::task::spawn_blocking(|| confirm(prompt, false)) => answer.unwrap_or(Ok(false)),
+        answer = tokio::task::spawn_blocking(environment::inherit(|| confirm(prompt, false))) => answer.unwrap_or(Ok(false)),
     }
 }
 
@@ -91,7 +93,7 @@ fn describe_holder(lease: &LeaseView, now: Timestamp) -> Option<String> {
 }
 
 pub(crate) fn can_prompt() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
+    environment::is_terminal(Stream::Stdin) && environment::is_terminal(Stream::Stderr)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Output on stdout: the results of read-only commands as JSON, YAML, jsonpath or text, and a run's summary.
 
 use std::borrow::Cow;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 
 use crate::commands::args::global::OutputFormat;
+use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, print};
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
@@ -73,30 +74,31 @@ pub(crate) fn yaml(value: &Document<'_>) -> CommandResult<String> {
 pub(crate) fn summary_writer(format: &OutputFormat) -> Box<dyn Write + Send> {
     // A width of `usize::MAX` means that stdout is not a terminal.
     match (format, stdout_columns()) {
-        (OutputFormat::Json, _) | (_, usize::MAX) => Box::new(io::stdout()),
-        (_, columns) => Box::new(WrappingWriter { columns }),
+        (OutputFormat::Json, _) | (_, usize::MAX) => environment::current().stdout(),
+        (_, columns) => Box::new(WrappingWriter { out: environment::current().stdout(), columns }),
     }
 }
 
 /// Word-wraps stdout. Each write must consist of whole lines.
 struct WrappingWriter {
+    out: Box<dyn Write + Send>,
     columns: usize,
 }
 
 impl Write for WrappingWriter {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        io::stdout().write_all(wrap_hanging_lines(&String::from_utf8_lossy(text), self.columns).as_bytes())?;
+        self.out.write_all(wrap_hanging_lines(&String::from_utf8_lossy(text), self.columns).as_bytes())?;
         Ok(text.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stdout().flush()
+        self.out.flush()
     }
 }
 
 /// The width of stdout. Unlimited if it is not a terminal, so piped output is never truncated.
 pub(crate) fn stdout_columns() -> usize {
-    if !io::stdout().is_terminal() {
+    if !environment::is_terminal(Stream::Stdout) {
         return usize::MAX;
     }
     terminal_size::terminal_size_of(io::stdout()).map_or(80, |(columns, _)| usize::from(columns.0))

@@ -12,7 +12,7 @@ use crate::render::term::mode::{Mode, Progress};
 /// Shorter waits show nothing.
 const DELAY: Duration = Duration::from_secs(1);
 
-/// There is one stderr, so there is at most one bar.
+/// A process has one terminal, so there is at most one bar.
 static CURRENT: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 fn current() -> MutexGuard<'static, Option<ProgressBar>> {

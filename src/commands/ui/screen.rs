@@ -5,25 +5,26 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use jiff::Timestamp;
 
-use crate::clock::{Clock, SystemClock};
+use crate::clock::{Clock, CorrectedClock};
+use crate::commands::environment;
 use crate::core::run::event::Event;
 use crate::render::{Reporter, TICK};
 
 pub struct Screen<E = Event> {
     reporter: Arc<Mutex<Box<dyn Reporter<E>>>>,
-    clock: SystemClock,
+    clock: CorrectedClock,
     /// Whether the cluster runs inside this process.
     is_embedded: bool,
 }
 
 impl<E> Clone for Screen<E> {
     fn clone(&self) -> Self {
-        Self { reporter: Arc::clone(&self.reporter), clock: self.clock, is_embedded: self.is_embedded }
+        Self { reporter: Arc::clone(&self.reporter), clock: self.clock.clone(), is_embedded: self.is_embedded }
     }
 }
 
 impl<E: 'static> Screen<E> {
-    pub fn new(reporter: Box<dyn Reporter<E>>, clock: SystemClock) -> Self {
+    pub fn new(reporter: Box<dyn Reporter<E>>, clock: CorrectedClock) -> Self {
         Self { reporter: Arc::new(Mutex::new(reporter)), clock, is_embedded: false }
     }
 
@@ -54,7 +55,7 @@ impl<E: 'static> Screen<E> {
     /// Redraws periodically while `work` runs.
     pub async fn during<T>(&self, work: impl Future<Output = T>) -> T {
         let screen = self.clone();
-        let ticking = tokio::spawn(async move {
+        let ticking = environment::spawn(async move {
             let mut interval = tokio::time::interval(TICK);
             loop {
                 interval.tick().await;

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use futures::stream::{BoxStream, StreamExt as _};
 use tokio::time::Instant;
 
 use super::screen::Screen;
+use crate::commands::environment;
 use crate::commands::session::write_stderr;
-use crate::core::exit::{SIGINT, SIGTERM};
+use crate::core::exit::SIGTERM;
 use crate::render::term::text::sanitize;
 
-const SIGHUP: i32 = 1;
+pub(crate) const SIGHUP: i32 = 1;
 
 pub(crate) const STOPPING_NOTICE: &str = "stopping after the requests in flight; a second signal stops at once";
 
@@ -49,7 +51,8 @@ fn finish_and_exit<E: 'static>(screen: &Screen<E>, signal: i32, exit_message: &s
 /// Prints a message and exits with 128 plus the signal number. SIGHUP counts as SIGTERM.
 pub(crate) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
     write_stderr(&format!("{}\n", sanitize(exit_message)));
-    std::process::exit(128 + if signal == SIGHUP { SIGTERM } else { signal })
+    let code = 128 + if signal == SIGHUP { SIGTERM } else { signal };
+    environment::current().exit(u8::try_from(code).unwrap_or(u8::MAX))
 }
 
 /// Signals within this interval count as one, because timeout(1) signals both the process and its group.
@@ -57,19 +60,19 @@ const DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// A debounced stream of termination signals.
 pub(crate) struct Signals {
-    source: SignalSource,
+    source: BoxStream<'static, i32>,
     last: Option<Instant>,
 }
 
 impl Signals {
     pub(crate) fn listen() -> std::io::Result<Self> {
-        Ok(Self { source: SignalSource::listen()?, last: None })
+        Ok(Self { source: environment::current().signals()?, last: None })
     }
 
     /// Waits for the next signal and returns its number.
     pub(crate) async fn next(&mut self) -> i32 {
         loop {
-            let signal = self.source.next().await;
+            let Some(signal) = self.source.next().await else { return std::future::pending().await };
             let now = Instant::now();
             if is_new(self.last, now) {
                 self.last = Some(now);
@@ -81,48 +84,6 @@ impl Signals {
 
 fn is_new(last: Option<Instant>, now: Instant) -> bool {
     last.is_none_or(|last| now - last >= DEBOUNCE)
-}
-
-#[cfg(unix)]
-struct SignalSource {
-    interrupt: tokio::signal::unix::Signal,
-    terminate: tokio::signal::unix::Signal,
-    hangup: tokio::signal::unix::Signal,
-}
-
-#[cfg(unix)]
-impl SignalSource {
-    fn listen() -> std::io::Result<Self> {
-        use tokio::signal::unix::{SignalKind, signal};
-        Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
-            hangup: signal(SignalKind::hangup())?,
-        })
-    }
-
-    async fn next(&mut self) -> i32 {
-        tokio::select! {
-            _ = self.interrupt.recv() => SIGINT,
-            _ = self.terminate.recv() => SIGTERM,
-            _ = self.hangup.recv() => SIGHUP,
-        }
-    }
-}
-
-#[cfg(not(unix))]
-struct SignalSource;
-
-#[cfg(not(unix))]
-impl SignalSource {
-    fn listen() -> std::io::Result<Self> {
-        Ok(Self)
-    }
-
-    async fn next(&mut self) -> i32 {
-        let _ = tokio::signal::ctrl_c().await;
-        SIGINT
-    }
 }
 
 #[cfg(test)]

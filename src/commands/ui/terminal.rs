@@ -4,6 +4,7 @@
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use crate::commands::environment;
 use crate::render::term::live::RESTORE;
 
 /// The live view's writer to stderr, which can be suspended.
@@ -19,7 +20,7 @@ struct State {
 
 impl Default for Terminal {
     fn default() -> Self {
-        Self::with_writer(Box::new(io::stderr()))
+        Self::with_writer(environment::current().stderr())
     }
 }
 

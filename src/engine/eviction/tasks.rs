@@ -88,6 +88,13 @@ impl<L: Lifecycle + Clone + Send + Sync + 'static> PodEvictor for EvictionTasks<
     }
 }
 
+/// The tasks end with their run, also if it is dropped.
+impl<L> Drop for EvictionTasks<L> {
+    fn drop(&mut self) {
+        self.tasks.get_mut().unwrap_or_else(PoisonError::into_inner).drain(..).for_each(|(_, task)| task.abort());
+    }
+}
+
 impl<L> EvictionTasks<L>
 where
     Self: PodEvictor,

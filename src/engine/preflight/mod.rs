@@ -55,6 +55,8 @@ pub struct PreflightRunner<'a> {
     pub field_manager: &'a str,
     /// A plan or a dry run, which must not update the record.
     pub is_read_only: bool,
+    /// Limits the concurrent history queries.
+    pub query_permits: &'a tokio::sync::Semaphore,
 }
 
 /// How much to check.

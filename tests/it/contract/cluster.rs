@@ -49,7 +49,7 @@ pub async fn on_real(version: Version, case: &str, run: impl AsyncFnOnce(&Cluste
     // A hidden retry of 429 would turn a refused eviction into minutes of waiting.
     config.default_retry = false;
     let client = kube::Client::try_from(config).expect("a client");
-    let cluster = Cluster::open(client, case, Arc::new(SystemClock::default()), None).await;
+    let cluster = Cluster::open(client, case, Arc::new(SystemClock), None).await;
     assert!(cluster.minor >= version.minor, "KAPR_TEST_KUBECONFIG names an older cluster: 1.{}", cluster.minor);
     let outcome = std::panic::AssertUnwindSafe(run(&cluster)).catch_unwind().await;
     // Clean up after a failure too, because leftover pods use capacity that other cases need.

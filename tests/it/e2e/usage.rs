@@ -10,7 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use kapr::core::analysis::source::PrometheusSource;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
 use kapr::core::usage::{Period, UsageQuery, UsageReader, UsageRisk, UsageTarget};
-use kapr::engine::read_usage;
+use kapr::engine::{query_permits, read_usage};
 use kapr::metrics::Metrics as _;
 use kapr::source::set;
 
@@ -167,7 +167,10 @@ async fn usage_history_matches_the_known_week() {
     // The extra 30 s test a period whose end is not a multiple of the query interval.
     let period = Period::new(Timestamp::from_second(now + 30).unwrap(), Duration::from_hours(7 * 24));
     let reader = UsageReader::new(&targets, &source, period);
-    let usage = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
+    let usage = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &query_permits(), &|_, _| {})
+        .await
+        .unwrap()
+        .remove(0);
     let report = usage.history("app", &target);
 
     let memory = report.memory.clone().unwrap();
@@ -194,7 +197,10 @@ async fn usage_history_matches_the_known_week() {
     assert!((143..=145).contains(&covered_hours), "six days: {usage:?}");
     targets[0].queries = vec![UsageQuery::ChildOomKills];
     let reader = UsageReader::new(&targets, &source, period);
-    let child_kills = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &|_, _| {}).await.unwrap().remove(0);
+    let child_kills = read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &query_permits(), &|_, _| {})
+        .await
+        .unwrap()
+        .remove(0);
     assert_eq!(child_kills.summary("app").oom_kills, Some(1), "the first pod's kill was before the week");
 
     let (is_warning, message) = usage.history("other", &target).findings().remove(0);

@@ -42,7 +42,7 @@ fn recovers_from_a_crash_after_a_write(#[values(V1_37)] version: Version) {
         let options = ConnectOptions { kubeconfig: Some(ns.kubeconfig.clone()), ..ConnectOptions::default() };
         let opened = Connection::open(options, Environment::default(), Invocation::default()).await;
         let lifecycle = KubeLifecycle::new(&opened.unwrap(), "kubectl-kapr");
-        let clock = SystemClock::default();
+        let clock = SystemClock;
         let crash_at = async |(write, target): (usize, &Target)| {
             let targets = std::slice::from_ref(target);
             let crashing = CrashingLifecycle::new(lifecycle.clone(), LifecycleCrashPoint::After(write));

@@ -1,0 +1,135 @@
+//! Everything that a command line takes from its process, like kubectl's `IOStreams` and `Factory`.
+//!
+//! [`super::run`] makes its [`Environment`] the [`current`] one of its task, so several command lines can run in one
+//! process. Commands must start tasks with [`spawn`] and threads with [`inherit`], which pass it on.
+
+mod process;
+
+use std::ffi::OsString;
+use std::io::{self, Read, Write};
+use std::path::PathBuf;
+use std::process::ExitStatus;
+use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
+
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinHandle};
+
+pub use self::process::ProcessEnvironment;
+use crate::clock::Clock;
+use crate::cluster::client::environment::{self as client, Transport};
+use crate::engine::{ProcessIdentity, query_permits};
+use crate::metrics::trust::TrustStore;
+use crate::render::connection_flags::ConnectionFlags;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Stream {
+    Stdin,
+    Stdout,
+    Stderr,
+}
+
+/// The streams, variables, clock, signals and transport of one command line.
+pub trait Environment: Clock {
+    fn stdin(&self) -> Box<dyn Read>;
+    fn stdout(&self) -> Box<dyn Write + Send>;
+    fn stderr(&self) -> Box<dyn Write + Send>;
+    /// Whether the stream is this process's own, and a terminal. Progress bars and colored help use that directly.
+    fn is_terminal(&self, stream: Stream) -> bool;
+    fn variable(&self, name: &str) -> Option<OsString>;
+    fn home(&self) -> Option<PathBuf>;
+    /// A new identity for leases and records.
+    fn identity(&self) -> ProcessIdentity;
+    /// The numbers of the termination signals from now on. Before the first call, a signal ends the process. After it,
+    /// a signal that no stream receives is lost.
+    fn signals(&self) -> io::Result<BoxStream<'static, i32>>;
+    /// Replaces the network connection to API servers.
+    fn transport(&self) -> Option<Transport>;
+    /// Runs a program of the user on the same streams. Dropping the future does not kill it.
+    fn run_program(&self, program: &str, arguments: &[String]) -> BoxFuture<'static, io::Result<ExitStatus>>;
+    /// Ends the command line at once, without cleanup.
+    fn exit(&self, code: u8) -> !;
+}
+
+/// An environment, and the state that all tasks of its command line share.
+pub(crate) struct Scope {
+    pub environment: Arc<dyn Environment>,
+    /// The flags that messages, prompts and errors add to the commands that they suggest.
+    pub flags: OnceLock<ConnectionFlags>,
+    /// What has been read from stdin.
+    pub stdin: Mutex<Vec<u8>>,
+    pub query_permits: Arc<Semaphore>,
+    pub trusted: TrustStore,
+    tasks: Mutex<Vec<AbortHandle>>,
+}
+
+tokio::task_local! {
+    static SCOPE: Arc<Scope>;
+}
+
+impl Scope {
+    fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
+        let (flags, stdin, tasks) = Default::default();
+        let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
+        Arc::new(Self { environment, flags, stdin, query_permits, trusted, tasks })
+    }
+
+    /// The scope of the running command line. Outside of one, as in shell completion, that of the process.
+    pub(crate) fn current() -> Arc<Self> {
+        static PROCESS: LazyLock<Arc<Scope>> = LazyLock::new(|| Scope::new(Arc::new(ProcessEnvironment)));
+        SCOPE.try_with(Arc::clone).unwrap_or_else(|_| Arc::clone(&PROCESS))
+    }
+
+    /// Calls `work` in this scope, for a callback that any task may call.
+    pub(crate) fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+        SCOPE.sync_scope(Arc::clone(self), work)
+    }
+}
+
+/// Ends a scope's tasks with their command line.
+struct AbortTasks(Arc<Scope>);
+
+impl Drop for AbortTasks {
+    fn drop(&mut self) {
+        self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..).for_each(|task| task.abort());
+    }
+}
+
+/// Runs `work` with `environment` as the current one.
+pub(super) async fn scope<T>(environment: Arc<dyn Environment>, work: impl Future<Output = T>) -> T {
+    let guard = AbortTasks(Scope::new(environment));
+    SCOPE.scope(Arc::clone(&guard.0), work).await
+}
+
+pub(crate) fn current() -> Arc<dyn Environment> {
+    Arc::clone(&Scope::current().environment)
+}
+
+/// Starts a task that has the current environment, and ends with the command line at the latest.
+pub(crate) fn spawn<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    let scope = Scope::current();
+    let task = tokio::task::spawn(SCOPE.scope(Arc::clone(&scope), work));
+    let mut tasks = scope.tasks.lock().unwrap_or_else(PoisonError::into_inner);
+    tasks.retain(|task| !task.is_finished());
+    tasks.push(task.abort_handle());
+    task
+}
+
+/// Gives `work` the current environment on another thread.
+pub(crate) fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+    let scope = Scope::current();
+    move || scope.enter(work)
+}
+
+pub(crate) fn is_terminal(stream: Stream) -> bool {
+    current().is_terminal(stream)
+}
+
+/// The part of the current environment that affects connections.
+pub(crate) fn for_connections() -> client::Environment {
+    let environment = current();
+    let variable = |name: &str| environment.variable(name);
+    let read = client::Environment::read(variable, environment.home(), environment.is_terminal(Stream::Stdin));
+    client::Environment { transport: environment.transport(), ..read }
+}

@@ -1,0 +1,94 @@
+//! The environment of the operating system's process.
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal as _, Read, Write};
+use std::path::PathBuf;
+use std::process::ExitStatus;
+
+use futures::future::BoxFuture;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use jiff::Timestamp;
+
+use super::{Environment, Stream};
+use crate::clock::Clock;
+use crate::cluster::client::environment::Transport;
+use crate::core::exit::SIGINT;
+use crate::engine::ProcessIdentity;
+
+#[derive(Clone, Copy, Debug)]
+pub struct ProcessEnvironment;
+
+impl Clock for ProcessEnvironment {
+    fn now(&self) -> Timestamp {
+        Timestamp::now()
+    }
+}
+
+impl Environment for ProcessEnvironment {
+    fn stdin(&self) -> Box<dyn Read> {
+        Box::new(io::stdin())
+    }
+
+    fn stdout(&self) -> Box<dyn Write + Send> {
+        Box::new(io::stdout())
+    }
+
+    fn stderr(&self) -> Box<dyn Write + Send> {
+        Box::new(io::stderr())
+    }
+
+    fn is_terminal(&self, stream: Stream) -> bool {
+        match stream {
+            Stream::Stdin => io::stdin().is_terminal(),
+            Stream::Stdout => io::stdout().is_terminal(),
+            Stream::Stderr => io::stderr().is_terminal(),
+        }
+    }
+
+    fn variable(&self, name: &str) -> Option<OsString> {
+        std::env::var_os(name)
+    }
+
+    fn home(&self) -> Option<PathBuf> {
+        std::env::home_dir()
+    }
+
+    fn identity(&self) -> ProcessIdentity {
+        let unknown = || "unknown".to_owned();
+        // A container often has no passwd entry.
+        let user = whoami::username().ok().or_else(|| std::env::var("USER").ok()).unwrap_or_else(unknown);
+        ProcessIdentity::new(&user, &whoami::hostname().unwrap_or_else(|_| unknown()))
+    }
+
+    #[cfg(unix)]
+    fn signals(&self) -> io::Result<BoxStream<'static, i32>> {
+        use tokio::signal::unix::{SignalKind, signal};
+
+        use crate::commands::ui::signals::SIGHUP;
+        use crate::core::exit::SIGTERM;
+        let listen = |number| {
+            let mut listener = signal(SignalKind::from_raw(number))?;
+            io::Result::Ok(stream::poll_fn(move |context| listener.poll_recv(context)).map(move |()| number))
+        };
+        Ok(stream::select_all([listen(SIGINT)?, listen(SIGTERM)?, listen(SIGHUP)?]).boxed())
+    }
+
+    #[cfg(not(unix))]
+    fn signals(&self) -> io::Result<BoxStream<'static, i32>> {
+        Ok(stream::repeat(()).then(|()| tokio::signal::ctrl_c()).map(|_| SIGINT).boxed())
+    }
+
+    fn transport(&self) -> Option<Transport> {
+        None
+    }
+
+    fn run_program(&self, program: &str, arguments: &[String]) -> BoxFuture<'static, io::Result<ExitStatus>> {
+        let mut command = tokio::process::Command::new(program);
+        command.args(arguments);
+        Box::pin(async move { command.status().await })
+    }
+
+    fn exit(&self, code: u8) -> ! {
+        std::process::exit(code.into())
+    }
+}
