@@ -31,8 +31,6 @@ pub use template::TemplateResources;
 
 use serde::{Deserialize, Serialize};
 
-use super::adopt;
-
 /// Template annotation, set by the policy: the revision whose values all managed containers have.
 pub(crate) const REVISION: &str = "kapr.dev/revision";
 /// Annotation whose value `off` disables the template and warning policies if it is on the workload, and the pod policy
@@ -70,8 +68,6 @@ pub enum PersistOutcome {
     InTemplate,
     /// Persistence failed. `policy_may_remain` is set if the objects already written could not be removed.
     Failed { message: String, policy_may_remain: bool },
-    /// The result of an adoption, which uses no policy.
-    Adoption(adopt::AdoptionOutcome),
 }
 
 impl Persist {

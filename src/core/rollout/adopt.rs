@@ -1,12 +1,11 @@
 //! A run's adoption stage: `--persist=adopt` writes the validated values into the template, and a rollback or abort
 //! removes them. One task is in flight at a time, and its plan is recorded before any write.
-//!
-//! As in `stages.rs`, a stage transition returns whether the state changed.
 
 use std::collections::BTreeMap;
 
 use super::pods::selection;
 use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
+use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use super::result::current_template;
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask, with_live_requests};
@@ -41,29 +40,29 @@ pub(super) struct AdoptionProgress {
 }
 
 impl Rollout {
-    /// Advances the adoption after the last step. Returns whether the state changed.
-    pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    /// Advances the adoption after the last step.
+    pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         if let Some(since) = self.adopting.adopted_at {
             return self.resize_pods_created_during_hold(since, observation, out);
         }
-        if self.process == ProcessState::Running
-            && matches!(self.run.adoption, Some(AdoptionState::Requested { .. }))
-            && let Some(changed) = self.resize_new_pods(observation, out)
-        {
-            return changed;
+        if self.process == ProcessState::Running && matches!(self.run.adoption, Some(AdoptionState::Requested { .. })) {
+            let progress = self.resize_new_pods(observation, out);
+            if progress.blocks() {
+                return progress;
+            }
         }
         self.adopting.has_failed |=
             matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if adoption.is_undo);
         let is_undoing = self.adopting.has_failed;
-        let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return false };
+        let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Progress::Waiting };
         let outcome = match response {
             AdoptionOutcome::Planned(adoption) => {
                 self.record(out, Entry::Adopting(adoption));
-                return true;
+                return Progress::Changed;
             }
             AdoptionOutcome::Stuck(message) if is_undoing => {
                 self.stop(StopReason::Refused { message }, observation);
-                return false;
+                return Progress::Waiting;
             }
             AdoptionOutcome::Stuck(message) => return self.fail_adoption(&message, out),
             AdoptionOutcome::ManifestNotApplied => {
@@ -86,7 +85,7 @@ impl Rollout {
                 self.track_written_values();
                 self.report_adoption_caveats(out);
                 self.adopting.adopted_at = Some(observation.connected_now);
-                return true;
+                return Progress::Changed;
             }
             AdoptionOutcome::NormalRollout { why, has_desired_values } => {
                 out.warn(format!("{why}: a normal rollout replaces the pods"));
@@ -94,12 +93,11 @@ impl Rollout {
             }
         };
         self.end(outcome, out);
-        true
+        Progress::Changed
     }
 
-    /// Before the template is changed, resizes the pods that were created after the last step. Returns whether the
-    /// state changed, or `None` once the adoption may begin.
-    fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+    /// Before the template is changed, resizes the pods that were created after the last step.
+    fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let resizing = self.adopting.resizing.clone();
         let (since, uids) = resizing.unwrap_or_else(|| {
             self.select_outdated_pods(observation, out);
@@ -108,14 +106,14 @@ impl Rollout {
             (observation.connected_now, selected.map(|(uid, _)| uid.clone()).collect())
         });
         if uids.is_empty() {
-            return None;
+            return Progress::Continue;
         }
         self.skip_stuck_pods(since, observation, out);
         let mut pods = uids.iter().filter_map(|uid| Some((uid, self.pods.get(uid)?)));
         let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
         if self.has_resizes_in_flight() || (!timed_out && pods.clone().any(|(_, pod)| awaits_resize(pod))) {
             self.adopting.resizing = Some((since, uids));
-            return Some(false);
+            return Progress::Waiting;
         }
         let is_skipped = |pod: &TrackedRunPod| pod.disposition == Some(PodDisposition::Skipped) && !pod.is_gone();
         if let Some((uid, _)) = pods.find(|(_, pod)| lacks_values(pod) || is_skipped(pod)) {
@@ -127,7 +125,7 @@ impl Rollout {
             self.adopting.resizing = Some((since, Vec::new()));
             self.restart_hold_timeout(observation, out);
         }
-        Some(true)
+        Progress::Changed
     }
 
     /// Skips the pods whose resize failed but is still outstanding, or that are not patched `--resize-timeout` after
@@ -205,12 +203,12 @@ impl Rollout {
         since: ConnectedInstant,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> bool {
+    ) -> Progress {
         self.select_outdated_pods(observation, out);
         self.skip_stuck_pods(since, observation, out);
         let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
         if self.has_resizes_in_flight() || (!timed_out && self.pods.values().any(awaits_resize)) {
-            return false;
+            return Progress::Waiting;
         }
         let outdated = self.pods.iter().filter(|(_, pod)| lacks_values(pod));
         let outdated = outdated.filter_map(|(uid, _)| observation.pods.get(uid)).collect::<Vec<_>>();
@@ -219,25 +217,24 @@ impl Rollout {
         }
         self.adopting.has_outdated_pods = !outdated.is_empty();
         self.finish_adoption(observation, out);
-        true
+        Progress::Changed
     }
 
-    fn fail_adoption(&mut self, message: &str, out: &mut PendingOutput) -> bool {
+    fn fail_adoption(&mut self, message: &str, out: &mut PendingOutput) -> Progress {
         out.warn(not_persisted_warning(message));
         self.adopting.has_failed = true;
-        true
+        Progress::Changed
     }
 
-    /// Restores the template before the pods, so that new pods do not get the values again. Returns whether the state
-    /// changed, or `None` once the template is restored.
-    pub(super) fn restore_template(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
-        let (AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) = self.run.adoption.clone()?
-        else {
+    /// Restores the template before the pods, so that new pods do not get the values again.
+    pub(super) fn restore_template(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let Some(state) = self.run.adoption.clone() else { return Progress::Continue };
+        let (AdoptionState::InProgress(adoption) | AdoptionState::Finished(adoption)) = state else {
             self.end_undo(None, out);
-            return Some(true);
+            return Progress::Changed;
         };
         let is_undoing = true;
-        let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Some(false) };
+        let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Progress::Waiting };
         // kapr restores only a template that it patched itself, never one that another tool applied.
         let patched_by_kapr = Some(&adoption).filter(|adoption| adoption.manifest_deadline.is_none());
         // In the result of an undo, `has_desired_values` means that the template has its old values again.
@@ -245,7 +242,7 @@ impl Rollout {
             AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption)),
             AdoptionOutcome::Stuck(message) => {
                 self.stop(StopReason::Refused { message }, observation);
-                return Some(false);
+                return Progress::Waiting;
             }
             AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_desired_values: true, .. } => {
                 self.track_written_values();
@@ -287,7 +284,7 @@ impl Rollout {
         if let Some(stop) = self.adopting.deferred_stop.take() {
             self.stop(stop, observation);
         }
-        Some(true)
+        Progress::Changed
     }
 
     /// Records the end of the undo. `remaining` is the adoption if its values are still in the template.
@@ -310,9 +307,10 @@ impl Rollout {
         observation: &Observation<'_>,
         out: &mut PendingOutput,
     ) -> Option<AdoptionOutcome> {
-        if let Some(response) = out.adopt_response.take() {
-            self.process = ProcessState::Running;
-            return Some(response);
+        // A response is handled once. Another request of the same reconcile must wait for its own.
+        if let Some(response) = observation.adoption.as_ref().filter(|_| !out.has_handled_adoption) {
+            (self.process, out.has_handled_adoption) = (ProcessState::Running, true);
+            return Some(response.clone());
         }
         if self.process == ProcessState::Running {
             self.process = ProcessState::AwaitingPersistence;

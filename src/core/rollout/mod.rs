@@ -10,6 +10,7 @@ pub(crate) mod health;
 pub(crate) mod inspection;
 mod persist;
 pub(crate) mod pods;
+mod progress;
 #[cfg(test)]
 mod properties;
 mod reconciler;

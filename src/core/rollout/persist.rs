@@ -25,8 +25,6 @@ pub(super) fn outcome(
             let revision = rollout.run.started.revision.clone();
             (RunOutcome::Persisted, Some(Entry::Persisted { revision }), None)
         }
-        // The result of an adoption (`--persist=adopt`), not of an admission policy.
-        PersistOutcome::Adoption(_) => (RunOutcome::ValidatedWithoutPersistence, None, None),
         PersistOutcome::Failed { message, policy_may_remain } => {
             let message = format!("the values are not persisted: {message}");
             let notice = Event::Notice { level: Level::Warning, message };
@@ -105,7 +103,7 @@ pub(super) fn restore_removed_policy(
     let revision = &removed_policy.request.revision;
     let (state, level, message) = match &observation.persist_outcome {
         // No result of this request yet. Send the request once, then wait.
-        None | Some(PersistOutcome::Adoption(_)) => {
+        None => {
             if std::mem::replace(&mut removed_policy.state, RestoreState::Requested) == RestoreState::Removed {
                 let owners = observation.pods.values().filter_map(|pod| pod.owner_uid.as_deref().map(str::to_owned));
                 out.persist_request =

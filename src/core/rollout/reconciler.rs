@@ -28,7 +28,7 @@ use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Record, Run, 
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::{PersistOutcome, PersistRequest};
+use crate::core::persist::PersistRequest;
 use crate::core::preflight::capacity::preemption;
 use crate::core::run::cause::Cause;
 use crate::core::run::effect::{Effect, Resize};
@@ -109,8 +109,8 @@ pub(crate) struct PendingOutput {
     /// The request to install or reinstall an admission policy.
     pub persist_request: Option<PersistRequest>,
     pub adopt_request: Option<adopt::AdoptionRequest>,
-    /// The response to the previous adoption request.
-    pub adopt_response: Option<adopt::AdoptionOutcome>,
+    /// The observation's adoption response has been acted on.
+    pub has_handled_adoption: bool,
     /// Ends the adoption's wait for another tool to apply the manifest.
     pub stop_awaiting_deploy: bool,
     pub startup: Option<trial::Request>,
@@ -132,10 +132,6 @@ impl PendingOutput {
 pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> ReconcileOutput {
     let mut out = PendingOutput {
         now: observation.now,
-        adopt_response: match &observation.persist_outcome {
-            Some(PersistOutcome::Adoption(response)) => Some(response.clone()),
-            _ => None,
-        },
         deadlines: Deadlines::at(observation.connected_now),
         ..PendingOutput::default()
     };

@@ -1,7 +1,4 @@
 //! Stage transitions of a running rollout: between steps, into a rollback, and to the end.
-//!
-//! A function that returns `bool` reports whether the run changed, in which case the next transition is tried at once.
-//! One that returns `Option<bool>` is a precondition: `None` means that it is met, and the caller continues.
 
 use jiff::Timestamp;
 
@@ -11,6 +8,7 @@ use super::pods::counts::PodCounts;
 use super::pods::evictions;
 use super::pods::selection::{self, StepSlots};
 use super::pods::state::{PodProgress, TrackedRunPod};
+use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::control::resized_pods;
 use crate::core::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
@@ -38,56 +36,59 @@ impl Rollout {
                 self.roll_back((**cause).clone(), observation, out);
             }
         }
-        while self.is_running() && self.advance(observation, out) {
+        while self.is_running() && self.advance(observation, out) == Progress::Changed {
             self.counts = PodCounts::of(&self.pods, &self.run);
         }
     }
 
     /// Makes one transition, if one is due.
-    fn advance(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    fn advance(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         // An adoption during the steps belongs to a superseded run, which may have left the workload paused.
         if matches!(self.run.stage, Stage::Stepping { .. }) && self.run.adoption.is_some() {
-            return self.restore_template(observation, out).unwrap_or_default();
+            return self.restore_template(observation, out);
         }
-        if let Some(changed) = self.advance_startup(observation, out) {
-            return changed;
+        let progress = self.advance_startup(observation, out);
+        if progress.blocks() {
+            return progress;
         }
         match self.run.stage.clone() {
             Stage::Stepping { step } if step > self.run.last_step() => self.finish_steps(observation, out),
             Stage::Stepping { step } => self.advance_step(step, observation, out),
             Stage::Pausing { step, since } => self.advance_pause(step, since, observation, out),
             Stage::Analyzing { step, .. } => {
-                if let Some(changed) = self.substitute_lost_pods(step, observation, out) {
+                let progress = self.substitute_lost_pods(step, observation, out);
+                if progress.blocks() {
                     self.analysis = None;
-                    return changed;
+                    return progress;
                 }
                 match analysis::advance(self, step, observation, out) {
-                    analysis::AnalysisStep::Wait => false,
+                    analysis::AnalysisStep::Wait => Progress::Waiting,
                     analysis::AnalysisStep::Pass => {
                         self.pass_if_approved(step, observation, out);
-                        true
+                        Progress::Changed
                     }
                     analysis::AnalysisStep::Fail(cause) => {
                         self.roll_back(cause, observation, out);
-                        true
+                        Progress::Changed
                     }
                     analysis::AnalysisStep::Stop(stop) => {
                         self.stop(stop, observation);
-                        false
+                        Progress::Waiting
                     }
                 }
             }
             Stage::Persisting { .. } => self.advance_persisting(observation, out),
             Stage::RollingBack { cause, is_abort, .. } => self.advance_rollback(cause, is_abort, observation, out),
-            Stage::Ended { .. } => false,
+            Stage::Ended { .. } => Progress::Waiting,
         }
     }
 
-    fn advance_step(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        if let Some(changed) = self.await_replacements(observation, out) {
-            return changed;
+    fn advance_step(&mut self, step: usize, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let progress = self.await_replacements(observation, out);
+        if progress.blocks() {
+            return progress;
         }
-        let Some(slots) = self.select_pods(step, observation, out) else { return true };
+        let Some(slots) = self.select_pods(step, observation, out) else { return Progress::Changed };
         if self.counts.eligible() == 0 {
             return self.wait_for_pods(observation, out);
         }
@@ -97,7 +98,7 @@ impl Rollout {
         if self.counts.selected == 0 && all_slots_taken && self.counts.restoring == 0 {
             let message = "no pod is left to validate this step: all were skipped or changed by other clients";
             self.roll_back(Cause::NoPodsLeft { message: message.to_owned() }, observation, out);
-            return true;
+            return Progress::Changed;
         }
         let is_at_target = all_slots_taken && self.counts.ready == self.counts.selected && self.counts.restoring == 0;
         if is_at_target {
@@ -105,7 +106,7 @@ impl Rollout {
             self.record(out, Entry::AtTarget { step, pods, generations: self.generations(observation) });
             out.events.push(Event::StepAtTarget { step, pods });
         }
-        is_at_target
+        Progress::changed_if(is_at_target)
     }
 
     /// Selects pods for the step's free slots and reconciles them at once, so that their patches follow the entry.
@@ -154,9 +155,10 @@ impl Rollout {
         since: Timestamp,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> bool {
-        if let Some(changed) = self.substitute_lost_pods(step, observation, out) {
-            return changed;
+    ) -> Progress {
+        let progress = self.substitute_lost_pods(step, observation, out);
+        if progress.blocks() {
+            return progress;
         }
         let pause_start = self.stage_since(since, observation);
         let has_passed = self.run.steps.iter().any(|record| record.step == step && record.passed.is_some());
@@ -165,7 +167,7 @@ impl Rollout {
         let skips_pause = has_passed || !has_pods;
         let is_over = skips_pause || has_elapsed;
         if !is_over || self.counts.ready < self.counts.selected {
-            return false;
+            return Progress::Waiting;
         }
         if self.run.awaited_approval().is_some() {
             self.stop(StopReason::AwaitingApproval { step }, observation);
@@ -178,7 +180,7 @@ impl Rollout {
             self.analysis = None;
             out.events.push(analysis::started_event(&self.run, step));
         }
-        true
+        Progress::Changed
     }
 
     /// With `--pause manual`, stops before more pods are resized. An approved step returns to its pause, so its pods
@@ -203,45 +205,45 @@ impl Rollout {
     }
 
     /// Selects substitutes for pods that a step lost after reaching its target. Selecting a pod restarts the step.
-    /// Returns `None` if there is nothing to do.
     fn substitute_lost_pods(
         &mut self,
         step: usize,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> Option<bool> {
-        if let Some(changed) = self.await_replacements(observation, out) {
-            return Some(changed);
+    ) -> Progress {
+        let progress = self.await_replacements(observation, out);
+        if progress.blocks() {
+            return progress;
         }
         let recorded_pods = self.run.steps.iter().find(|record| record.step == step).map_or(0, |record| record.pods);
         if self.counts.selected < recorded_pods && self.select_pods(step, observation, out).is_none() {
             // Too many pods were lost, and the rollback has started.
-            return Some(true);
+            return Progress::Changed;
         }
         if matches!(self.run.stage, Stage::Stepping { .. }) {
             // A substitute was selected.
-            return Some(true);
+            return Progress::Changed;
         }
         if self.counts.selected == 0 {
-            return Some(self.wait_for_pods(observation, out));
+            return self.wait_for_pods(observation, out);
         }
         self.no_pods_since = None;
-        None
+        Progress::Continue
     }
 
-    /// Blocks the step until evicted pods have ready replacements. Returns `None` if no eviction is pending.
-    fn await_replacements(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+    /// Blocks the step until evicted pods have ready replacements.
+    fn await_replacements(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let Some(awaited) = evictions::awaited_eviction(&self.run, &self.pods, observation) else {
             // Every evicted pod is replaced. If a replacement disappears later, its timeout starts then.
             self.restart_replacement_timeouts(observation);
-            return None;
+            return Progress::Continue;
         };
         let timed_out = out.deadlines.has_elapsed(awaited.since, self.run.started.policy.deferred_timeout);
         if timed_out {
             let cause = awaited.timeout_cause(&self.run, &self.pods, observation.connected_now);
             self.roll_back(cause, observation, out);
         }
-        Some(timed_out)
+        Progress::changed_if(timed_out)
     }
 
     fn restart_replacement_timeouts(&mut self, observation: &Observation<'_>) {
@@ -252,22 +254,22 @@ impl Rollout {
     }
 
     /// Waits for an eligible pod, as during a Recreate rollout. Fails the run after `--resize-timeout`.
-    fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    fn wait_for_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let since = *self.no_pods_since.get_or_insert(observation.connected_now);
         let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
         if timed_out {
             self.roll_back(Cause::NoPodsLeft { message: String::new() }, observation, out);
         }
-        timed_out
+        Progress::changed_if(timed_out)
     }
 
     /// After the last step, resizes any pods that were created in the meantime and waits for pods that are starting.
     /// Ineligible pods are listed in the result.
-    fn finish_steps(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    fn finish_steps(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let last = self.run.last_step();
         let slots = StepSlots::of(&self.run, last, &self.counts);
         if slots.missing > 0 && self.counts.selectable > 0 {
-            return self.select_pods(last, observation, out).is_some();
+            return Progress::changed_if(self.select_pods(last, observation, out).is_some());
         }
         let timeout = self.run.started.policy.resize_timeout;
         let starting = |pod: &&TrackedRunPod| matches!(pod.progress, PodProgress::Ineligible { temporary: true });
@@ -275,7 +277,7 @@ impl Rollout {
         let mut starting_pods =
             self.pods.values().filter(starting).filter(|_| selection::covers_all_pods(&self.run, &self.counts));
         if self.counts.restoring > 0 || starting_pods.any(|pod| !out.deadlines.has_elapsed(pod.since, timeout)) {
-            return false;
+            return Progress::Waiting;
         }
         match self.run.started.policy.persist {
             Persist::None => self.end(RunOutcome::ValidatedWithoutPersistence, out),
@@ -287,7 +289,7 @@ impl Rollout {
                 self.record(out, Entry::Persisting);
             }
         }
-        true
+        Progress::Changed
     }
 
     pub(super) fn roll_back(&mut self, cause: Cause, observation: &Observation<'_>, out: &mut PendingOutput) {
@@ -347,23 +349,25 @@ impl Rollout {
         is_abort: bool,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> bool {
-        if let Some(changed) = self.restore_template(observation, out) {
-            return changed;
+    ) -> Progress {
+        let progress = self.restore_template(observation, out);
+        if progress.blocks() {
+            return progress;
         }
         if !is_abort {
             persist::roll_back_mutated_pods(self, observation, out);
         }
         let is_policy_restored = persist::restore_removed_policy(self, observation, out);
-        if let Some(changed) = self.restore_replacement(&cause, is_abort, observation, out) {
-            return changed;
+        let progress = self.restore_replacement(&cause, is_abort, observation, out);
+        if progress.blocks() {
+            return progress;
         }
         if !is_policy_restored || self.counts.restoring > 0 {
-            return false;
+            return Progress::Waiting;
         }
         // An abort does not wait for the replacements of evicted pods.
         if !is_abort && !self.finish_replacement_wait(observation, out) {
-            return false;
+            return Progress::Waiting;
         }
         let failed_pods = self.pods.iter().filter(|(_, pod)| matches!(pod.progress, PodProgress::NotRestored(_)));
         let not_restored = failed_pods.map(|(uid, _)| self.run.pods[uid].name.clone()).collect::<Vec<_>>();
@@ -377,7 +381,7 @@ impl Rollout {
             (RunOutcome::RollbackIncomplete { cause }, not_restored)
         };
         self.end_with_unrestored(ending, not_restored, out);
-        true
+        Progress::Changed
     }
 
     /// Returns whether the wait for replacements of evicted pods is over. On timeout, marks the last evicted pod
@@ -402,13 +406,14 @@ impl Rollout {
     }
 
     /// Rechecks the pods, requests persistence once, and ends with the response.
-    fn advance_persisting(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
-        if let Some(changed) = self.recheck_health(observation, out) {
-            return changed;
+    fn advance_persisting(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        let progress = self.recheck_health(observation, out);
+        if progress.blocks() {
+            return progress;
         }
         if let ObservedWorkload::Gone(_) = observation.workload {
             self.end(RunOutcome::ValidatedWithoutPersistence, out);
-            return true;
+            return Progress::Changed;
         }
         if self.run.adoption.is_some() {
             return self.adopt(observation, out);
@@ -418,12 +423,12 @@ impl Rollout {
                 self.process = ProcessState::AwaitingPersistence;
                 out.persist_request = Some(persist::request(self, observation));
             }
-            return false;
+            return Progress::Waiting;
         };
         let (ending, entry, notice) = persist::outcome(self, persist_outcome);
         self.end(ending, out);
         out.entries.extend(entry);
         out.events.extend(notice);
-        true
+        Progress::Changed
     }
 }

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use super::outcome::StopReason;
 use super::wait_reason::{WaitReason, WaitingOn};
+use crate::core::adopt::AdoptionOutcome;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::analysis::series::QueryResult;
 use crate::core::model::managed_by::ManagedBy;
@@ -34,8 +35,10 @@ pub struct Observation<'a> {
     pub responses: Vec<(PodUid, ResizePatchResult)>,
     /// Results of a batch of Prometheus queries, in request order.
     pub measured: Option<Vec<CompletedQuery>>,
-    /// The result of a persistence or adoption request.
+    /// The result of a persistence request.
     pub persist_outcome: Option<PersistOutcome>,
+    /// The result of an adoption request.
+    pub adoption: Option<AdoptionOutcome>,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
     /// Set while the API server is unreachable: when the outage began, and the error. No timeout expires meanwhile.
@@ -60,6 +63,7 @@ impl<'a> Observation<'a> {
             responses: Vec::new(),
             measured: None,
             persist_outcome: None,
+            adoption: None,
             startup: None,
             outage: None,
             budget: DisruptionBudget::Unlimited,

@@ -6,29 +6,31 @@ use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck::{describe, unhealthy_pods};
 use crate::core::model::pod::PodView;
 use crate::core::rollout::pods::state::PodProgress;
+use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 
 impl Rollout {
     /// Ends or stops the run if pods have crashed at its values. A template change that has begun is always completed.
-    /// Returns whether the state changed, or `None` if the run may continue.
-    pub(crate) fn recheck_health(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+    pub(crate) fn recheck_health(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let started = &self.run.started;
         let is_persisting_or_stopping = self.process != ProcessState::Running;
         let is_changing_template = matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
         if is_persisting_or_stopping || is_changing_template || started.policy.allow_unhealthy {
-            return None;
+            return Progress::Continue;
         }
         let mut runs = self.history.clone();
         runs.push(self.run.summary(started.run, observation.now));
         let pods = observation.pods.values().filter(|pod| !self.crashed_only_at_baseline(pod));
-        let message = describe(&unhealthy_pods(&runs, &started.target, pods, observation.now))?;
+        let Some(message) = describe(&unhealthy_pods(&runs, &started.target, pods, observation.now)) else {
+            return Progress::Continue;
+        };
         if self.run.adoption.is_some() {
             // Before the run ends, cancel stuck resizes and wait for those in flight.
             self.skip_stuck_pods(observation.connected_now, observation, out);
             if self.has_resizes_in_flight() {
-                return Some(false);
+                return Progress::Waiting;
             }
             out.warn(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this"));
             self.adopting.deferred_stop = Some(StopReason::Refused { message });
@@ -37,7 +39,7 @@ impl Rollout {
             // An interrupted process may have installed a policy, so the run stays open for `rollback` or `abort`.
             self.stop(StopReason::Refused { message }, observation);
         }
-        Some(true)
+        Progress::Changed
     }
 
     /// Whether the pod was OOM-killed before the run raised its limit, and has not restarted since.

@@ -10,6 +10,7 @@ use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, contains_values, format_values, restrict_to_keys};
+use crate::core::rollout::progress::Progress;
 use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event, Level};
 use crate::core::run::observation::{Observation, ObservedWorkload};
@@ -70,20 +71,20 @@ impl StartupState {
 }
 
 impl Rollout {
-    /// Advances the check and returns whether anything changed, or `None` if the check does not block the run.
-    pub(super) fn advance_startup(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<bool> {
+    /// Advances the check, if one is in progress.
+    pub(super) fn advance_startup(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let is_present = matches!(observation.workload, ObservedWorkload::Present(_));
         let check = self.run.startup.clone().filter(|_| is_present && !self.run.is_rolling_back());
         // True when `adopt --verify-startup` checks values that are in the template already.
         let is_adopted = matches!(self.run.adoption, Some(AdoptionState::Finished(_)));
         match check {
             Some(StartupCheck::Pending { mode: StartupMode::Pod }) => {
-                return Some(self.run_trial(None, observation, out));
+                return self.run_trial(None, observation, out);
             }
-            Some(StartupCheck::Control(failure)) => return Some(self.run_trial(Some(failure), observation, out)),
-            _ if self.run.has_trial_pod => return Some(self.delete_trial(observation, out)),
+            Some(StartupCheck::Control(failure)) => return self.run_trial(Some(failure), observation, out),
+            _ if self.run.has_trial_pod => return self.delete_trial(observation, out),
             Some(StartupCheck::Replacing(replacement)) => {
-                return Some(self.watch_replacement(&replacement, observation, out));
+                return self.watch_replacement(&replacement, observation, out);
             }
             Some(StartupCheck::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
             // The `adopt` command has changed nothing yet, so no rollback is needed: the pods keep their values.
@@ -97,9 +98,9 @@ impl Rollout {
             Some(StartupCheck::Pending { .. } | StartupCheck::Passed) if is_adopted => {
                 self.finish_adoption(observation, out);
             }
-            Some(StartupCheck::Pending { .. } | StartupCheck::Passed) | None => return None,
+            Some(StartupCheck::Pending { .. } | StartupCheck::Passed) | None => return Progress::Continue,
         }
-        Some(true)
+        Progress::Changed
     }
 
     fn enter_phase(&mut self, check: StartupCheck, out: &mut PendingOutput) {

@@ -10,6 +10,7 @@ use crate::core::model::resources::contains_values;
 use crate::core::model::stable_hash::stable_order;
 use crate::core::rollout::pods::selection;
 use crate::core::rollout::pods::state::PodProgress;
+use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::rollout::result::current_template;
 use crate::core::run::cause::Cause;
@@ -59,7 +60,7 @@ impl Rollout {
         replacement: &Replacement,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> bool {
+    ) -> Progress {
         let (policy, now) = (self.run.started.policy.clone(), observation.connected_now);
         let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
         let original = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
@@ -81,7 +82,7 @@ impl Rollout {
             }),
         };
         match verdict {
-            None => return false,
+            None => return Progress::Waiting,
             Some(StartupVerdict::Started) => {
                 out.events.push(notice("passed: the replacement pod started and stayed ready"));
                 self.enter_phase(StartupCheck::Passed, out);
@@ -92,22 +93,21 @@ impl Rollout {
                 self.roll_back(Cause::StartupInconclusive { message }, observation, out);
             }
         }
-        true
+        Progress::Changed
     }
 
-    /// The part of a rollback that restores the replacement, after the template. Returns whether anything changed, or
-    /// `None` when done. An abort resizes nothing.
+    /// The part of a rollback that restores the replacement, after the template. An abort resizes nothing.
     pub(in crate::core::rollout) fn restore_replacement(
         &mut self,
         cause: &Cause,
         is_abort: bool,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> Option<bool> {
+    ) -> Progress {
         let (Some(StartupCheck::Replacing(replacement)), ObservedWorkload::Present(_)) =
             (&self.run.startup, observation.workload)
         else {
-            return None;
+            return Progress::Continue;
         };
         let pods = new_pods(replacement, observation);
         if !is_abort {
@@ -115,10 +115,10 @@ impl Rollout {
         }
         let pod = pods.first().copied();
         if pod.is_some_and(|pod| self.delete_failed_replacement(pod, observation, out)) {
-            return Some(false);
+            return Progress::Waiting;
         }
-        let Cause::StartupFailed(failure) = cause else { return None };
-        let Some(check) = self.attribute_failure(failure, pod, observation, out) else { return Some(false) };
+        let Cause::StartupFailed(failure) = cause else { return Progress::Continue };
+        let Some(check) = self.attribute_failure(failure, pod, observation, out) else { return Progress::Waiting };
         if let StartupCheck::Inconclusive { message } = &check {
             // Replace the cause of the rollback, because the values are not to blame.
             let cause = Cause::StartupInconclusive { message: message.clone() };
@@ -127,7 +127,7 @@ impl Rollout {
             out.entries.push(Entry::Denied { revision: self.run.started.revision.clone(), cause: cause.clone() });
         }
         self.enter_phase(check, out);
-        Some(true)
+        Progress::Changed
     }
 
     fn has_new_values(&self, pod: &PodView) -> bool {

@@ -7,6 +7,7 @@ use crate::core::adopt::{AdoptionState, with_live_requests};
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::{ContainerResources, contains_values};
 use crate::core::persist::with_earlier_values;
+use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::rollout::result::current_template;
 use crate::core::run::observation::Observation;
@@ -29,11 +30,11 @@ impl Rollout {
         failure: Option<StartupFailure>,
         observation: &Observation<'_>,
         out: &mut PendingOutput,
-    ) -> bool {
+    ) -> Progress {
         if !self.run.has_trial_pod {
             self.record(out, Entry::TrialPodRequested);
         }
-        let Some(verdict) = self.poll_trial(failure.is_some(), observation, out) else { return false };
+        let Some(verdict) = self.poll_trial(failure.is_some(), observation, out) else { return Progress::Waiting };
         let check = match (failure, verdict) {
             (None, StartupVerdict::Started) => {
                 out.events.push(notice("passed: the trial pod started and stayed ready"));
@@ -51,7 +52,7 @@ impl Rollout {
             (Some(failure), StartupVerdict::Blocked(message)) => StartupCheck::control_failed(&failure, &message),
         };
         self.enter_phase(check, out);
-        true
+        Progress::Changed
     }
 
     /// Handles the last response and sends the next request; `None` until there is a verdict. Each phase first deletes
@@ -137,7 +138,7 @@ impl Rollout {
     }
 
     /// Waits until the pod is gone, because it holds quota and node capacity that the resize may need.
-    pub(super) fn delete_trial(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> bool {
+    pub(super) fn delete_trial(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let timed_out = self.startup.timed_out(self.run.started.policy.resize_timeout, observation, out);
         let may_appear = self.startup.lost_create_until.is_some_and(|until| !out.deadlines.reached(until));
         // A response to an earlier create or get says nothing about the deletion.
@@ -150,21 +151,21 @@ impl Rollout {
             Some(Response::Retry(message)) if timed_out => return self.stop_on_failed_deletion(&message, observation),
             Some(_) | None => {
                 self.request(Action::DeleteTrial, observation, out);
-                return false;
+                return Progress::Waiting;
             }
         }
         self.startup.reset_phase();
         self.record(out, Entry::TrialPodDeleted);
         self.restart_hold_timeout(observation, out);
-        true
+        Progress::Changed
     }
 
-    fn stop_on_failed_deletion(&mut self, error: &str, observation: &Observation<'_>) -> bool {
+    fn stop_on_failed_deletion(&mut self, error: &str, observation: &Observation<'_>) -> Progress {
         self.stop(
             StopReason::Refused { message: format!("cannot delete trial pod {}: {error}", self.trial_pod_name()) },
             observation,
         );
-        false
+        Progress::Waiting
     }
 
     /// Restarts `adopt --hold-timeout`, so that the time spent before the hold does not count against it.

@@ -11,7 +11,7 @@ use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost
 use crate::cluster::{ClusterError, ResizeResponse, WriteMode};
 use crate::core::adopt::AdoptionRequest;
 use crate::core::journal::Entry;
-use crate::core::persist::{PersistOutcome, PersistRequest};
+use crate::core::persist::PersistRequest;
 use crate::core::run::effect::{Effect, Resize};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::observation::{Command, ResizePatchResult};
@@ -226,7 +226,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
         let (runner, lease) = (self.runner, self.lease.clone());
         let executor = AdoptionExecutor { cluster: runner.cluster, clock: runner.clock, gate: runner.deploy_gate };
         let adopt = async move { lease.pause_while_expired(MAX_ADOPTION_PAUSE, executor.execute(&request)).await };
-        self.requests.push(adopt.map(|outcome| Input::Persisted(PersistOutcome::Adoption(outcome))).boxed());
+        self.requests.push(adopt.map(Input::Adopted).boxed());
     }
 
     fn send_startup_request(&mut self, request: trial::Request) {

@@ -34,6 +34,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
             Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
             Input::Measured(measured) => self.measured = Some(measured),
             Input::Persisted(outcome) => self.persist_outcome = Some(outcome),
+            Input::Adopted(outcome) => self.adoption_outcome = Some(outcome),
             Input::Startup(response) => self.startup_response = Some(response),
             Input::Probe(result) => self.probe.handle_result(&result, self.runner.clock.now()),
             Input::Budget(requested_at, budget) => self.pdb_cache.store(requested_at, budget),

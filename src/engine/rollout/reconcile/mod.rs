@@ -27,6 +27,7 @@ use super::preemptions::PreemptionTracker;
 use super::request::{RunRequest, Runner};
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, PodListing, WatchEvent};
+use crate::core::adopt::AdoptionOutcome;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::PersistOutcome;
@@ -79,8 +80,9 @@ enum Input {
     Budget(Instant, Option<DisruptionBudget>),
     /// The results of one batch of Prometheus queries.
     Measured(Vec<CompletedQuery>),
-    /// The result of a persistence or adoption request.
+    /// The result of a persistence request.
     Persisted(PersistOutcome),
+    Adopted(AdoptionOutcome),
     Startup(trial::Response),
     /// The result of an API server health probe.
     Probe(Result<(), StoreError>),
@@ -101,6 +103,7 @@ struct ReconcileLoop<'a, S> {
     responses: Vec<(PodUid, ResizePatchResult)>,
     measured: Option<Vec<CompletedQuery>>,
     persist_outcome: Option<PersistOutcome>,
+    adoption_outcome: Option<AdoptionOutcome>,
     startup_response: Option<trial::Response>,
     command: Option<Command>,
 
@@ -174,10 +177,17 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync, E>(
         let changed = if connected { state.cache.take_changed() } else { None };
         let (measured, persist_outcome) =
             if connected { (state.measured.take(), state.persist_outcome.take()) } else { (None, None) };
+        let adoption = state.adoption_outcome.take_if(|_| connected);
         let (changed, startup) = (changed.as_ref(), state.startup_response.take());
         let started = Instant::now();
-        let observed =
-            Observation { changed, measured, persist_outcome, startup, ..state.observation(command, responses) };
+        let observed = Observation {
+            changed,
+            measured,
+            persist_outcome,
+            adoption,
+            startup,
+            ..state.observation(command, responses)
+        };
         let output = reconcile(rollout, &observed);
         state.debounce.begin(Instant::now(), started.elapsed());
         let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = output;
@@ -223,6 +233,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
             responses: Vec::new(),
             measured: None,
             persist_outcome: None,
+            adoption_outcome: None,
             startup_response: None,
             command: initial_command,
             pdb_cache: PdbCache::new(),
