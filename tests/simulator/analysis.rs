@@ -1,33 +1,23 @@
 //! Scenarios with a metric analysis: a harmless or harmful change, a fault of the metrics, and a killed process.
 //!
-//! They have their own random stream. The checks use the injected fault and the record's step times, never kapr's
-//! measurements.
+//! They have their own random stream. The checks use the injected fault and the step times that `status` shows,
+//! never kapr's measurements.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use kapr::clock::Clock as _;
-use kapr::cluster::KubeCluster;
-use kapr::cluster::client::connection::Connection;
-use kapr::core::analysis::policy::{Aggregation, AnalysisPolicy};
-use kapr::core::analysis::source::PrometheusSource;
-use kapr::core::control::ControlAction;
-use kapr::core::exit::Exit;
-use kapr::core::journal::Record;
-use kapr::core::model::workload::WorkloadKind;
-use kapr::core::run::policy::Policy;
-use kapr::metrics::{Metrics, connect};
 use kapr::sandbox::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode, Sandbox, SeededRng};
-use kapr::store::{KubeStore, RecordOwner, Store as _};
+use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use crate::actor::{Actor, Invocation, WallClock};
-use crate::environment::{NAMESPACE, reference, start_cluster};
+use crate::command_line::{items, text};
+use crate::environment::{NAMESPACE, start_cluster};
+use crate::process::{Launch, WallClock};
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 
 const DEFAULT_SEEDS: u64 = 60;
+const INCONCLUSIVE: u8 = 11;
 const LOOKBACK: Duration = Duration::from_mins(1);
 
 /// Pods that use 200m of CPU and whose workers need 100Mi.
@@ -74,16 +64,12 @@ enum MetricsFault {
 #[derive(Debug)]
 struct AnalysisScenario {
     base: Scenario,
+    /// The `rollout` command line.
+    rollout: String,
     is_harmful: bool,
     /// The fault, and how long after preflight it begins. It lasts until the run stops as inconclusive.
     fault: Option<(MetricsFault, Duration)>,
     kill_after: Option<Duration>,
-}
-
-/// The Prometheus client of a simulated process. `None` if the scenario has no analysis.
-pub fn metrics_client(connection: &Connection, scenario: &Scenario) -> Option<Box<dyn Metrics>> {
-    let source = PrometheusSource { service: "monitoring/prometheus:web".parse().ok(), ..PrometheusSource::default() };
-    scenario.policy.analysis.is_enabled().then(|| Box::new(connect(&source, connection, NAMESPACE).unwrap()) as _)
 }
 
 impl AnalysisScenario {
@@ -91,34 +77,27 @@ impl AnalysisScenario {
         let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x00a1_a175);
         let (change, is_harmful, detectors) = rng.pick(&CHANGES);
         let detector = rng.pick(&detectors);
-        let aggregation = rng.pick(&[Aggregation::AnyPod, Aggregation::PercentageOfPods, Aggregation::Average]);
+        let aggregation = rng.pick(&["AnyPod", "PercentageOfPods", "Average"]);
         let evaluator = rng.pick(&["auto", detector]);
-        let analysis = AnalysisPolicy {
-            evaluators: vec![evaluator.parse().unwrap()],
-            lookback: LOOKBACK,
-            collection_lag: Duration::from_secs(10),
-            analysis_timeout: LOOKBACK,
-            aggregation,
-            ..AnalysisPolicy::default()
-        };
-        let steps = rng.pick(&["1,100%", "1,50%,100%"]).parse().unwrap();
+        let steps = rng.pick(&["1,100%", "1,50%,100%"]);
+        let rollout = format!(
+            "rollout deployment/web --set {change} --steps {steps} --pause 5s --analyze {evaluator} --lookback {0}s \
+             --analysis-timeout {0}s --collection-lag 10s --aggregation {aggregation} \
+             --prometheus-service monitoring/prometheus:web --yes",
+            LOOKBACK.as_secs()
+        );
         let base = Scenario {
             minor: 37,
-            kind: WorkloadKind::Deployment,
             // With at most four pods, one pod without data is more than any aggregation tolerates.
             replicas: rng.pick(&[2, 3, 4]),
             node_cpu: AMPLE_NODE_CPU,
-            template_has_values: false,
-            change,
-            policy: Policy { steps, pause: Duration::from_secs(5).into(), analysis, ..Policy::default() },
-            enforces_preflight: true,
             actions: Vec::new(),
             ..Scenario::of(seed)
         };
         let fault = (rng.below(4) > 0)
             .then(|| (fault_for(rng, detector, evaluator == "auto"), Duration::from_secs(1 + rng.below(150))));
         let kill_after = (rng.below(3) == 0).then(|| Duration::from_secs(2 + rng.below(200)));
-        Self { base, is_harmful, fault, kill_after }
+        Self { base, rollout, is_harmful, fault, kill_after }
     }
 }
 
@@ -167,20 +146,19 @@ fn inject(sandbox: &Sandbox, fault: MetricsFault, now: Timestamp) {
     }
 }
 
-async fn record(sandbox: &Sandbox, scenario: &Scenario) -> Record {
-    let connection = Connection::from_client(kube::Client::new(sandbox.service(), NAMESPACE), NAMESPACE);
-    let workload = KubeCluster::new(&connection, "checker").workload(&reference(scenario)).await.unwrap().unwrap();
-    KubeStore::new(&connection, "checker").read(&RecordOwner::of(&workload)).await.unwrap().record
-}
-
 /// A step that added pods must not pass if the fault covered at least half of its window.
-fn check_no_pass_without_data(record: &Record, scenario: &AnalysisScenario, fault: MetricsFault, since: Timestamp) {
+fn check_no_pass_without_data(status: &Value, scenario: &AnalysisScenario, fault: MetricsFault, since: Timestamp) {
     let mut previous_pods = 0;
-    for step in &record.run.as_ref().unwrap().steps {
-        let adds_pods = std::mem::replace(&mut previous_pods, step.pods) < step.pods;
-        let is_affected = fault != MetricsFault::PodUnscraped || step.pods == scenario.base.replicas;
-        let lacks_data = adds_pods && is_affected && step.at_target.is_some_and(|at| since <= at + LOOKBACK / 2);
-        assert!(!lacks_data || step.passed.is_none(), "passed without data: {step:#?}\n{scenario:?}");
+    for step in items(&status["run"]["steps"]) {
+        let pods = step["pods"].as_u64().unwrap();
+        let adds_pods = std::mem::replace(&mut previous_pods, pods) < pods;
+        let is_affected = fault != MetricsFault::PodUnscraped || pods == scenario.base.replicas as u64;
+        let at_target = text(&step["atTarget"]).parse::<Timestamp>().ok();
+        let lacks_data = adds_pods && is_affected && at_target.is_some_and(|at| since <= at + LOOKBACK / 2);
+        assert!(
+            step["passed"].is_null() || at_target.is_some() && !lacks_data,
+            "passed without data: {step:#}\n{scenario:?}"
+        );
     }
 }
 
@@ -194,17 +172,14 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
         .await
         .unwrap();
     sleep(LOOKBACK * 2).await;
-    let run = async |process_number, invocation| {
-        let actor = Actor::new(&sandbox, base, &clock, process_number);
-        let result = Box::pin(actor.act(invocation, Arc::new(|_| {}))).await;
-        result.unwrap_or_else(|error| panic!("{error:?}\n{scenario:?}")).exit_code
-    };
-    let resume = Invocation::Control(ControlAction::Resume);
+    let run = |number, line: &str| Launch::new(number, &clock, std::slice::from_ref(&sandbox)).start(line).finish();
+    let status = async || run(0, "status deployment/web -o json").await.1.document();
+    let resume = "resume deployment/web --supersede --yes";
     let first_attempt = async {
         let lifetime = scenario.kill_after.unwrap_or(Duration::from_hours(1));
-        let Ok(exit_code) = timeout(lifetime, run(1, Invocation::Rollout(base.change))).await else {
+        let Ok((exit_code, _)) = timeout(lifetime, run(1, &scenario.rollout)).await else {
             // A kill can also come between the last entry and the exit.
-            return if record(&sandbox, base).await.active().is_some() { Some(run(2, resume).await) } else { None };
+            return if status().await["run"]["ended"] == false { Some(run(2, resume).await.0) } else { None };
         };
         Some(exit_code)
     };
@@ -217,8 +192,8 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
     let (exit_code, injected) = tokio::join!(first_attempt, injection);
     let mut situations = Vec::new();
     if let Some((fault, since)) = injected {
-        check_no_pass_without_data(&record(&sandbox, base).await, scenario, fault, since);
-        if exit_code == Some(Exit::Inconclusive.code()) {
+        check_no_pass_without_data(&status().await, scenario, fault, since);
+        if exit_code == Some(INCONCLUSIVE) {
             situations.push(format!("inconclusive: {}", format!("{fault:?}").split('(').next().unwrap()));
             make_healthy(&sandbox);
             sleep(LOOKBACK * 2).await;
@@ -226,11 +201,12 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
         }
     }
     // With data, every run reaches the right result, and a harmful change stops at the first step.
-    let record = record(&sandbox, base).await;
-    let passed_steps = record.run.as_ref().unwrap().steps.iter().filter(|step| step.passed.is_some()).count();
-    let result = (record.validated().is_some(), record.compacted.denied.len(), passed_steps > 0);
+    let status = status().await;
+    let has_passed_step = items(&status["run"]["steps"]).iter().any(|step| !step["passed"].is_null());
+    let is_validated = status["run"]["result"]["outcome"] == "ValidatedWithoutPersistence";
+    let result = (is_validated, items(&status["denied"]).len(), has_passed_step);
     let expected = if scenario.is_harmful { (false, 1, false) } else { (true, 0, true) };
-    assert_eq!(result, expected, "validated, denials, any step passed\n{scenario:?}\n{:#?}", record.run);
+    assert_eq!(result, expected, "validated, denials, any step passed\n{scenario:?}\n{:#}", status["run"]);
     situations.push(if scenario.is_harmful { "denied" } else { "validated" }.to_owned());
     situations
 }

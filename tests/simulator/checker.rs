@@ -13,12 +13,10 @@ use tokio::time::Instant;
 use crate::invariants::{Invariant, Violation, contains};
 use crate::persistence::Workload;
 use crate::pod::{Pod, difference, is_preempted, parse_pod};
+use crate::process::ACTOR_PREFIX;
 use crate::record::Run;
 use crate::scenario::{Action, Scenario};
 use crate::startup::{StartupState, is_trial_pod, memory_limit};
-
-/// Prefix of the field managers of kapr processes.
-pub const ACTOR_PREFIX: &str = "actor-";
 
 /// kapr may still act on a state this old.
 pub const OBSERVATION_LAG: Duration = Duration::from_secs(3);

@@ -2,27 +2,17 @@
 
 use std::time::Duration;
 
-use kapr::core::model::recommendation::Recommendation;
-use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
+use kapr::core::model::workload::WorkloadKind;
 use kapr::sandbox::{Behavior, Lifecycle, NodeConfig, Sandbox, SandboxConfig, Version};
-use kapr::source::set;
 use serde_json::{Value, json};
 
+use crate::command_line::parse_change;
 use crate::scenario::{Action, INITIAL_RESOURCES, PodFault, Scenario};
 
 pub const NAMESPACE: &str = "shop";
 pub const STRATEGIC_MERGE: &str = "application/strategic-merge-patch+json";
 /// The wall-clock time at which every scenario starts.
 pub const START: &str = "2026-12-01T08:00:00Z";
-
-pub fn reference(scenario: &Scenario) -> WorkloadRef {
-    WorkloadRef { kind: scenario.kind, namespace: NAMESPACE.into(), name: "web".into() }
-}
-
-/// The recommendation of `--set CHANGE`.
-pub fn recommendation(workload: WorkloadRef, change: &str) -> Recommendation {
-    Recommendation::new(workload, set::parse_all(&[change.to_owned()]).unwrap()).unwrap()
-}
 
 /// A cluster with nodes and no workloads.
 pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
@@ -136,8 +126,7 @@ pub fn workload_path(scenario: &Scenario) -> String {
 pub fn workload_manifest(scenario: &Scenario) -> Value {
     let mut container = json!({"name": "app", "image": "x", "resources": initial_resources()});
     if scenario.template_has_values {
-        let desired =
-            serde_json::to_value(recommendation(reference(scenario), scenario.change).containers()["app"]).unwrap();
+        let (_, desired) = parse_change(scenario.change);
         for (section, values) in desired.as_object().unwrap() {
             for (resource, value) in values.as_object().unwrap() {
                 container["resources"][section][resource] = value.clone();

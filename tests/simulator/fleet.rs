@@ -1,23 +1,18 @@
 //! Scenarios with several workloads: waves, a concurrency limit, a failure budget, and a killed process.
 //!
-//! The scheduler and the runs are production code. The checks use only the stored records and pods.
+//! The checks use the order of the workloads that the command prints, and the stored records and pods.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::stream::{FuturesUnordered, StreamExt as _};
-use kapr::core::exit::Exit;
-use kapr::core::fleet::{FleetScheduler, MaxFailed, ScheduleSlot, Waves};
-use kapr::core::model::workload::{WorkloadKind, WorkloadRef};
-use kapr::core::run::policy::Policy;
 use kapr::sandbox::{Sandbox, SeededRng};
 use serde_json::{Value, json};
-use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use crate::actor::{Actor, Invocation, WallClock};
+use crate::command_line::{items, recommendation, text};
 use crate::environment::{NAMESPACE, initial_resources, start_cluster};
+use crate::process::{Launch, WallClock};
 use crate::record::unread_appends;
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 
@@ -27,10 +22,12 @@ const CHANGE: &str = "app=requests.cpu=250m";
 #[derive(Debug)]
 struct FleetScenario {
     base: Scenario,
-    /// In start order.
     members: Vec<Member>,
+    /// The `--steps` and `--pause` flags.
+    policy: String,
+    waves: &'static str,
     parallel: usize,
-    max_failed: usize,
+    max_failed: &'static str,
     /// The process is killed after this time, and the command is run again.
     kill_after: Option<Duration>,
 }
@@ -39,7 +36,6 @@ struct FleetScenario {
 struct Member {
     name: String,
     replicas: usize,
-    wave: usize,
     /// Its pods crash with the new values.
     is_harmed: bool,
 }
@@ -48,43 +44,41 @@ impl FleetScenario {
     fn of(seed: u64) -> Self {
         let rng = &mut SeededRng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ 0x000f_1ee7);
         let size = rng.pick(&[2, 3, 5, 8]);
-        let contexts = vec![None; size];
-        let waves = rng.pick(&["100%", "1,100%", "25%,50%,100%"]).parse::<Waves>().unwrap().assign(&contexts);
+        let waves = rng.pick(&["100%", "1,100%", "25%,50%,100%"]);
         let harmed_percent = rng.pick(&[0, 20, 50]);
-        let member = |(index, wave)| Member {
+        let member = |index| Member {
             name: format!("app{index}"),
             replicas: rng.pick(&[1, 2, 4]),
-            wave,
             is_harmed: rng.below(100) < harmed_percent,
         };
-        let members = waves.into_iter().enumerate().map(member).collect();
-        let policy = Policy {
-            steps: rng.pick(&["100%", "1,100%"]).parse().unwrap(),
-            pause: Duration::from_secs(rng.pick(&[0, 5])).into(),
-            min_ready: Duration::from_secs(3),
-            ..Policy::default()
-        };
+        let members = (0..size).map(member).collect();
+        let policy = format!("--steps {} --pause {}s", rng.pick(&["100%", "1,100%"]), rng.pick(&[0, 5]));
         Self {
-            base: Scenario {
-                node_cpu: AMPLE_NODE_CPU,
-                policy,
-                enforces_preflight: true,
-                actions: Vec::new(),
-                ..Scenario::of(seed)
-            },
+            base: Scenario { node_cpu: AMPLE_NODE_CPU, actions: Vec::new(), ..Scenario::of(seed) },
+            policy,
+            waves,
             members,
             parallel: rng.pick(&[1, 2, 4]),
-            max_failed: rng.pick(&["0", "1", "50%"]).parse::<MaxFailed>().unwrap().resolve(size),
+            max_failed: rng.pick(&["0", "1", "50%"]),
             kill_after: (rng.below(2) == 0).then(|| Duration::from_millis(rng.below(30_000))),
         }
+    }
+
+    /// How many workloads are in earlier waves than the one at `position`.
+    fn earlier_waves(&self, position: usize) -> usize {
+        let size = |share: &str| match share.strip_suffix('%') {
+            Some(percent) => (self.members.len() * percent.parse::<usize>().unwrap()).div_ceil(100),
+            None => share.parse().unwrap(),
+        };
+        self.waves.split(',').map(size).filter(|end| *end <= position).max().unwrap_or(0)
+    }
+
+    fn failure_budget(&self) -> usize {
+        if self.max_failed == "50%" { self.members.len() / 2 } else { self.max_failed.parse().unwrap() }
     }
 }
 
 impl Member {
-    fn reference(&self) -> WorkloadRef {
-        WorkloadRef { kind: WorkloadKind::Deployment, namespace: NAMESPACE.into(), name: self.name.as_str().into() }
-    }
-
     fn manifest(&self) -> Value {
         let labels = json!({"app": self.name});
         let containers = json!([{"name": "app", "image": "x", "resources": initial_resources()}]);
@@ -99,7 +93,7 @@ impl Member {
 enum RunState {
     Active,
     Validated,
-    Failed,
+    Failed(Instant),
 }
 
 /// The state of each workload's run, according to its record.
@@ -110,6 +104,11 @@ struct RecordedRuns {
     resized_without_run: BTreeSet<String>,
     /// The record keys that have been processed, by workload.
     processed: BTreeMap<String, BTreeSet<String>>,
+    /// The workloads of the current command, in the order of its waves.
+    order: Vec<String>,
+    /// The workloads that the current command has started.
+    started: BTreeSet<String>,
+    violations: Vec<String>,
 }
 
 impl RecordedRuns {
@@ -134,7 +133,7 @@ impl RecordedRuns {
                 let state = match (entry["entry"].as_str(), entry["ending"]["outcome"].as_str()) {
                     (Some("runStarted"), _) => RunState::Active,
                     (Some("ended"), Some("ValidatedWithoutPersistence")) => RunState::Validated,
-                    (Some("ended"), _) => RunState::Failed,
+                    (Some("ended"), _) => RunState::Failed(Instant::now()),
                     _ => continue,
                 };
                 self.by_workload.insert(workload.to_owned(), state);
@@ -142,59 +141,46 @@ impl RecordedRuns {
         }
     }
 
-    /// Checks that `member` may start now. `finished` are the workloads whose runs this command has finished.
-    fn check_start(&self, member: &Member, finished: &[&Member], scenario: &FleetScenario) {
-        let state = |member: &Member| self.by_workload.get(&member.name).copied();
-        let mut earlier_waves = scenario.members.iter().filter(|other| other.wave < member.wave);
-        let has_ended = |other: &Member| state(other).is_some_and(|state| state != RunState::Active);
-        assert!(earlier_waves.all(has_ended), "{} starts before its wave\n{self:?}\n{scenario:?}", member.name);
-        let others = scenario.members.iter().filter(|other| other.name != member.name).filter_map(state);
-        let active = others.filter(|state| *state == RunState::Active).count();
-        assert!(active < scenario.parallel, "{} exceeds --parallel\n{self:?}\n{scenario:?}", member.name);
-        let failed = finished.iter().filter(|other| state(other) == Some(RunState::Failed));
-        assert!(failed.count() <= scenario.max_failed, "{} exceeds --max-failed\n{self:?}\n{scenario:?}", member.name);
+    fn on_event(&mut self, event: &Value, scenario: &FleetScenario) {
+        let name = |item: &Value| text(&item["workload"]["name"]).to_owned();
+        match text(&event["kind"]) {
+            "Fleet" => (self.order, self.started) = (items(&event["workloads"]).iter().map(name).collect(), [].into()),
+            "Started" | "Waiting" if !self.started.contains(&name(event)) => {
+                self.check_start(&name(event), scenario);
+                self.started.insert(name(event));
+            }
+            _ => {}
+        }
     }
-}
 
-/// One `rollout` command for the whole fleet.
-async fn roll_out(actor: Actor, scenario: &FleetScenario, runs: &Mutex<RecordedRuns>) -> Exit {
-    let (actor, mut finished) = (&actor, Vec::new());
-    let slots = scenario.members.iter().map(|member| ScheduleSlot { wave: member.wave, cluster: 0 });
-    let mut scheduler = FleetScheduler::new(slots, scenario.parallel, scenario.max_failed);
-    for (index, member) in scenario.members.iter().enumerate() {
-        if let Some(exit) = Box::pin(actor.survey(&member.reference(), CHANGE)).await {
-            scheduler.ended(index, exit);
-        }
-    }
-    let mut running = FuturesUnordered::new();
-    loop {
-        while let Some(index) = scheduler.start_next() {
-            let member = &scenario.members[index];
-            runs.lock().unwrap().check_start(member, &finished, scenario);
-            running.push(Box::pin(async move {
-                let (_signals, commands) = mpsc::unbounded_channel();
-                let result =
-                    actor.act_on(&member.reference(), Invocation::Rollout(CHANGE), commands, Arc::new(|_| {})).await;
-                (index, result.unwrap_or_else(|error| panic!("{}: {error:?}\n{scenario:?}", member.name)).exit_code)
-            }));
-        }
-        let Some((index, exit_code)) = running.next().await else { return scheduler.exit() };
-        finished.push(&scenario.members[index]);
-        scheduler.ended(index, Exit::from_code(exit_code));
+    /// Checks that the workload may start now.
+    fn check_start(&mut self, name: &str, scenario: &FleetScenario) {
+        let state = |name: &String| self.by_workload.get(name).copied();
+        let earlier = &self.order[..scenario.earlier_waves(self.order.iter().position(|other| other == name).unwrap())];
+        let started = || self.started.iter().filter_map(state);
+        // Runs that end at this instant may have ended after the workload was scheduled.
+        let failed = started().filter(|state| matches!(state, RunState::Failed(at) if *at < Instant::now()));
+        let limits = [
+            (earlier.iter().all(|other| state(other).is_some_and(|state| state != RunState::Active)), "--waves"),
+            (started().filter(|state| *state == RunState::Active).count() < scenario.parallel, "--parallel"),
+            (failed.count() <= scenario.failure_budget(), "--max-failed"),
+        ];
+        let broken = limits.into_iter().filter(|(holds, _)| !holds);
+        self.violations.extend(broken.map(|(_, flag)| format!("{name} starts against {flag}")));
     }
 }
 
 /// Every workload is either validated or back at its old values, and exit code 0 means that all are validated.
-fn check_end(sandbox: &Sandbox, scenario: &FleetScenario, runs: &RecordedRuns, exit: Exit) {
-    let context = format!("exit {exit:?}\n{runs:?}\n{scenario:?}");
-    assert!(runs.resized_without_run.is_empty(), "{context}");
+fn check_end(sandbox: &Sandbox, scenario: &FleetScenario, runs: &RecordedRuns, exit: u8) {
+    let context = format!("exit {exit}\n{runs:?}\n{scenario:?}");
+    assert!(runs.resized_without_run.is_empty() && runs.violations.is_empty(), "{context}");
     let cluster = sandbox.view();
     for member in &scenario.members {
         let expected_cpu = match (runs.by_workload.get(&member.name), member.is_harmed) {
             (Some(RunState::Validated), false) => "250m",
-            (Some(RunState::Failed), true) => "100m",
+            (Some(RunState::Failed(_)), true) => "100m",
             // Only an exceeded failure budget leaves a workload without a run.
-            (None, _) if exit == Exit::RolledBack => "100m",
+            (None, _) if exit == 3 => "100m",
             _ => panic!("wrong result for {}: {context}", member.name),
         };
         let pods = cluster.list("pods", NAMESPACE).into_iter();
@@ -202,11 +188,11 @@ fn check_end(sandbox: &Sandbox, scenario: &FleetScenario, runs: &RecordedRuns, e
         let cpu = pods.map(|pod| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"].as_str().unwrap());
         assert_eq!(cpu.collect::<Vec<_>>(), vec![expected_cpu; member.replicas], "{}: {context}", member.name);
     }
-    assert_eq!(exit == Exit::Done, scenario.members.iter().all(|member| !member.is_harmed), "{context}");
+    assert_eq!(exit == 0, scenario.members.iter().all(|member| !member.is_harmed), "{context}");
 }
 
 /// Runs a scenario to its end, and returns the situation that it reached.
-async fn simulate(scenario: &FleetScenario) -> String {
+async fn simulate(scenario: &Arc<FleetScenario>) -> String {
     let clock = WallClock::new();
     let sandbox = start_cluster(&scenario.base).await;
     sandbox.apply(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})).await.unwrap();
@@ -225,30 +211,36 @@ async fn simulate(scenario: &FleetScenario) -> String {
             observer.lock().unwrap().on_change(plural, before, after);
         }
     })));
-    let command = |number| Box::pin(roll_out(Actor::new(&sandbox, &scenario.base, &clock, number), scenario, &runs));
+    let command = |number| {
+        let FleetScenario { members, policy, waves, parallel, max_failed, .. } = &**scenario;
+        let stdin = members.iter().map(|member| recommendation("Deployment", &member.name, &[CHANGE])).collect();
+        let (runs, shared) = (runs.clone(), scenario.clone());
+        let on_event = Arc::new(move |event: &Value| runs.lock().unwrap().on_event(event, &shared));
+        let launch = Launch::new(number, &clock, std::slice::from_ref(&sandbox));
+        Launch { stdin, on_event: Some(on_event), ..launch }.start(&format!(
+            "rollout -f - {policy} --min-ready 3s --waves {waves} --parallel {parallel} --max-failed {max_failed} \
+             --yes -o json"
+        ))
+    };
     let limit = Duration::from_hours(1);
     let (exit, attempt) = match timeout(scenario.kill_after.unwrap_or(limit), command(1)).await {
         Ok(exit) => (exit, "uninterrupted"),
         Err(_) => (timeout(limit, command(2)).await.expect("the fleet ends"), "rerun"),
     };
     check_end(&sandbox, scenario, &runs.lock().unwrap(), exit);
-    format!("{attempt}: {exit:?}")
+    format!("{attempt}: exit {exit}")
 }
 
 #[test]
 fn fleets_respect_waves_and_the_failure_budget() {
     let seeds = crate::seeds("FLEET_SEEDS", DEFAULT_SEEDS);
     let is_default = seeds == (1..1 + DEFAULT_SEEDS);
-    let situations =
-        seeds.map(|seed| crate::simulation::paused_runtime().block_on(Box::pin(simulate(&FleetScenario::of(seed)))));
+    let situations = seeds.map(|seed| {
+        crate::simulation::paused_runtime().block_on(Box::pin(simulate(&Arc::new(FleetScenario::of(seed)))))
+    });
     let situations = situations.collect::<BTreeSet<_>>();
-    let required = [
-        "uninterrupted: Done",
-        "uninterrupted: RolledBack",
-        "uninterrupted: PartiallyDone",
-        "rerun: Done",
-        "rerun: PartiallyDone",
-    ];
+    let required =
+        ["uninterrupted: exit 0", "uninterrupted: exit 3", "uninterrupted: exit 8", "rerun: exit 0", "rerun: exit 8"];
     let missing = required.into_iter().filter(|situation| !situations.contains(*situation)).collect::<Vec<_>>();
     assert!(!is_default || missing.is_empty(), "no scenario reached {missing:?}");
 }

@@ -4,12 +4,11 @@
 use std::time::Duration;
 
 use kapr::core::model::steps::Share;
-use kapr::core::run::event::PodState;
-use kapr::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::checker::{Checker, OBSERVATION_LAG};
+use crate::command_line::RunResult;
 use crate::pod::{Pod, difference};
 use crate::record::Run;
 use crate::scenario::{Action, ApiFault, PodFault, Scenario};
@@ -130,18 +129,17 @@ pub fn can_cause(checker: &Checker, cause: &str) -> bool {
 
 /// Compares the result with the cluster at the moment the run ends.
 pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult) {
-    let Conclusion::Ended(ending) = &result.conclusion else { return };
-    let Some(run) = checker.run.clone() else { return };
+    let Some(run) = checker.run.clone().filter(|_| result.has_ended()) else { return };
     let is_undisturbed =
         |pod: &Pod| pod.resized_externally.is_none_or(|at| at.elapsed() > OBSERVATION_LAG + scenario.blackout());
     let pods = checker.owned().into_iter().map(|(uid, pod)| (uid.clone(), pod.clone())).collect::<Vec<_>>();
-    let is_reported = |uid: &str| result.pods.iter().find(|pod| &*pod.uid == uid).is_some_and(reports_problem);
+    let is_reported = |uid: &str| result.reported.contains(uid);
     let undisturbed = pods.iter().filter(|(_, pod)| is_undisturbed(pod)).collect::<Vec<_>>();
     let pending = undisturbed.iter().filter(|(uid, pod)| has_pending_resize(&run, uid, pod, scenario));
     let describe = |pod: &Pod| format!("{}: status and spec differ: {}", pod.name, difference(&pod.status, &pod.spec));
     let mut violations = pending.map(|(_, pod)| (Invariant::NoPendingResize, describe(pod))).collect::<Vec<_>>();
-    match ending {
-        RunOutcome::RolledBack { .. } | RunOutcome::RollbackIncomplete { .. } => {
+    match result.outcome.as_str() {
+        _ if result.is_rolled_back() => {
             for (uid, pod) in &undisturbed {
                 // An unrestored template keeps creating pods with the new values. That is reported separately.
                 let is_from_template = !run.selected.contains(uid) && checker.workload.template != run.template_before;
@@ -162,11 +160,11 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
             }
         }
         // The result reports that a rolling update has replaced the pods, and does not list them.
-        RunOutcome::ValidatedWithoutPersistence
+        "ValidatedWithoutPersistence"
             if checker.first_entries.contains_key("adopting")
                 && checker.workload.is_rolling
                 && result.exit_code != 0 => {}
-        RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence | RunOutcome::Persisted => {
+        _ if result.is_validated() => {
             // kapr may still have counted a pod that has just terminated.
             let lag = OBSERVATION_LAG + scenario.blackout();
             let just_terminated = |pod: &&Pod| pod.owned && !pod.live && pod.changed_at.elapsed() <= lag;
@@ -175,7 +173,7 @@ pub fn check_end(checker: &mut Checker, scenario: &Scenario, result: &RunResult)
             let message = check_validated(&run, &undisturbed, tolerated, checker.last_decision, result);
             violations.extend(message.map(|message| (Invariant::Validated, message)));
         }
-        RunOutcome::Aborted { .. } | RunOutcome::Superseded { .. } => {}
+        _ => {}
     }
     for (invariant, message) in violations {
         checker.violate(invariant, message);
@@ -221,8 +219,7 @@ fn check_validated(
         .filter(|(_, pod)| pod.ready && pod.ready_since.is_some_and(|since| since + 2 * OBSERVATION_LAG < decided_at));
     let lacking = observed.filter(|(_, pod)| !contains(&pod.status, &run.target)).collect::<Vec<_>>();
 
-    let is_reported =
-        |uid: &str| result.exit_code != 0 && result.pods.iter().any(|pod| &*pod.uid == uid && reports_problem(pod));
+    let is_reported = |uid: &str| result.exit_code != 0 && result.reported.contains(uid);
     let unreported =
         lacking.iter().filter(|(uid, _)| !is_reported(uid)).map(|(_, pod)| pod.name.clone()).collect::<Vec<_>>();
     (unreported.len() > tolerated).then(|| {
@@ -245,11 +242,6 @@ pub fn contains(actual: &Value, target: &Value) -> bool {
         let desired = target[section].as_object().into_iter().flatten();
         desired.into_iter().all(|(resource, value)| actual[section][resource] == *value)
     })
-}
-
-/// Whether the result reports a problem with this pod.
-fn reports_problem(pod: &PodResult) -> bool {
-    !matches!(pod.state, PodState::Ready | PodState::Restored | PodState::Chosen)
 }
 
 /// How far a wait may exceed its reported deadline in this scenario.

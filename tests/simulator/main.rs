@@ -3,11 +3,11 @@
 
 // With `cfg(test)`, clippy allows `unwrap` and printing in these modules.
 #[cfg(test)]
-mod actor;
-#[cfg(test)]
 mod analysis;
 #[cfg(test)]
 mod checker;
+#[cfg(test)]
+mod command_line;
 #[cfg(test)]
 mod environment;
 #[cfg(test)]
@@ -24,6 +24,8 @@ mod persistence;
 mod pod;
 #[cfg(test)]
 mod probe;
+#[cfg(test)]
+mod process;
 #[cfg(test)]
 mod record;
 #[cfg(test)]

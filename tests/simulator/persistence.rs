@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::checker::{Checker, OBSERVATION_LAG};
+use crate::command_line::RunResult;
 use crate::invariants::{Invariant, contains};
 use crate::pod::{Pod, difference};
 use crate::scenario::Action;
@@ -167,19 +167,16 @@ impl Checker {
 
     /// Checks the workload when a command returns. `api_is_faulty` excuses a stopped run that could not release it.
     pub fn check_return(&mut self, result: &RunResult, api_is_faulty: bool) {
-        let is_excused = match &result.conclusion {
-            Conclusion::Ended(_) => false,
-            // Another process is responsible now.
-            Conclusion::Stopped(StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. }) => true,
-            Conclusion::Stopped(_) => api_is_faulty,
-        };
+        // Another process is responsible now.
+        let is_taken_over = matches!(result.outcome.as_str(), "LostLock" | "SupersedeWished");
+        let is_excused = is_taken_over || !result.has_ended() && api_is_faulty;
         if self.workload.held_since.is_some() && !is_excused {
             self.violate(Invariant::NotLeftHeld, format!("exit {}", result.exit_code));
         }
-        let (Conclusion::Ended(ending), Some(run)) = (&result.conclusion, self.run.clone()) else { return };
+        let Some(run) = self.run.clone().filter(|_| result.has_ended()) else { return };
         self.check_no_trial_pod();
         let template = self.workload.template.clone();
-        if *ending == RunOutcome::Persisted {
+        if result.outcome == "Persisted" {
             if !contains(&template, &run.target) {
                 self.violate(Invariant::NewPodValues, format!("Persisted, but the template has {template}"));
             }

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use kapr::core::control::ControlAction;
 use kapr::core::model::workload::WorkloadKind;
-use kapr::core::run::observation::Command;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use super::{RESUME_DELAY, Simulation};
-use crate::actor::Invocation;
+use crate::command_line::Invocation;
 use crate::environment::{NAMESPACE, STRATEGIC_MERGE, workload_path};
+use crate::process::SIGTERM;
 use crate::scenario::{Action, PodSelector, SUPERSEDING_CHANGE, UserCommand};
-
-const SIGTERM: i32 = 15;
 
 impl Simulation {
     pub(super) async fn apply(&mut self, action: Action) {
@@ -66,10 +63,10 @@ impl Simulation {
                 self.clock.jump(seconds);
             }
             Action::RunCommand(command) => self.start(match command {
-                UserCommand::Resume => Invocation::Control(ControlAction::Resume),
+                UserCommand::Resume => Invocation::Control("resume"),
                 UserCommand::Supersede => Invocation::Rollout(SUPERSEDING_CHANGE),
-                UserCommand::RollBack => Invocation::Control(ControlAction::RollBack),
-                UserCommand::Abort => Invocation::Control(ControlAction::Abort),
+                UserCommand::RollBack => Invocation::Control("rollback"),
+                UserCommand::Abort => Invocation::Control("abort"),
             }),
             action => self.apply_to_process(action),
         }
@@ -94,11 +91,11 @@ impl Simulation {
         let Some(process) = self.processes.iter_mut().rfind(|process| process.suspended_until.is_none()) else {
             return;
         };
-        let name = process.actor.name.clone();
+        let name = process.running.name.clone();
         match action {
             Action::KillAtWrite { write, after } => self.faults.kill_at(&name, write, after),
             Action::Signal => {
-                let _ = process.actor.commands.send(Command::Interrupt { signal: SIGTERM });
+                process.running.handle.signal(SIGTERM);
                 self.checker().log(format!("{name} gets a signal"));
             }
             Action::Suspend(seconds) => {

@@ -10,20 +10,17 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Poll;
 use std::time::Duration;
 
-use kapr::core::control::ControlAction;
-use kapr::core::run::event::Event;
-use kapr::core::run::outcome::{Conclusion, RunResult, StopReason};
-use kapr::engine::RunError;
 use kapr::sandbox::Sandbox;
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::actor::{Actor, Invocation, WallClock};
 use crate::checker::Checker;
+use crate::command_line::{Invocation, Reported};
 use crate::environment;
 use crate::faults::FaultInjector;
 use crate::invariants::{Invariant, Violation, check_end, wait_tolerance};
 use crate::probe::Probe;
+use crate::process::{self, Launch, WallClock};
 use crate::record::Run;
 use crate::scenario::{Action, AdoptFlags, Scenario, TimedAction};
 
@@ -36,6 +33,9 @@ const RESUME_DELAY: Duration = Duration::from_secs(5);
 
 /// The event loop checks the waits at least this often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The exit code of a command line that kapr does not accept.
+const USAGE: u8 = 2;
 
 /// Limit on the kapr processes started in one scenario.
 const MAX_PROCESSES: usize = 40;
@@ -65,7 +65,7 @@ impl fmt::Display for FinalState {
 
 /// A runtime whose clock advances only while every task waits.
 pub fn paused_runtime() -> tokio::runtime::Runtime {
-    tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap()
+    tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
 }
 
 /// Runs a scenario on its own paused clock.
@@ -88,12 +88,10 @@ pub fn simulate(scenario: &Scenario) -> Outcome {
     })
 }
 
-type Work = Pin<Box<dyn Future<Output = Result<RunResult, RunError<String>>>>>;
-
 struct Process {
-    actor: Arc<Actor>,
+    running: process::Process,
     invocation: Invocation,
-    work: Work,
+    reported: Arc<Mutex<Reported>>,
     /// The process is not polled until then, as after SIGSTOP.
     suspended_until: Option<Instant>,
 }
@@ -199,7 +197,7 @@ impl Simulation {
                 biased;
                 () = self.faults.killed() => self.on_kill(),
                 () = self.faults.written(), if !self.untriggered.is_empty() => {}
-                (index, result) = next_exit(&mut self.processes) => self.on_exit(index, &result),
+                (index, code) = next_exit(&mut self.processes) => self.on_exit(index, code),
                 () = tokio::time::sleep_until(until) => {}
             }
         }
@@ -252,9 +250,9 @@ impl Simulation {
         match has_ended {
             None => self.start(Invocation::Rollout(self.scenario.change)),
             Some(false) if self.refusal_stops >= 2 && self.scenario.has_persistence() => {
-                self.start(Invocation::Control(ControlAction::RollBack));
+                self.start(Invocation::Control("rollback"));
             }
-            Some(false) => self.start(Invocation::Control(ControlAction::Resume)),
+            Some(false) => self.start(Invocation::Control("resume")),
             Some(true) => match self.pending_adopt() {
                 Some(flags) => self.start(Invocation::Adopt(flags)),
                 None => self.resume_at = Instant::now() + RESUME_DELAY,
@@ -264,89 +262,81 @@ impl Simulation {
 
     fn start(&mut self, invocation: Invocation) {
         self.started_processes += 1;
-        let actor = Arc::new(Actor::new(&self.sandbox, &self.scenario, &self.clock, self.started_processes));
-        self.checker().log(format!("{} starts: {invocation:?}", actor.name));
-        let (checker, name) = (self.checker.clone(), actor.name.clone());
-        let report = Arc::new(move |event: &Event| {
-            let message = match event {
-                Event::Waiting { on } => {
-                    format!("waits for {}", on.as_ref().map_or("nothing".to_owned(), |on| on.reason.to_string()))
-                }
-                Event::Pod(pod) => format!("{} is {:?} {}", pod.name, pod.state, pod.message),
-                Event::Notice { message, .. } => message.clone(),
-                _ => return,
-            };
-            checker.lock().unwrap().log(format!("{name} reports: {message}"));
+        let (line, stdin) = invocation.command_line(&self.scenario);
+        let (checker, reported) = (self.checker.clone(), Arc::new(Mutex::new(Reported::default())));
+        let (number, reader) = (self.started_processes, reported.clone());
+        let on_event = Arc::new(move |event: &Value| {
+            if let Some(message) = reader.lock().unwrap().read(event) {
+                checker.lock().unwrap().log(format!("{}{number} reports: {message}", process::ACTOR_PREFIX));
+            }
         });
-        let task_actor = actor.clone();
-        let work = Box::pin(async move { task_actor.act(invocation, report).await });
-        self.processes.push(Process { actor, invocation, work, suspended_until: None });
+        let launch = Launch::new(number, &self.clock, std::slice::from_ref(&self.sandbox));
+        let running = Launch { stdin, on_event: Some(on_event), ..launch }.start(&line);
+        self.checker().log(format!("{} starts: {invocation:?}", running.name));
+        self.processes.push(Process { running, invocation, reported, suspended_until: None });
     }
 
     fn on_kill(&mut self) {
         let Some(name) = self.faults.take_killed() else { return };
-        let Some(index) = self.processes.iter().position(|process| process.actor.name == name) else { return };
-        let process = self.processes.remove(index);
-        process.actor.kill();
+        let Some(index) = self.processes.iter().position(|process| process.running.name == name) else { return };
+        self.processes.remove(index);
         self.checker().log(format!("{name} is killed"));
         self.checker().cover_phase("kill");
         self.exit_code = None;
         self.resume_at = Instant::now() + RESUME_DELAY;
     }
 
-    fn on_exit(&mut self, index: usize, result: &Result<RunResult, RunError<String>>) {
-        let process = self.processes.remove(index);
-        let name = &process.actor.name;
+    fn on_exit(&mut self, index: usize, code: u8) {
+        let Process { running, invocation, reported, .. } = self.processes.remove(index);
+        let (name, mut reported) = (&running.name, reported.lock().unwrap());
+        assert_ne!(code, USAGE, "{}", running.handle.output().stderr);
+        let code = reported.member_exit_code.unwrap_or(code);
         self.resume_at = Instant::now() + RESUME_DELAY;
         let mut checker = self.checker.lock().unwrap();
-        match result {
-            Ok(result) => {
-                let conclusion = serde_json::to_value(&result.conclusion).unwrap();
-                let cause =
-                    conclusion["cause"]["reason"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
-                let outcome = conclusion["outcome"].as_str().unwrap_or_default();
-                checker.log(format!("{name} ends with exit code {}: {outcome}{cause}", result.exit_code));
-                self.refusal_stops +=
-                    usize::from(matches!(result.conclusion, Conclusion::Stopped(StopReason::Refused { .. })));
-                let has_ended = matches!(result.conclusion, Conclusion::Ended(_));
-                // The process was suspended after its last write and another has written since: its result is stale.
-                if has_ended && checker.last_writer != process.actor.operator() {
-                    return;
-                }
-                if has_ended {
-                    self.exit_code = Some(result.exit_code);
-                    checker.cover_ending(&format!("{outcome}{cause}"));
-                }
-                check_end(&mut checker, &self.scenario, result);
-                checker.check_return(result, self.faults.is_api_faulty());
-            }
-            Err(error) => {
-                self.rollout_refused |= matches!(error, RunError::Declined(_)) && checker.run.is_none();
-                self.adopt_refused |=
-                    matches!((error, process.invocation), (RunError::Declined(_), Invocation::Adopt(_)));
-                checker.log(format!("{name} has no result: {error:?}"));
-            }
+        let Some(mut result) = reported.result.take() else {
+            // There was nothing to do, or the command was refused.
+            let is_declined = matches!(code, 0 | 7);
+            self.rollout_refused |= is_declined && checker.run.is_none();
+            self.adopt_refused |= is_declined && matches!(invocation, Invocation::Adopt(_));
+            return checker.log(format!("{name} ends with exit code {code} and no result"));
+        };
+        // `adopt` exits with the code of a signal, whatever became of the run.
+        if code < 128 {
+            result.exit_code = code;
         }
+        let cause = result.cause.as_ref().map(|cause| format!(" ({cause})")).unwrap_or_default();
+        checker.log(format!("{name} ends with exit code {code}: {}{cause}", result.outcome));
+        self.refusal_stops += usize::from(result.outcome == "Refused");
+        if result.has_ended() {
+            // The process was suspended after its last write and another has written since: its result is stale.
+            if checker.last_writer != format!("{name}@test") {
+                return;
+            }
+            self.exit_code = Some(result.exit_code);
+            checker.cover_ending(&format!("{}{cause}", result.outcome));
+        }
+        check_end(&mut checker, &self.scenario, &result);
+        checker.check_return(&result, self.faults.is_api_faulty());
     }
 
     fn check_waits(&self) {
         let wait_tolerance = wait_tolerance(&self.scenario);
         for process in self.processes.iter().filter(|process| process.suspended_until.is_none()) {
             self.checker().check_hold_duration();
-            let wait = process.actor.current_wait.lock().unwrap().clone();
+            let wait = process.reported.lock().unwrap().wait.clone();
             let Some((reason, Some(until))) = wait else { continue };
             if Instant::now() > until + wait_tolerance && !self.checker().is_violated(Invariant::WaitDeadline) {
                 self.checker()
-                    .violate(Invariant::WaitDeadline, format!("{} still waits for {reason}", process.actor.name));
+                    .violate(Invariant::WaitDeadline, format!("{} still waits for {reason}", process.running.name));
             }
         }
     }
 
     /// A run that does not end is a violation, unless it waits for a PDB that really allows no disruption.
     fn report_stuck(&self) {
-        let waits = self.processes.iter().filter_map(|process| process.actor.current_wait.lock().unwrap().clone());
+        let waits = self.processes.iter().filter_map(|process| process.reported.lock().unwrap().wait.clone());
         let reasons = waits.map(|(reason, _)| reason).collect::<Vec<_>>();
-        let waits_for_pdb = reasons.iter().any(|reason| reason.contains("PodDisruptionBudget"));
+        let waits_for_pdb = reasons.iter().any(|reason| reason == "Budget");
         if !(waits_for_pdb && self.checker().pdb_is_exhausted()) {
             self.checker().violate(Invariant::Terminates, format!("waits for {}", reasons.join(", and for ")));
         }
@@ -363,14 +353,14 @@ impl Simulation {
 }
 
 /// The next process to exit. Suspended processes are not polled.
-async fn next_exit(processes: &mut [Process]) -> (usize, Result<RunResult, RunError<String>>) {
+async fn next_exit(processes: &mut [Process]) -> (usize, u8) {
     std::future::poll_fn(|context| {
         for (index, process) in processes.iter_mut().enumerate() {
             if process.suspended_until.is_some_and(|until| Instant::now() < until) {
                 continue;
             }
             process.suspended_until = None;
-            if let Poll::Ready(result) = process.work.as_mut().poll(context) {
+            if let Poll::Ready(result) = Pin::new(&mut process.running).poll(context) {
                 return Poll::Ready((index, result));
             }
         }
