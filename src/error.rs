@@ -8,9 +8,11 @@ use serde_json::json;
 use crate::cluster::ClusterError;
 use crate::cluster::client::connection::ConnectError;
 use crate::cluster::errors::OperationError;
-use crate::core::exit::Exit;
+use crate::core::exit::{Exit, SIGINT, SIGTERM};
+use crate::core::outcome::Outcome;
 use crate::core::persist::PersistRefusal;
 use crate::core::preflight::error::PreflightError;
+use crate::core::run::outcome::StopReason;
 use crate::core::status::command;
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{EngineError, LeaseError, RunError};
@@ -61,6 +63,19 @@ impl CommandError {
     pub fn block(mut self, text: impl Into<String>) -> Self {
         self.block = Some(text.into());
         self
+    }
+
+    /// The outcome of a workload whose command ended with this error.
+    pub(crate) const fn outcome(&self) -> Outcome {
+        match self.exit {
+            Exit::Refused => Outcome::Refused,
+            Exit::LeaseHeld => Outcome::Busy,
+            Exit::Usage => Outcome::Invalid,
+            Exit::TimedOut => Outcome::Unfinished(StopReason::TimedOut),
+            Exit::Interrupted => Outcome::Unfinished(StopReason::Interrupted { signal: SIGINT }),
+            Exit::Terminated => Outcome::Unfinished(StopReason::Interrupted { signal: SIGTERM }),
+            _ => Outcome::Error,
+        }
     }
 
     /// The final JSON event. It includes the exit code, which wrappers may not propagate.

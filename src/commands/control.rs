@@ -169,7 +169,10 @@ impl<'a> ControlRequest<'a> {
             targets.extend(workloads.map(|workload| Target { session, operation: Operation::Control(self, workload) }));
         }
         match fleet {
-            Some(fleet) => Box::pin(fleet::run(targets, &clusters, fleet::Options::control(fleet, self))).await,
+            Some(fleet) => {
+                let coverage = clusters.coverage();
+                Box::pin(fleet::run(targets, &clusters, fleet::Options::control(fleet, self, &coverage))).await
+            }
             None => super::pipeline::run_in_sequence(&targets).await,
         }
     }

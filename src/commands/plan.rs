@@ -57,9 +57,9 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     formats::validate(&output.output, if fleet.is_set() { "rollout" } else { "plan" })?;
     let args = RolloutArgs { recommendation, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
-    let (targets, is_partial) = args.resolve(&clusters).await?;
+    let (targets, coverage) = args.resolve(&clusters).await?;
     let summary = if args.fleet.is_set() {
-        Box::pin(fleet::plan(targets, &clusters, fleet::Options::rollout(&args, is_partial))).await?
+        Box::pin(fleet::plan(targets, &clusters, fleet::Options::rollout(&args, &coverage))).await?
     } else {
         print_each(&targets).await?
     };

@@ -1,12 +1,14 @@
 //! Exit codes, and the generator of docs/reference/exit-codes.md.
 
+use std::cmp::Ordering;
+
 use serde::Serialize;
 
 pub(crate) const SIGINT: i32 = 2;
 pub(crate) const SIGTERM: i32 = 15;
 
-/// A process exit code. The numbers are stable.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+/// A process exit code. The numbers are stable. Codes are ordered by severity, so `max` gives the worst of several.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub enum Exit {
     Done = 0,
@@ -50,6 +52,26 @@ impl Exit {
     /// The exit with this code. An unknown code is `Unexpected`.
     pub fn from_code(code: u8) -> Self {
         Self::ALL.into_iter().find(|exit| exit.code() == code).unwrap_or(Self::Unexpected)
+    }
+
+    const fn severity(self) -> u8 {
+        match self {
+            Self::Done => 0,
+            Self::ChangesPending => 1,
+            Self::PartiallyDone => 2,
+            Self::Paused => 3,
+            Self::Refused => 4,
+            Self::Usage => 5,
+            Self::LeaseHeld => 6,
+            Self::TimedOut => 7,
+            Self::Inconclusive => 8,
+            Self::Unexpected => 9,
+            Self::RolledBack => 10,
+            Self::RollbackIncomplete => 11,
+            // A shell or a Job must learn that the process was signalled, whatever else happened.
+            Self::Interrupted => 12,
+            Self::Terminated => 13,
+        }
     }
 
     /// `Interrupted` for SIGINT, and `Terminated` for any other signal.
@@ -98,6 +120,18 @@ impl Exit {
             }
             Self::Paused => "the pods of the completed steps have the new values",
         }
+    }
+}
+
+impl Ord for Exit {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.severity().cmp(&other.severity())
+    }
+}
+
+impl PartialOrd for Exit {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
     }
 }
 

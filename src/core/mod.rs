@@ -25,6 +25,7 @@ pub mod fleet;
 pub mod journal;
 pub(crate) mod lease;
 pub mod model;
+pub mod outcome;
 pub mod persist;
 pub mod preflight;
 pub(crate) mod recommend;

@@ -69,20 +69,18 @@ pub(crate) fn template_note(workload: &WorkloadView) -> String {
     }
 }
 
-/// The outcome label and the reason for a workload whose rollout `resume` cannot complete.
-pub(crate) fn incomplete(incomplete: Incomplete) -> (&'static str, String) {
-    let (label, reason) = match incomplete {
-        Incomplete::NotStarted => ("not started", "the values in the file have not been rolled out; run `rollout -f`"),
-        Incomplete::OtherValues => {
-            ("refused", "its run has values that differ from the file; run `rollout -f` to supersede it")
-        }
-        Incomplete::RollingBack | Incomplete::NotValidated => ("not validated", "its run was rolled back or aborted"),
-        Incomplete::NotPersisted => ("incomplete", "the requested persistence or startup check did not succeed"),
+/// Why `resume` cannot complete a workload's rollout.
+pub(crate) fn incomplete(incomplete: Incomplete) -> String {
+    let reason = match incomplete {
+        Incomplete::NotStarted => "the values in the file have not been rolled out; run `rollout -f`",
+        Incomplete::OtherValues => "its run has values that differ from the file; run `rollout -f` to supersede it",
+        Incomplete::RollingBack | Incomplete::NotValidated => "its run was rolled back or aborted",
+        Incomplete::NotPersisted => "the requested persistence or startup check did not succeed",
         Incomplete::PodsLackValues(pods) => {
-            return ("incomplete", format!("the values are missing on {}; run `rollout` again", plural(pods, "pod")));
+            return format!("the values are missing on {}; run `rollout` again", plural(pods, "pod"));
         }
     };
-    (label, reason.to_owned())
+    reason.to_owned()
 }
 
 /// The error message and its hints.

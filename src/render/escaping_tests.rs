@@ -16,6 +16,7 @@ use super::term::text;
 use super::{Streams, plan, reporter};
 use crate::core::journal::{Append, CompactedHistory, Record};
 use crate::core::model::pod::PodView;
+use crate::core::outcome::Outcome;
 use crate::core::preflight::DryRunResult;
 use crate::core::run::cause::Cause;
 use crate::core::run::event::Event;
@@ -225,7 +226,7 @@ fn poisoned_scripts(payload: &str) -> Vec<EventScript> {
     for conclusion in conclusions(payload) {
         let mut script = EventScript::begin(2, "100%");
         script.step_until_pause(0);
-        script.result(conclusion, 7, &["kubectl kapr resume"]);
+        script.result(conclusion, Outcome::Refused, &["kubectl kapr resume"]);
         all.push(script);
     }
     for script in &mut all {

@@ -13,6 +13,7 @@ use crate::core::model::resources::{Amounts, ContainerResources, Resources};
 use crate::core::model::revision::Revision;
 use crate::core::model::steps::{Share, Steps};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
 use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
@@ -163,7 +164,7 @@ impl EventScript {
     }
 
     /// Ends the run. `next` has the suggested commands.
-    pub(crate) fn result(&mut self, conclusion: Conclusion, exit_code: u8, next: &[&str]) {
+    pub(crate) fn result(&mut self, conclusion: Conclusion, outcome: Outcome, next: &[&str]) {
         let affected = self.states.iter().enumerate().filter(|(_, (state, _))| *state != PodState::Chosen);
         let pods = affected.map(|(pod, (state, message))| PodResult {
             name: Self::name(pod),
@@ -175,7 +176,7 @@ impl EventScript {
         let pods = pods.collect();
         self.emit(Event::Result(Box::new(RunResult {
             conclusion,
-            exit_code,
+            outcome,
             workload: workload(),
             run: 3,
             revision: revision(),
@@ -202,7 +203,7 @@ pub(crate) fn healthy() -> EventScript {
         script.pass_step(step);
     }
     let next = ["kubectl kapr status deployment/payments -n shop", "kubectl kapr export deployment/payments -n shop"];
-    script.result(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 0, &next);
+    script.result(Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), Outcome::Done(Goal::Validated), &next);
     script
 }
 
@@ -223,7 +224,11 @@ pub(crate) fn deferred() -> EventScript {
         .emit(Event::Notice { level: Level::Warning, message: "watch of pods was interrupted; reading again".into() });
     script.advance(95);
     let next = ["kubectl kapr resume deployment/payments -n shop", "kubectl kapr rollback deployment/payments -n shop"];
-    script.result(Conclusion::Stopped(StopReason::Interrupted { signal: 2 }), 130, &next);
+    script.result(
+        Conclusion::Stopped(StopReason::Interrupted { signal: 2 }),
+        Outcome::Unfinished(StopReason::Interrupted { signal: 2 }),
+        &next,
+    );
     script
 }
 
@@ -256,7 +261,7 @@ pub(crate) fn rolled_back() -> EventScript {
     script.wait(None, None);
     let next =
         ["kubectl kapr history deployment/payments -n shop --run 3", "kubectl kapr denied deployment/payments -n shop"];
-    script.result(Conclusion::Ended(RunOutcome::RolledBack { cause }), 3, &next);
+    script.result(Conclusion::Ended(RunOutcome::RolledBack { cause }), Outcome::Failed, &next);
     script
 }
 
@@ -300,7 +305,7 @@ pub(crate) fn large_run_validated(pods: usize) -> EventScript {
     }
     script.result(
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence),
-        0,
+        Outcome::Done(Goal::Validated),
         &["kubectl kapr adopt deployment/payments -n shop"],
     );
     script

@@ -385,7 +385,7 @@ async fn adopt(
     };
     let exit =
         execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
-    let exit = exit.map(|result| Exit::from_code(result.exit_code));
+    let exit = exit.map(|result| result.outcome.exit());
     // Resolves the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
     let is_done = matches!(exit, Ok(Exit::Done));
     deploy_gate.resolve(is_done);

@@ -120,6 +120,23 @@ impl SourceArgs {
         }
     }
 
+    /// Whether the cluster is known to have none of the selected workloads.
+    pub(crate) async fn selects_only_missing_workloads(&self, session: &Session) -> bool {
+        let scope = session.source_scope();
+        let workloads = if self.workload.is_empty() {
+            let loaded = Self { quiet: true, ..self.clone() }.read(&scope, None).await.unwrap_or_default();
+            loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
+        } else {
+            super::workload::parse_all(&self.workload, &scope.namespace).unwrap_or_default()
+        };
+        for workload in &workloads {
+            if !matches!(session.cluster.workload(workload).await, Ok(None)) {
+                return false;
+            }
+        }
+        !workloads.is_empty()
+    }
+
     fn notifier(&self) -> fn(&str) {
         if self.quiet { |_| {} } else { |text| write_stderr(&format!("{}\n", sanitize(text))) }
     }

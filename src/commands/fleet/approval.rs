@@ -11,6 +11,7 @@ use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::WorkloadOutcome;
 use crate::core::fleet::approval::{self, Incomplete};
+use crate::core::outcome::Outcome;
 use crate::error::CommandResult;
 use crate::render::control;
 use crate::render::term::mode::Mode;
@@ -41,8 +42,8 @@ pub(super) async fn refuse_incomplete(workloads: &mut [Surveyed<'_>], mode: Mode
             Ok(None) => {}
             Ok(Some(Incomplete::RollingBack)) => any_rolling_back = true,
             Ok(Some(incomplete)) => {
-                let (label, reason) = control::incomplete(incomplete);
-                surveyed.outcome = Some(WorkloadOutcome::new(Exit::Refused, label, reason));
+                let reason = control::incomplete(incomplete);
+                surveyed.outcome = Some(WorkloadOutcome::new(Outcome::Incomplete(incomplete), reason));
             }
         }
     }

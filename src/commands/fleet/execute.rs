@@ -14,15 +14,16 @@ use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
 use crate::commands::environment;
 use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
-use crate::commands::pipeline::{Operation, Preflight, Prepared, Target};
+use crate::commands::pipeline::{Preflight, Prepared, Target};
 use crate::commands::session::{Session, command_line_flags};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
 use crate::core::exit::Exit;
+use crate::core::fleet::promotion::WaveGate;
 use crate::core::fleet::{
-    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, ScheduleSlot, Waves,
-    WorkloadOutcome, promotion,
+    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, ScheduleSlot, WorkloadOutcome,
 };
+use crate::core::outcome::Outcome;
 use crate::core::run::event::{Event as RunEvent, Level};
 use crate::engine::DeployGate;
 use crate::error::{CommandError, CommandResult};
@@ -73,28 +74,25 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.resolve(workloads.len()));
     screen.report_now(&FleetEvent::Started(start_event));
     let mut outcomes = workloads.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
-    for member in 0..workloads.len() {
-        if outcomes[member].is_none() {
-            outcomes[member] = promotion_blocker(member, &workloads, &wave_by_member, &outcomes);
-        }
-    }
     for (member, outcome) in outcomes.iter().enumerate() {
         if let Some(outcome) = outcome {
-            scheduler.ended(member, Exit::from_code(outcome.exit_code));
+            scheduler.ended(member, outcome.outcome.clone());
             screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         }
     }
     if !is_dry_run {
-        screen.during(schedule(&workloads, &wave_by_member, &mut scheduler, &screen, &mut outcomes)).await;
+        screen
+            .during(schedule(&workloads, &wave_by_member, options.gate(), &mut scheduler, &screen, &mut outcomes))
+            .await;
     }
     let not_run = |member: &FleetMember| {
-        let (exit, label) = if is_dry_run { (Exit::ChangesPending, "planned") } else { (Exit::Refused, "not tried") };
-        WorkloadOutcome::new(exit, label, member.main_warning().filter(|_| is_dry_run).unwrap_or_default())
+        let outcome = if is_dry_run { Outcome::Planned } else { Outcome::NotTried };
+        WorkloadOutcome::new(outcome, member.main_warning().filter(|_| is_dry_run).unwrap_or_default())
     };
     let items = workloads.into_iter().zip(outcomes);
     let items = items.map(|(surveyed, outcome)| {
         let outcome = outcome.unwrap_or_else(|| not_run(&surveyed.member));
-        let includes_delta = is_dry_run || outcome.exit_code == 0;
+        let includes_delta = is_dry_run || outcome.is_success();
         let requests_delta = if includes_delta { surveyed.member.requests_delta } else { RequestsDelta::default() };
         FleetItem { member: FleetMember { requests_delta, ..surveyed.member }, outcome }
     });
@@ -105,7 +103,7 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         Exit::Done if options.is_partial => Exit::PartiallyDone,
         exit => exit,
     };
-    screen.report_now(&FleetEvent::Total(FleetTotals { exit_code: exit.code(), began, items, requests_delta }));
+    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, requests_delta }));
     screen.finish()?;
     Ok(exit)
 }
@@ -114,6 +112,7 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
 async fn schedule(
     workloads: &[Surveyed<'_>],
     wave_by_member: &[usize],
+    gate: WaveGate<'_>,
     scheduler: &mut FleetScheduler,
     screen: &Screen<FleetEvent>,
     outcomes: &mut [Option<WorkloadOutcome>],
@@ -140,7 +139,9 @@ async fn schedule(
                 screen.report_now(&FleetEvent::Notice(notice));
             }
             let (reporter, stop_signal) = (MemberReporter { member, screen: screen.clone() }, stop_signal.clone());
-            let blocker = promotion_blocker(member, workloads, wave_by_member, outcomes);
+            let fleet = workloads.iter().zip(&*outcomes);
+            let fleet = fleet.map(|(other, ended)| (&other.member, ended.as_ref().map(|ended| &ended.outcome)));
+            let blocker = gate.blocker(&workloads[member].member, &fleet);
             running.push(async move {
                 let outcome = match blocker {
                     Some(outcome) => Ok(outcome),
@@ -150,7 +151,7 @@ async fn schedule(
             });
         }
         let Some((member, outcome)) = running.next().await else { break };
-        scheduler.ended(member, Exit::from_code(outcome.exit_code));
+        scheduler.ended(member, outcome.outcome.clone());
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
         if scheduler.is_budget_exceeded() && !is_budget_reported {
@@ -159,23 +160,6 @@ async fn schedule(
         }
     }
     signal_task.abort();
-}
-
-/// The outcome of a workload that must not start because of a result in an earlier wave. Applies only if `--waves`
-/// lists contexts.
-fn promotion_blocker(
-    member: usize,
-    workloads: &[Surveyed<'_>],
-    wave_by_member: &[usize],
-    outcomes: &[Option<WorkloadOutcome>],
-) -> Option<WorkloadOutcome> {
-    let Operation::Rollout(args, later) = &workloads[member].target.operation else { return None };
-    let Some(Waves::Contexts(_)) = args.fleet.waves else { return None };
-    (0..workloads.len()).filter(|other| wave_by_member[*other] < wave_by_member[member]).find_map(|other| {
-        let Operation::Rollout(_, earlier) = &workloads[other].target.operation else { return None };
-        let exit = Exit::from_code(outcomes[other].as_ref()?.exit_code);
-        promotion::blocker(&later.recommendation, &earlier.recommendation, &workloads[other].member, exit)
-    })
 }
 
 /// How long a workload that has not started waits for an unreachable API server.

@@ -12,11 +12,12 @@ use self::survey::{Surveyed, survey};
 use super::args::fleet::FleetArgs;
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::control::ControlRequest;
-use super::pipeline::{Clusters, Operation, Target};
+use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::plan::PlanSummary;
 use super::ui::confirm::confirm;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
+use crate::core::fleet::promotion::WaveGate;
 use crate::core::fleet::{FleetMember, FleetStarted, MaxFailed, Parallel, RequestsDelta, Waves};
 use crate::core::preflight::RunSpec;
 use crate::error::CommandResult;
@@ -40,12 +41,14 @@ pub(crate) struct Options<'a> {
     unchanged_label: &'static str,
     yes: bool,
     is_dry_run: bool,
+    /// The contexts whose workloads are known.
+    reached: &'a [String],
     /// Exit with `PartiallyDone` even if every workload succeeds, for example because a cluster was skipped.
     is_partial: bool,
 }
 
 impl<'a> Options<'a> {
-    pub(crate) fn rollout(args: &'a RolloutArgs, is_partial: bool) -> Self {
+    pub(crate) fn rollout(args: &'a RolloutArgs, coverage: &'a Coverage) -> Self {
         Self {
             parallel: args.fleet.parallel.unwrap_or(Parallel::Count(1)),
             max_failed: args.fleet.max_failed.unwrap_or_default(),
@@ -54,12 +57,13 @@ impl<'a> Options<'a> {
             unchanged_label: "already at the values",
             yes: args.yes,
             is_dry_run: args.dry_run != DryRun::None,
-            is_partial,
+            reached: &coverage.reached,
+            is_partial: coverage.is_partial,
         }
     }
 
     /// By default, one failure does not stop the other workloads.
-    pub(crate) fn control(fleet: &'a FleetArgs, request: ControlRequest<'_>) -> Self {
+    pub(crate) fn control(fleet: &'a FleetArgs, request: ControlRequest<'_>, coverage: &'a Coverage) -> Self {
         Self {
             parallel: fleet.parallel.unwrap_or(Parallel::Auto),
             max_failed: fleet.max_failed.unwrap_or(MaxFailed::Percent(100)),
@@ -72,8 +76,15 @@ impl<'a> Options<'a> {
             unchanged_label: "with nothing to do",
             yes: request.args.yes,
             is_dry_run: false,
-            is_partial: false,
+            reached: &coverage.reached,
+            is_partial: coverage.is_partial,
         }
+    }
+
+    /// Blocks nothing unless `--waves` lists contexts.
+    fn gate(self) -> WaveGate<'a> {
+        let waves = if let Some(Waves::Contexts(contexts)) = self.waves { &contexts[..] } else { &[] };
+        WaveGate { waves, reached: self.reached }
     }
 
     fn start_event(self, workloads: &[Surveyed<'_>]) -> FleetStarted {
@@ -88,7 +99,8 @@ impl<'a> Options<'a> {
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
     let mut workloads = survey(targets, clusters).await;
     let resume_check = approval::refuse_incomplete(&mut workloads, clusters.sessions[0].mode()).await;
-    let is_partial = resume_check.any_rolling_back || options.is_partial || clusters.is_partial;
+    let is_partial = resume_check.any_rolling_back || options.is_partial;
+    refuse_blocked(&mut workloads, options.gate());
     sort_for_execution(&mut workloads);
     if let Some(Waves::Shares(_)) = options.waves {
         // Waves are filled in this order. Workloads with an unfinished or validated run of this revision go first, so
@@ -110,6 +122,7 @@ pub(crate) async fn plan(
     options: Options<'_>,
 ) -> CommandResult<PlanSummary> {
     let mut workloads = survey(targets, clusters).await;
+    refuse_blocked(&mut workloads, options.gate());
     workloads.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
     let summary = PlanSummary {
         is_refused: options.is_partial || workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
@@ -134,6 +147,15 @@ pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters)
             Operation::Control(..) => None,
         });
     (specs.collect(), warnings)
+}
+
+/// Refuses the workloads that an earlier wave already rules out, so that the prompt does not count them.
+fn refuse_blocked(workloads: &mut [Surveyed<'_>], gate: WaveGate<'_>) {
+    let fleet = workloads.iter().map(|other| (&other.member, other.outcome.as_ref().map(|ended| &ended.outcome)));
+    let blockers = workloads.iter().map(|surveyed| gate.blocker(&surveyed.member, &fleet)).collect::<Vec<_>>();
+    for (surveyed, blocker) in workloads.iter_mut().zip(blockers) {
+        surveyed.outcome = surveyed.outcome.take().or(blocker);
+    }
 }
 
 /// Puts the pending workloads first, lowest risk first.

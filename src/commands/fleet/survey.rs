@@ -11,6 +11,7 @@ use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::{FleetMember, RequestsDelta, WorkloadOutcome, approval};
+use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::engine::preflight::PreflightFailure;
@@ -33,7 +34,7 @@ impl Surveyed<'_> {
 
     /// Why the workload cannot start, whether it was refused or could not be read.
     pub(crate) fn refusal(&self) -> Option<&str> {
-        self.outcome.as_ref().filter(|outcome| outcome.exit_code != 0).map(|outcome| outcome.reason.as_str())
+        self.outcome.as_ref().filter(|outcome| !outcome.is_success()).map(|outcome| outcome.reason.as_str())
     }
 }
 
@@ -114,6 +115,7 @@ async fn survey_control(
         Ok(selected) => selected.run,
         Err(reason) => return Ok(SurveyResult::NothingToDo(nothing_to_do(&reason))),
     };
+    member.restores = request.action != ControlAction::Resume || run.is_rolling_back();
     member.pods = request.action.affected_pods(&run);
     member.changes = control::resource_changes(request.action, &run);
     member.requests_delta = match request.action {
@@ -125,25 +127,18 @@ async fn survey_control(
 }
 
 pub(super) fn unchanged() -> WorkloadOutcome {
-    WorkloadOutcome::new(Exit::Done, "unchanged", "")
+    WorkloadOutcome::new(Outcome::Unchanged, "")
 }
 
 pub(super) fn nothing_to_do(reason: &CommandError) -> WorkloadOutcome {
-    WorkloadOutcome::new(Exit::Done, "nothing to do", reason.error.to_string())
+    WorkloadOutcome::new(Outcome::NothingToDo, reason.error.to_string())
 }
 
 /// The outcome of a workload that could not be read. It does not count against the failure budget.
 pub(super) fn not_tried(error: &CommandError) -> WorkloadOutcome {
-    WorkloadOutcome::new(Exit::Refused, "not tried", format!("{:#}", error.error))
+    WorkloadOutcome::new(Outcome::NotTried, format!("{:#}", error.error))
 }
 
 pub(super) fn failed(error: &CommandError) -> WorkloadOutcome {
-    let status = match error.exit {
-        Exit::Refused => "refused",
-        Exit::LeaseHeld => "busy",
-        Exit::Interrupted | Exit::Terminated => "interrupted",
-        Exit::TimedOut => "out of time",
-        _ => "failed",
-    };
-    WorkloadOutcome::new(error.exit, status, format!("{:#}", error.error))
+    WorkloadOutcome::new(error.outcome(), format!("{:#}", error.error))
 }

@@ -16,10 +16,10 @@ use crate::commands::session::Session;
 use crate::commands::ui::confirm::expect_confirmed_holder;
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
-use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::outcome::Outcome;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::run::event::{Event, Level};
 use crate::core::run::observation::Command;
@@ -86,11 +86,11 @@ pub(crate) struct RunEnvironment<'a> {
     pub stop: Option<watch::Receiver<Option<i32>>>,
 }
 
-/// Executes a single run and returns its exit code.
-pub(crate) async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult {
+/// Executes a single run and returns its outcome.
+pub(crate) async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult<Outcome> {
     let (screen, gate) = (session.screen(reporter), DeployGate::default());
     let environment = RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None };
-    Ok(Exit::from_code(execute_run_in(session, task, environment).await?.exit_code))
+    Ok(execute_run_in(session, task, environment).await?.outcome)
 }
 
 /// Executes a run in the caller's environment and returns its full result.

@@ -24,6 +24,7 @@ use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::Waves;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
 use crate::error::{CommandError, CommandResult};
@@ -48,7 +49,20 @@ pub(crate) struct Clusters {
     pub is_partial: bool,
 }
 
+/// The part of the requested clusters that a command has targets for.
+pub(crate) struct Coverage {
+    /// The contexts whose workloads are known.
+    pub reached: Vec<String>,
+    /// Whether a requested cluster was skipped.
+    pub is_partial: bool,
+}
+
 impl Clusters {
+    pub(crate) fn coverage(&self) -> Coverage {
+        let reached = self.sessions.iter().filter_map(|session| session.connection.context.clone());
+        Coverage { reached: reached.collect(), is_partial: self.is_partial }
+    }
+
     /// Connects to the contexts of a fleet, or else to the current context. Skips clusters without in-place resize.
     pub(crate) async fn connect(
         fleet: Option<&FleetArgs>,
@@ -178,8 +192,8 @@ impl Target<'_> {
     }
 
     /// Runs the target with its own prompt and live view. On a terminal, also prompts for each manual approval.
-    pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult {
-        let Some(mut exit) = Box::pin(self.run_once(background)).await? else { return Ok(Exit::Done) };
+    pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Outcome> {
+        let Some(mut outcome) = Box::pin(self.run_once(background)).await? else { return Ok(Outcome::NothingToDo) };
         let (timeout, prometheus) = match &self.operation {
             Operation::Rollout(args, _) => (args.timeout, Some(&args.recommendation.policy.analysis.prometheus)),
             Operation::Control(request, _) => (request.args.timeout, request.prometheus),
@@ -188,12 +202,12 @@ impl Target<'_> {
         let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
         let resume =
             Target { session: self.session, operation: Operation::Control(request, self.workload().clone().into()) };
-        while exit == Exit::Paused && self.prompts_for_approval() {
+        while outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
             let Some(next) = Box::pin(resume.run_once(None)).await? else { break };
-            exit = next;
+            outcome = next;
         }
-        Ok(exit)
+        Ok(outcome)
     }
 
     /// No prompt with JSON output, which must end with its result, or in CI, where a terminal may be unattended.
@@ -202,7 +216,7 @@ impl Target<'_> {
     }
 
     /// Runs preflight, confirmation and execution. Returns `None` if the user declined.
-    async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Exit>> {
+    async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Outcome>> {
         let (session, consent) = (self.session, self.consent());
         let preflight = progress::during(session.mode(), "planning", None, self.preflight(&warn)).await?;
         let Prepared { task, prompt, warnings } = match preflight {
@@ -211,7 +225,7 @@ impl Target<'_> {
             Preflight::Unchanged => {
                 let name = full_name(self.workload());
                 print_wrapped(&format!("{name} unchanged: every eligible pod has these values\n"))?;
-                return Ok(Some(Exit::Done));
+                return Ok(Some(Outcome::Unchanged));
             }
         };
         if consent.yes {
@@ -230,10 +244,13 @@ impl Target<'_> {
 pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
     let mut worst = Exit::Done;
     for target in targets {
-        match Box::pin(target.run(None)).await? {
-            exit @ (Exit::Done | Exit::PartiallyDone) => worst = worst.max(exit),
-            Exit::Paused if !target.prompts_for_approval() => worst = Exit::Paused,
-            exit => return Ok(exit),
+        let outcome = Box::pin(target.run(None)).await?;
+        worst = worst.max(outcome.exit());
+        let may_continue = outcome.is_success()
+            || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_))
+            || outcome.awaits_approval() && !target.prompts_for_approval();
+        if !may_continue {
+            break;
         }
     }
     Ok(worst)

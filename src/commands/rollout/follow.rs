@@ -6,9 +6,10 @@ use std::time::Duration;
 use crate::commands::args::rollout::RolloutArgs;
 use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
 use crate::commands::session::Session;
-use crate::core::exit::Exit;
+use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::run::observation::Command;
+use crate::core::run::outcome::StopReason;
 use crate::core::run::policy::Pause;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
@@ -92,11 +93,20 @@ pub(crate) async fn run(args: &RolloutArgs, session: &Session, mut spec: RunSpec
         let newer = NewerRecommendation::default();
         let poll: BackgroundTask<'_> =
             Box::new(|run| Box::pin(supersede_on_change(&args, session, &spec, &newer, run)));
-        let exit = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await?;
-        // Continue if the run succeeded, or was superseded, which ends it with `LeaseHeld`.
+        let result = Box::pin(args.target(session, spec.clone()).run(Some(poll))).await;
+        let outcome = result.as_ref().map_or_else(CommandError::outcome, Clone::clone);
+        let may_continue = outcome.is_success()
+            || matches!(
+                outcome,
+                Outcome::Partial(_)
+                    | Outcome::Unchecked(_)
+                    | Outcome::Busy
+                    | Outcome::Unfinished(StopReason::SupersedeRequested { .. })
+                    | Outcome::StoppedWhilePersisting(StopReason::SupersedeRequested { .. })
+            );
         match newer.into_inner() {
-            Some(next) if matches!(exit, Exit::Done | Exit::PartiallyDone | Exit::LeaseHeld) => spec = next,
-            _ => return Ok(exit),
+            Some(next) if may_continue => spec = next,
+            _ => return result.map(|outcome| outcome.exit()),
         }
         args.yes = true;
     }

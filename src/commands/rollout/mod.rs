@@ -9,7 +9,9 @@ use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::execute::RunTask;
-use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped};
+use super::pipeline::{
+    Clusters, Coverage, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped,
+};
 use super::session::{Session, inform, warn};
 use super::ui::progress;
 use super::{fleet, plan};
@@ -29,21 +31,24 @@ use crate::source::is_url;
 use crate::store::StoredRecord;
 
 impl RolloutArgs {
-    /// Loads the recommendations for each cluster. Also returns whether a cluster was skipped.
-    pub(crate) async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, bool)> {
-        let (mut targets, mut is_partial) = (Vec::new(), clusters.is_partial);
+    /// Loads the recommendations for each cluster.
+    pub(crate) async fn resolve<'a>(&'a self, clusters: &'a Clusters) -> CommandResult<(Vec<Target<'a>>, Coverage)> {
+        let (mut targets, mut coverage) = (Vec::new(), clusters.coverage());
         for session in &clusters.sessions {
             // Among several clusters, one that fails is skipped. A usage error always ends the command.
             match progress::during(session.mode(), "reading recommendations", None, self.load(session)).await {
                 Ok(specs) => targets.extend(specs.into_iter().map(|spec| self.target(session, spec))),
                 Err(error) if clusters.sessions.len() > 1 && matches!(error.exit, Exit::Refused | Exit::Unexpected) => {
                     warn_skipped(session.connection.context.as_deref(), &error);
-                    is_partial = true;
+                    coverage.is_partial = true;
+                    if !self.recommendation.source.selects_only_missing_workloads(session).await {
+                        coverage.reached.retain(|context| Some(context) != session.connection.context.as_ref());
+                    }
                 }
                 Err(error) => return Err(error),
             }
         }
-        Ok((targets, is_partial))
+        Ok((targets, coverage))
     }
 
     /// Loads the recommendations for one cluster. A downloaded one may only use credentials that the user confirms.
@@ -90,13 +95,13 @@ pub(crate) async fn run(args: &RolloutArgs, kube: &KubeFlags, output: &OutputFla
 
 /// Like [`run`], for clusters that are already connected.
 pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandResult {
-    let (targets, is_partial) = args.resolve(clusters).await?;
+    let (targets, coverage) = args.resolve(clusters).await?;
     if args.follow {
         follow::expect_followable(args, targets.len())?;
     }
     match &targets[..] {
         _ if args.fleet.is_set() => {
-            Box::pin(fleet::run(targets, clusters, fleet::Options::rollout(args, is_partial))).await
+            Box::pin(fleet::run(targets, clusters, fleet::Options::rollout(args, &coverage))).await
         }
         _ if args.dry_run != DryRun::None => plan::print_each(&targets).await.map(|_| Exit::Done),
         [Target { session, operation: Operation::Rollout(_, spec) }] if args.follow => {

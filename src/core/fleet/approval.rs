@@ -12,7 +12,7 @@ use crate::core::startup::StartupCheck;
 
 /// Why resuming a workload's run, if it has one, cannot complete its rollout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Incomplete {
+pub enum Incomplete {
     /// The last run, if any, is not for the file's values, and some pods lack them.
     NotStarted,
     /// The active run has values that differ from the file.

@@ -2,13 +2,14 @@
 //! member by its index in `FleetStarted::members`.
 
 use jiff::Timestamp;
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use super::MaxFailed;
 use crate::core::exit::Exit;
 use crate::core::journal::{Run, Stage};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::outcome::Outcome;
 use crate::core::preflight::plan::Plan;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -42,9 +43,12 @@ pub(crate) struct FleetMember {
     /// Its nodes have too little free capacity for the change.
     #[serde(skip)]
     pub lacks_capacity: bool,
-    /// An earlier run denied the revision.
+    /// Pods that already have the values have crashed with them.
     #[serde(skip)]
-    pub is_denied: bool,
+    pub has_crashed_pods: bool,
+    /// The command ends or undoes its run, which no earlier wave may block.
+    #[serde(skip)]
+    pub restores: bool,
     /// Counts only a run of the same revision that is not rolling back.
     #[serde(skip)]
     pub has_unfinished_or_validated_run: bool,
@@ -66,7 +70,8 @@ impl FleetMember {
             warning: None,
             startup_warning: None,
             lacks_capacity: false,
-            is_denied: false,
+            has_crashed_pods: false,
+            restores: false,
             has_unfinished_or_validated_run: false,
             uses_approval: false,
         }
@@ -98,7 +103,8 @@ impl FleetMember {
             requests_delta,
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
-            is_denied: matches!(preflight.start_decision(spec), StartDecision::Denied(_)),
+            has_crashed_pods: !preflight.safety.unhealthy.is_empty(),
+            restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,
             warning: preflight.too_large_warning(spec).or(shortage),
@@ -231,55 +237,70 @@ pub(crate) enum FleetEvent {
 }
 
 /// The result for one workload.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct WorkloadOutcome {
-    pub exit_code: u8,
-    /// One or two words: `validated`, `rolled back`, `not tried`.
-    pub outcome: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
+    pub outcome: Outcome,
     pub reason: String,
     /// The run's first suggested command.
-    #[serde(skip)]
     pub next: Option<String>,
 }
 
+impl Serialize for WorkloadOutcome {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Fields { exit_code: self.outcome.exit(), outcome: self.outcome.label(), reason: &self.reason }
+            .serialize(serializer)
+    }
+}
+
+/// The serialized form of a [`WorkloadOutcome`].
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Fields<'a> {
+    exit_code: Exit,
+    outcome: &'static str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    reason: &'a str,
+}
+
 impl WorkloadOutcome {
-    pub(crate) fn new(exit: Exit, outcome: &str, reason: impl Into<String>) -> Self {
-        Self { exit_code: exit.code(), outcome: outcome.to_owned(), reason: reason.into(), next: None }
+    pub(crate) fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
+        Self { outcome, reason: reason.into(), next: None }
     }
 
     pub(crate) fn of(result: &RunResult) -> Self {
         let excluded =
             result.pods.iter().filter(|pod| matches!(pod.state, PodState::Skipped | PodState::Foreign)).count();
         let exclusions = if excluded == 0 { String::new() } else { format!("except for {excluded} of its pods") };
-        let (outcome, reason) = match &result.conclusion {
+        let reason = match &result.conclusion {
             Conclusion::Ended(outcome) => match outcome {
-                RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence => {
-                    ("validated", exclusions)
+                RunOutcome::RolledBack { cause: Cause::Requested { by } } if result.outcome == Outcome::Failed => {
+                    format!("by {by}")
                 }
-                RunOutcome::Persisted => ("persisted", exclusions),
-                RunOutcome::RolledBack { cause: Cause::Requested { .. } } => ("rolled back", exclusions),
-                RunOutcome::RolledBack { cause } => ("rolled back", cause.to_string()),
-                RunOutcome::RollbackIncomplete { cause } => ("rollback incomplete", cause.to_string()),
-                RunOutcome::Aborted { by } => ("aborted", format!("by {by}")),
-                RunOutcome::Superseded { by_run } => ("superseded", format!("by run {by_run}")),
+                RunOutcome::ValidatedWithoutPersistence
+                | RunOutcome::ValidatedAwaitingPersistence
+                | RunOutcome::Persisted
+                | RunOutcome::RolledBack { cause: Cause::Requested { .. } } => exclusions,
+                RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause } => cause.to_string(),
+                RunOutcome::Aborted { by } => format!("by {by}"),
+                RunOutcome::Superseded { by_run } => format!("by run {by_run}"),
             },
             Conclusion::Stopped(stop) => match stop {
-                StopReason::Interrupted { .. } => ("interrupted", String::new()),
-                StopReason::TimedOut => ("out of time", String::new()),
-                StopReason::AwaitingApproval { .. } => ("paused", String::new()),
-                StopReason::SupersedeRequested { by } => ("taken over", format!("by {by}")),
+                StopReason::Interrupted { .. } | StopReason::TimedOut | StopReason::AwaitingApproval { .. } => {
+                    String::new()
+                }
+                StopReason::SupersedeRequested { by } => format!("by {by}"),
                 StopReason::LostLease { holder, takeover } => {
-                    ("taken over", takeover.clone().unwrap_or_else(|| format!("now locked by {holder}")))
+                    takeover.clone().unwrap_or_else(|| format!("now locked by {holder}"))
                 }
-                StopReason::Inconclusive { evaluator, message } => {
-                    ("held", format!("{evaluator} was inconclusive: {message}"))
-                }
-                StopReason::Refused { message } => ("stopped", message.clone()),
+                StopReason::Inconclusive { evaluator, message } => format!("{evaluator} was inconclusive: {message}"),
+                StopReason::Refused { message } => message.clone(),
             },
         };
-        Self { exit_code: result.exit_code, outcome: outcome.to_owned(), reason, next: result.next.first().cloned() }
+        Self { outcome: result.outcome.clone(), reason, next: result.next.first().cloned() }
+    }
+
+    pub(crate) const fn is_success(&self) -> bool {
+        self.outcome.is_success()
     }
 }
 
@@ -287,7 +308,8 @@ impl WorkloadOutcome {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct FleetTotals {
-    pub exit_code: u8,
+    #[serde(rename = "exitCode")]
+    pub exit: Exit,
     pub began: Timestamp,
     pub items: Vec<FleetItem>,
     /// Summed over the workloads that have the new values.

@@ -17,6 +17,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use super::exit::Exit;
+use super::outcome::Outcome;
+use super::run::outcome::StopReason;
 
 /// The number of concurrent workloads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -93,11 +95,11 @@ impl fmt::Display for MaxFailed {
 }
 
 /// The scheduling state of a workload.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 enum MemberState {
     Pending,
     Running,
-    Finished(Exit),
+    Finished(Outcome),
 }
 
 /// The wave and cluster that a workload is scheduled in.
@@ -130,7 +132,8 @@ impl FleetScheduler {
         if self.stopped.is_some() || self.is_budget_exceeded() {
             return None;
         }
-        let is_finished = |state: &MemberState| matches!(state, MemberState::Finished(exit) if *exit != Exit::Paused);
+        let is_finished =
+            |state: &MemberState| matches!(state, MemberState::Finished(outcome) if !outcome.awaits_approval());
         let wave = self.members.iter().filter(|(_, state)| !is_finished(state)).map(|(slot, _)| slot.wave).min()?;
         let mut running_by_cluster = BTreeMap::<usize, usize>::new();
         for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
@@ -145,8 +148,8 @@ impl FleetScheduler {
         Some(next)
     }
 
-    pub fn ended(&mut self, member: usize, exit: Exit) {
-        self.members[member].1 = MemberState::Finished(exit);
+    pub fn ended(&mut self, member: usize, outcome: Outcome) {
+        self.members[member].1 = MemberState::Finished(outcome);
     }
 
     /// Stops starting workloads and sets the exit code.
@@ -156,47 +159,31 @@ impl FleetScheduler {
 
     /// Whether the failure budget is exceeded.
     pub(crate) fn is_budget_exceeded(&self) -> bool {
-        self.exits().filter(|exit| counts_as_failure(*exit)).count() > self.max_failed
+        self.outcomes().flatten().filter(|outcome| outcome.counts_as_failure()).count() > self.max_failed
     }
 
     /// The exit code once no workload is running.
     pub fn exit(&self) -> Exit {
-        let any_exited = |expected: Exit| self.exits().any(|exit| exit == expected);
-        let all_done = self.members.iter().all(|(_, state)| *state == MemberState::Finished(Exit::Done));
-        match self.stopped {
-            Some(exit) => exit,
-            None if any_exited(Exit::RollbackIncomplete) => Exit::RollbackIncomplete,
-            None if self.is_budget_exceeded() => Exit::RolledBack,
-            None if any_exited(Exit::TimedOut) => Exit::TimedOut,
-            None if any_exited(Exit::Paused) => Exit::Paused,
-            None if all_done => Exit::Done,
-            None => Exit::PartiallyDone,
-        }
+        // Most failures are tolerated or reported by the budget, and only make the fleet partly done.
+        let exits = self.outcomes().map(|outcome| match outcome {
+            Some(outcome) if outcome.is_success() => Exit::Done,
+            Some(
+                outcome @ (Outcome::RollbackIncomplete
+                | Outcome::Unfinished(StopReason::TimedOut | StopReason::AwaitingApproval { .. })
+                | Outcome::StoppedWhilePersisting(StopReason::TimedOut)),
+            ) => outcome.exit(),
+            Some(_) | None => Exit::PartiallyDone,
+        });
+        let budget = self.is_budget_exceeded().then_some(Exit::RolledBack);
+        exits.chain(budget).chain(self.stopped).max().unwrap_or(Exit::Done)
     }
 
-    fn exits(&self) -> impl Iterator<Item = Exit> {
-        self.members.iter().filter_map(|(_, state)| match state {
-            MemberState::Finished(exit) => Some(*exit),
+    /// The outcome of each workload, if it has one.
+    fn outcomes(&self) -> impl Iterator<Item = Option<&Outcome>> {
+        self.members.iter().map(|(_, state)| match state {
+            MemberState::Finished(outcome) => Some(outcome),
             MemberState::Pending | MemberState::Running => None,
         })
-    }
-}
-
-/// Whether this result counts against the failure budget: the values failed or could not be judged. A workload that was
-/// refused in preflight or is locked by another process is reported but not counted.
-pub(crate) const fn counts_as_failure(exit: Exit) -> bool {
-    match exit {
-        Exit::RolledBack | Exit::RollbackIncomplete | Exit::Inconclusive | Exit::Unexpected => true,
-        Exit::Done
-        | Exit::Usage
-        | Exit::TimedOut
-        | Exit::LeaseHeld
-        | Exit::Refused
-        | Exit::PartiallyDone
-        | Exit::Paused
-        | Exit::ChangesPending
-        | Exit::Interrupted
-        | Exit::Terminated => false,
     }
 }
 
@@ -206,6 +193,10 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::outcome::Goal;
+
+    const DONE: Outcome = Outcome::Done(Goal::Validated);
+    const PAUSED: Outcome = Outcome::Unfinished(StopReason::AwaitingApproval { step: 0 });
 
     #[rstest]
     #[case("auto", 12, 4)]
@@ -237,11 +228,11 @@ mod tests {
         let (parallel, max_failed) = (2, 0);
         let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
         assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(0), Some(1), None]);
-        fleet.ended(1, Exit::Done);
+        fleet.ended(1, DONE);
         assert_eq!(fleet.start_next(), None);
-        fleet.ended(0, Exit::Refused);
+        fleet.ended(0, Outcome::Refused);
         assert_eq!((fleet.start_next(), fleet.start_next()), (Some(2), None));
-        fleet.ended(2, Exit::Done);
+        fleet.ended(2, DONE);
         assert_eq!(fleet.exit(), Exit::PartiallyDone);
     }
 
@@ -250,24 +241,24 @@ mod tests {
         let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
         let (parallel, max_failed) = (1, 0);
         let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
-        for (member, exit) in [(0, Exit::Paused), (1, Exit::Done)] {
+        for (member, outcome) in [(0, PAUSED), (1, DONE)] {
             assert_eq!(fleet.start_next(), Some(member));
-            fleet.ended(member, exit);
+            fleet.ended(member, outcome);
         }
         assert_eq!((fleet.start_next(), fleet.exit()), (None, Exit::Paused));
     }
 
     #[rstest]
-    #[case::all_done(&[Exit::Done, Exit::Done], Exit::Done)]
-    #[case::within_the_budget(&[Exit::Done, Exit::RolledBack], Exit::PartiallyDone)]
-    #[case::budget_exceeded(&[Exit::RolledBack, Exit::Inconclusive], Exit::RolledBack)]
-    #[case::rollback_incomplete(&[Exit::RollbackIncomplete, Exit::Done], Exit::RollbackIncomplete)]
-    #[case::timed_out(&[Exit::Done, Exit::TimedOut], Exit::TimedOut)]
-    fn exit_codes_are_aggregated(#[case] exits: &[Exit], #[case] want: Exit) {
+    #[case::all_done([DONE, DONE], Exit::Done)]
+    #[case::within_the_budget([DONE, Outcome::Failed], Exit::PartiallyDone)]
+    #[case::budget_exceeded([Outcome::Failed, Outcome::Unknown], Exit::RolledBack)]
+    #[case::rollback_incomplete([Outcome::RollbackIncomplete, Outcome::Partial(Goal::Undone)], Exit::RollbackIncomplete)]
+    #[case::timed_out([PAUSED, Outcome::Unfinished(StopReason::TimedOut)], Exit::TimedOut)]
+    fn exit_codes_are_aggregated(#[case] outcomes: [Outcome; 2], #[case] want: Exit) {
         let (parallel, max_failed) = (9, 1);
-        let mut fleet = FleetScheduler::new(vec![ScheduleSlot::default(); exits.len()], parallel, max_failed);
-        for (member, exit) in exits.iter().enumerate() {
-            fleet.ended(member, *exit);
+        let mut fleet = FleetScheduler::new([ScheduleSlot::default(); 2], parallel, max_failed);
+        for (member, outcome) in outcomes.into_iter().enumerate() {
+            fleet.ended(member, outcome);
         }
         assert_eq!(fleet.exit(), want);
         fleet.stop(Exit::Interrupted);
@@ -310,7 +301,7 @@ mod tests {
                     break;
                 }
                 let member = running.swap_remove(which.index(running.len()));
-                fleet.ended(member, if fails { Exit::RolledBack } else { Exit::Done });
+                fleet.ended(member, if fails { Outcome::Failed } else { DONE });
                 failed += usize::from(fails);
             }
             prop_assert_eq!(fleet.is_budget_exceeded(), failed > max_failed);

@@ -9,7 +9,6 @@ use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
 use crate::core::adopt::AdoptionState;
 use crate::core::evidence::Checks;
-use crate::core::exit::Exit;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::managed_by::ManagedBy;
@@ -17,6 +16,7 @@ use crate::core::model::pod::PodUid;
 use crate::core::model::resources::{
     ContainerResources, Resources, contains_values, format_set_flags, restrict_to_keys, template_differences,
 };
+use crate::core::outcome::{Goal, Outcome};
 use crate::core::persist::Persist;
 use crate::core::preflight::eligibility;
 use crate::core::run::cause::Cause;
@@ -70,7 +70,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     };
     RunResult {
         conclusion: conclusion.clone(),
-        exit_code: run_exit(rollout, conclusion, &pods).code(),
+        outcome: outcome(rollout, conclusion, &pods),
         workload: rollout.workload.clone(),
         run: rollout.run.started.run,
         revision: rollout.run.started.revision.clone(),
@@ -88,28 +88,39 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
     }
 }
 
-fn run_exit(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Exit {
-    // Skipped pods make only a validated run partial: after a rollback, they are at their baseline like all others.
-    let validated = conclusion.is_validated();
-    let lacks_values = |state| matches!(state, PodState::Skipped | PodState::NotRestored);
-    let needs_attention = |pod: &PodResult| pod.state == PodState::Foreign || validated && lacks_values(pod.state);
+fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Outcome {
+    let ending = match conclusion {
+        Conclusion::Ended(ending) => ending,
+        Conclusion::Stopped(stop) => return Outcome::Unfinished(stop.clone()),
+    };
+    let has_pod = |states: &[PodState]| pods.iter().any(|pod| states.contains(&pod.state));
     let is_template_unrestored = !rollout.run.unrestored_template.is_empty();
-    if is_template_unrestored && matches!(conclusion, Conclusion::Ended(RunOutcome::Aborted { .. })) {
-        return Exit::PartiallyDone;
-    }
-    let is_partial = pods.iter().any(needs_attention) || rollout.adopting.has_outdated_pods || is_template_unrestored;
+    let is_partial = has_pod(&[PodState::Foreign]) || rollout.adopting.has_outdated_pods || is_template_unrestored;
+    let reached = |goal, is_partial| if is_partial { Outcome::Partial(goal) } else { Outcome::Done(goal) };
+    let goal = match ending {
+        RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence => Goal::Validated,
+        RunOutcome::Persisted => Goal::Persisted,
+        RunOutcome::Aborted { .. } => return reached(Goal::Aborted, is_template_unrestored),
+        RunOutcome::RolledBack { cause: Cause::Requested { .. } } => return reached(Goal::Undone, is_partial),
+        RunOutcome::RolledBack { cause: Cause::StartupInconclusive { .. } } => {
+            return Outcome::StartupInconclusive(Goal::Undone);
+        }
+        RunOutcome::RolledBack { .. } => return Outcome::Failed,
+        RunOutcome::RollbackIncomplete { .. } => return Outcome::RollbackIncomplete,
+        RunOutcome::Superseded { .. } => return Outcome::Superseded,
+    };
     let adopts = rollout.run.adoption.is_some() || rollout.adopting.has_failed;
     let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
-    let persist_failed = wants_persistence && *conclusion == Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
-    match &rollout.adopting.deferred_stop {
+    let persist_failed = wants_persistence && *ending == RunOutcome::ValidatedWithoutPersistence;
+    // Skipped pods make only a validated run partial: after a rollback, they are at their baseline like all others.
+    let lacks_values = has_pod(&[PodState::Skipped, PodState::NotRestored]);
+    match (&rollout.adopting.deferred_stop, &rollout.run.startup) {
         // A stop that was deferred during the adoption explains why the values were not persisted.
-        Some(stop) if persist_failed => exit_of(&Conclusion::Stopped(stop.clone()), is_partial),
-        _ => match rollout.run.startup.as_ref().filter(|_| validated) {
-            None | Some(StartupCheck::Passed) => exit_of(conclusion, is_partial || persist_failed),
-            Some(StartupCheck::Inconclusive { .. }) => Exit::Inconclusive,
-            // The check was requested and never ran.
-            Some(_) => Exit::PartiallyDone,
-        },
+        (Some(stop), _) if persist_failed => Outcome::StoppedWhilePersisting(stop.clone()),
+        (_, None | Some(StartupCheck::Passed)) => reached(goal, is_partial || lacks_values || persist_failed),
+        (_, Some(StartupCheck::Inconclusive { .. })) => Outcome::StartupInconclusive(goal),
+        // The check was requested and never ran.
+        (_, Some(_)) => Outcome::Unchecked(goal),
     }
 }
 
@@ -381,33 +392,4 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
         let (name, uid, baseline) = (view.name.clone(), uid.0.as_ref().into(), Arc::default());
         Some(PodResult { name, uid, state: PodState::Skipped, message, baseline })
     })
-}
-
-/// The exit code of a conclusion. `is_partial` is set if some pods or the template lack the intended values.
-fn exit_of(conclusion: &Conclusion, is_partial: bool) -> Exit {
-    match conclusion {
-        Conclusion::Ended(RunOutcome::Aborted { .. }) => Exit::Done,
-        Conclusion::Ended(
-            RunOutcome::ValidatedWithoutPersistence
-            | RunOutcome::ValidatedAwaitingPersistence
-            | RunOutcome::Persisted
-            | RunOutcome::RolledBack { cause: Cause::Requested { .. } },
-        ) => {
-            if is_partial {
-                Exit::PartiallyDone
-            } else {
-                Exit::Done
-            }
-        }
-        Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::StartupInconclusive { .. } })
-        | Conclusion::Stopped(StopReason::Inconclusive { .. }) => Exit::Inconclusive,
-        Conclusion::Ended(RunOutcome::RolledBack { .. }) => Exit::RolledBack,
-        Conclusion::Ended(RunOutcome::RollbackIncomplete { .. }) => Exit::RollbackIncomplete,
-        Conclusion::Stopped(StopReason::Interrupted { signal }) => Exit::from_signal(*signal),
-        Conclusion::Stopped(StopReason::TimedOut) => Exit::TimedOut,
-        Conclusion::Stopped(StopReason::AwaitingApproval { .. }) => Exit::Paused,
-        Conclusion::Ended(RunOutcome::Superseded { .. })
-        | Conclusion::Stopped(StopReason::SupersedeRequested { .. } | StopReason::LostLease { .. }) => Exit::LeaseHeld,
-        Conclusion::Stopped(StopReason::Refused { .. }) => Exit::Refused,
-    }
 }

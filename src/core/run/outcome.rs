@@ -10,6 +10,7 @@ use crate::core::evidence::Checks;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::outcome::Outcome;
 
 /// How a finished run ended. Stored in the record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -103,8 +104,9 @@ impl Conclusion {
 pub struct RunResult {
     #[serde(flatten)]
     pub conclusion: Conclusion,
-    /// The process's exit code (docs/reference/exit-codes.md).
-    pub exit_code: u8,
+    /// Serialized as the process's exit code (docs/reference/exit-codes.md).
+    #[serde(rename = "exitCode", serialize_with = "Outcome::serialize_exit")]
+    pub outcome: Outcome,
     pub workload: WorkloadRef,
     pub run: u32,
     pub revision: Revision,
@@ -136,6 +138,12 @@ pub struct RunResult {
     pub preempted: Vec<String>,
     /// Suggested next commands, most likely first.
     pub next: Vec<String>,
+}
+
+impl RunResult {
+    pub const fn exit_code(&self) -> u8 {
+        self.outcome.exit().code()
+    }
 }
 
 /// Values that a rollback restored, limited to the keys of the recommendation that differ from the template.

@@ -214,6 +214,7 @@ mod tests {
     use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record, RunStarted, SCHEMA, SelectedPod};
     use crate::core::model::revision::Revision;
     use crate::core::model::workload::WorkloadKind;
+    use crate::core::outcome::{Goal, Outcome};
     use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
     use crate::core::run::policy::Policy;
     use crate::core::testing;
@@ -320,7 +321,7 @@ mod tests {
         let record = write(record, 10, vec![ended]);
         let result = RunResult {
             conclusion: Conclusion::Ended(ending),
-            exit_code: 0,
+            outcome: Outcome::Done(Goal::Validated),
             workload: watched().workload,
             run: 1,
             revision: Revision::try_from("a".repeat(64)).unwrap(),

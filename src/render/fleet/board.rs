@@ -144,7 +144,7 @@ impl Board {
     fn failures(&self) -> impl DoubleEndedIterator<Item = (usize, &WorkloadOutcome)> {
         self.rows.iter().enumerate().filter_map(|(index, row)| {
             let (_, outcome) = row.ended.as_ref()?;
-            (outcome.exit_code != 0).then_some((index, outcome))
+            (!outcome.is_success()).then_some((index, outcome))
         })
     }
 }

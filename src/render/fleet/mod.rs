@@ -39,7 +39,7 @@ fn member_name(member: &FleetMember, with_context: bool) -> String {
 /// `rolled back: REASON`, or only the outcome if there is no reason.
 fn outcome_text(WorkloadOutcome { outcome, reason, .. }: &WorkloadOutcome) -> String {
     let separator = if reason.is_empty() { "" } else { ": " };
-    text::sanitize(&format!("{outcome}{separator}{reason}")).into_owned()
+    text::sanitize(&format!("{}{separator}{reason}", outcome.label())).into_owned()
 }
 
 fn is_multi_context(members: &[FleetMember]) -> bool {

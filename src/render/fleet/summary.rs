@@ -8,8 +8,11 @@ use jiff::Timestamp;
 
 use super::{delta_cells, member_name, outcome_text, requests_delta_text};
 use crate::core::exit::Exit;
+use crate::core::fleet::approval::Incomplete;
 use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
 use crate::core::model::resources::ResourceKey;
+use crate::core::outcome::{Goal, Outcome};
+use crate::core::run::outcome::StopReason;
 use crate::core::startup::preflight::NOT_TESTED;
 use crate::core::status::command;
 use crate::render::Reporter;
@@ -36,9 +39,6 @@ const COLUMNS: &[Column] = &[
 const TRUNCATION_ORDER: [(usize, TruncateAt); 3] =
     [(4, TruncateAt::End), (2, TruncateAt::Middle), (0, TruncateAt::Middle)];
 
-/// The outcome of a workload in a plan or a dry run.
-const PLANNED: &str = "planned";
-
 /// Maximum reasons listed individually.
 const MAX_REASONS: usize = 20;
 
@@ -57,7 +57,7 @@ impl Summary {
     fn text(&self, totals: &FleetTotals) -> String {
         let mut table = Table::new(COLUMNS, false);
         let mut items = totals.items.iter().collect::<Vec<_>>();
-        items.sort_by_key(|item| (item.outcome.exit_code != 0, item.member.context.as_deref()));
+        items.sort_by_key(|item| (!item.outcome.is_success(), item.member.context.as_deref()));
         let is_multi_context = items.iter().any(|item| item.member.context != items[0].member.context);
         for item in items {
             table.row(row(item, is_multi_context));
@@ -76,7 +76,7 @@ impl Summary {
         // A plan shows every startup warning. After a successful run, only the one about untested startup applies.
         let shows_warning = |item: &&FleetItem| {
             let is_startup_untested = item.member.startup_warning.as_deref() == Some(NOT_TESTED);
-            item.outcome.outcome == PLANNED || (item.outcome.exit_code == 0 && is_startup_untested)
+            item.outcome.outcome == Outcome::Planned || (item.outcome.is_success() && is_startup_untested)
         };
         for warning in fleet_warnings(totals.items.iter().filter(shows_warning).map(|item| &item.member)) {
             let _ = writeln!(text, "Warning: {warning}");
@@ -85,49 +85,77 @@ impl Summary {
     }
 
     fn totals_line(&self, totals: &FleetTotals) -> String {
-        let succeeded = totals.items.iter().filter(|item| item.outcome.exit_code == 0).count();
+        let succeeded = totals.items.iter().filter(|item| item.outcome.is_success()).count();
         let workloads = text::plural(totals.items.len(), "workload");
-        let (symbol, style) = match totals.exit_code {
-            0 => (state_style::GOOD, TextStyle::Good),
-            code if code == Exit::PartiallyDone.code() || code == Exit::Paused.code() => {
-                (state_style::WARNING, TextStyle::Attention)
-            }
+        let (symbol, style) = match totals.exit {
+            Exit::Done => (state_style::GOOD, TextStyle::Good),
+            Exit::PartiallyDone | Exit::Paused => (state_style::WARNING, TextStyle::Attention),
             _ => (state_style::BAD, TextStyle::Bad),
         };
         let mut message = match succeeded {
-            _ if totals.items.iter().any(|item| item.outcome.outcome == PLANNED) => format!("{workloads} checked"),
+            _ if totals.items.iter().any(|item| item.outcome.outcome == Outcome::Planned) => {
+                format!("{workloads} checked")
+            }
             _ if succeeded == totals.items.len() => format!("{workloads} done"),
             _ => format!("{succeeded} of {workloads} done"),
         };
         let mut counts_by_outcome = Vec::<(&str, usize)>::new();
-        for item in totals.items.iter().filter(|item| item.outcome.exit_code != 0) {
-            match counts_by_outcome.iter_mut().find(|(outcome, _)| *outcome == item.outcome.outcome) {
+        for item in totals.items.iter().filter(|item| !item.outcome.is_success()) {
+            match counts_by_outcome.iter_mut().find(|(outcome, _)| *outcome == item.outcome.outcome.label()) {
                 Some((_, count)) => *count += 1,
-                None => counts_by_outcome.push((&item.outcome.outcome, 1)),
+                None => counts_by_outcome.push((item.outcome.outcome.label(), 1)),
             }
         }
         for (outcome, count) in counts_by_outcome {
-            let _ = write!(message, ", {count} {}", text::sanitize(outcome));
+            let _ = write!(message, ", {count} {outcome}");
         }
         message += &requests_delta_text(totals.requests_delta);
         Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {message}")).render(usize::MAX, self.colored)
     }
 }
 
+type OutcomeFilter = fn(&Outcome) -> bool;
+
+const fn needs_persistence(outcome: &Outcome) -> bool {
+    matches!(
+        outcome,
+        Outcome::Done(Goal::Validated)
+            | Outcome::Partial(Goal::Validated)
+            | Outcome::Unchecked(Goal::Validated)
+            | Outcome::StoppedWhilePersisting(_)
+    )
+}
+
+const fn is_explained_by_history(outcome: &Outcome) -> bool {
+    matches!(
+        outcome,
+        Outcome::Failed
+            | Outcome::RollbackIncomplete
+            | Outcome::Partial(Goal::Undone)
+            | Outcome::StartupInconclusive(_)
+            | Outcome::Unfinished(StopReason::Inconclusive { .. })
+            | Outcome::Incomplete(Incomplete::NotValidated | Incomplete::NotPersisted | Incomplete::PodsLackValues(_))
+    )
+}
+
+const fn needs_rerun(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::NotTried | Outcome::Unfinished(StopReason::Interrupted { .. } | StopReason::TimedOut))
+}
+
 /// Suggested next commands.
 fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
-    let first_with_outcome =
-        |outcomes: &[&str]| totals.items.iter().find(|item| outcomes.contains(&item.outcome.outcome.as_str()));
+    let first_with = |matches: OutcomeFilter| totals.items.iter().find(|item| matches(&item.outcome.outcome));
     let with_flags =
         |suggestion: &str, item: &FleetItem| flags.for_member(item.member.context.as_deref()).add_to(suggestion);
     let mut text = String::new();
     let mut add = |label: &str, suggestion: &str| {
         let _ = writeln!(text, "{label:<19}  {}", text::sanitize(suggestion));
     };
-    let follow_ups = [("validated", "to keep the values", "adopt"), ("paused", "to approve", "resume")];
-    for (outcome, label, default_verb) in follow_ups {
+    let follow_ups: [(OutcomeFilter, _, _); 2] =
+        [(needs_persistence, "to keep the values", "adopt"), (Outcome::awaits_approval, "to approve", "resume")];
+    for (matches, label, default_verb) in follow_ups {
         let mut groups = BTreeMap::<_, Vec<&FleetItem>>::new();
-        for item in totals.items.iter().filter(|item| item.outcome.outcome == outcome) {
+        for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome)) {
             let (workload, context) = (&item.member.workload, &item.member.context);
             let next = item.outcome.next.clone().unwrap_or_else(|| command(default_verb, workload));
             // Merge the commands that accept several workloads; print any other command on its own.
@@ -143,12 +171,11 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             add(label, &with_flags(&merged, items[0]));
         }
     }
-    let failure = first_with_outcome(&["rolled back", "rollback incomplete", "held", "not validated", "incomplete"]);
-    if let Some(item) = failure.filter(|item| item.outcome.exit_code != 0) {
+    if let Some(item) = first_with(is_explained_by_history) {
         add("to see why", &with_flags(&command("history", &item.member.workload), item));
     }
-    if first_with_outcome(&["not tried", "interrupted", "out of time"]).is_some() {
-        let label = if first_with_outcome(&["paused"]).is_some() { "for later waves" } else { "to resume" };
+    if first_with(needs_rerun).is_some() {
+        let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };
         add(label, "rerun the same command");
     }
     text
@@ -178,7 +205,7 @@ fn row(item: &FleetItem, is_multi_context: bool) -> [String; 8] {
         or_dash(&abbreviate_changes(&member.changes)),
         cpu,
         memory,
-        item.outcome.outcome.clone(),
+        item.outcome.outcome.label().to_owned(),
     ]
 }
 

@@ -11,6 +11,7 @@ use crate::core::fleet::{
     FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, MaxFailed, RequestsDelta, WorkloadOutcome,
 };
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::Event as RunEvent;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::render::Reporter;
@@ -28,11 +29,11 @@ fn member(index: usize) -> FleetMember {
 }
 
 fn done() -> WorkloadOutcome {
-    WorkloadOutcome::new(Exit::Done, "validated", "")
+    WorkloadOutcome::new(Outcome::Done(Goal::Validated), "")
 }
 
 fn failed() -> WorkloadOutcome {
-    WorkloadOutcome::new(Exit::RolledBack, "rolled back", "pod web-1-x: at target but not ready after 5m")
+    WorkloadOutcome::new(Outcome::Failed, "pod web-1-x: at target but not ready after 5m")
 }
 
 /// `count` workloads: three finished (one of them failed), two running, the rest pending. Each event is paired
@@ -67,11 +68,11 @@ fn totals_event(count: usize) -> (i64, FleetEvent) {
     let outcome = |index: usize| match index {
         1 => failed(),
         0 | 2 => done(),
-        _ => WorkloadOutcome::new(Exit::Refused, "not tried", ""),
+        _ => WorkloadOutcome::new(Outcome::NotTried, ""),
     };
     let items = (0..count).map(|index| FleetItem { member: member(index), outcome: outcome(index) }).collect();
     let requests_delta = RequestsDelta { millicores: -400, bytes: 0 };
-    (62, FleetEvent::Total(FleetTotals { exit_code: 3, began: Timestamp::UNIX_EPOCH, items, requests_delta }))
+    (62, FleetEvent::Total(FleetTotals { exit: Exit::RolledBack, began: Timestamp::UNIX_EPOCH, items, requests_delta }))
 }
 
 #[test]

@@ -216,7 +216,7 @@ impl Plain {
         // The rollback line already has the cause.
         let cause = wording::cause(result).filter(|_| self.view.rollback.is_none());
         let cause = cause.map_or(String::new(), |cause| format!("; {cause}"));
-        self.write_line(at, "result", &format!("exit code {}: {message}{cause}", result.exit_code));
+        self.write_line(at, "result", &format!("exit code {}: {message}{cause}", result.exit_code()));
     }
 }
 

@@ -251,9 +251,8 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     let failure = |message: String| (state_style::BAD, TextStyle::Bad, message);
     let warning = |message: String| (state_style::WARNING, TextStyle::Attention, message);
     // The steps can pass although the command fails, for example if a signal ends the adoption.
-    let success = |message: String| match result.exit_code {
-        0 => (state_style::GOOD, TextStyle::Good, message),
-        _ => warning(message),
+    let success = |message: String| {
+        if result.outcome.is_success() { (state_style::GOOD, TextStyle::Good, message) } else { warning(message) }
     };
     match &result.conclusion {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => success(validated_summary(result, "")),

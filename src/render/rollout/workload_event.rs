@@ -1,7 +1,6 @@
 //! The reason and message of the Kubernetes Event for a run's start and result.
 
 use super::wording;
-use crate::core::exit::Exit;
 use crate::core::run::cause::Cause;
 use crate::core::run::event::Event;
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
@@ -27,9 +26,10 @@ impl WorkloadEvent {
                 (started.run, false, "RunStarted", format!("{changes} on {}", text::plural(started.eligible, "pod")))
             }
             Event::Result(result) => {
-                let is_expected = [Exit::Done, Exit::Paused].map(Exit::code).contains(&result.exit_code);
+                let is_expected = result.outcome.is_success() || result.outcome.awaits_approval();
                 let cause = wording::cause(result).map_or(String::new(), |cause| format!("; {cause}"));
-                let exit_code = if is_expected { String::new() } else { format!(" (exit code {})", result.exit_code) };
+                let exit_code =
+                    if is_expected { String::new() } else { format!(" (exit code {})", result.exit_code()) };
                 let (_, _, outcome) = wording::outcome(result);
                 let details = format!("{outcome}{cause}{exit_code}");
                 (result.run, !is_expected, reason(&result.conclusion), details)

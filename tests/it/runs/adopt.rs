@@ -72,7 +72,7 @@ async fn adoption_and_rollback_keep_the_pods() {
     let harness = RunHarness::with_eleven_pods().await;
     let original_pods = uids(&harness);
     let result = run_adoption(&harness).await;
-    assert_eq!((&result.conclusion, result.exit_code, result.new_pod_values.len()), (&PERSISTED, 0, 0));
+    assert_eq!((&result.conclusion, result.exit_code(), result.new_pod_values.len()), (&PERSISTED, 0, 0));
     tokio::time::sleep(Duration::from_mins(1)).await;
     assert_settled(&harness, "150m", &original_pods);
 
@@ -159,7 +159,7 @@ async fn a_terminated_hold_has_no_success_mark() {
     let result = tokio::join!(ann.execute(TestCommand::Adopt(hold)), terminate).0.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     let (mark, _, _) = kapr::render::rollout::wording::outcome(&result);
-    assert_eq!((result.exit_code, mark), (143, "⚠"));
+    assert_eq!((result.exit_code(), mark), (143, "⚠"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -174,7 +174,7 @@ async fn an_adoption_ends_if_its_reads_keep_failing() {
         })));
     };
     let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_hours(1), run_adoption(&harness)), fail);
-    assert_ne!(result.expect("the command ends").exit_code, 0);
+    assert_ne!(result.expect("the command ends").exit_code(), 0);
 
     harness.sandbox.intercept(None);
     harness.process("bob").execute(TestCommand::Resume).await.unwrap();
@@ -207,7 +207,7 @@ async fn a_scale_up_during_the_hold_is_adopted() {
     };
     let (result, ()) = tokio::join!(ann.execute(rollout()), scale);
     let result = result.unwrap();
-    assert_eq!((&result.conclusion, result.exit_code), (&PERSISTED, 0));
+    assert_eq!((&result.conclusion, result.exit_code()), (&PERSISTED, 0));
     harness.sandbox.wait_until(Duration::from_mins(2), |view| view.ready_pods(NAMESPACE, "web") == 14).await.unwrap();
     assert_settled(&harness, "150m", &uids(&harness));
 }
@@ -238,7 +238,7 @@ async fn a_rollback_reports_a_template_that_it_cannot_restore() {
     patch(&harness, DEPLOYMENT, json!({"spec": {"paused": true}})).await;
     let result = harness.process("bob").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{result:?}");
-    assert_eq!((result.exit_code, uids(&harness)), (8, original_pods), "{result:?}");
+    assert_eq!((result.exit_code(), uids(&harness)), (8, original_pods), "{result:?}");
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
     assert_eq!(deployment(&harness)["spec"]["paused"], true, "paused by the user");
     let next = "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi --persist=adopt";
@@ -303,7 +303,10 @@ async fn reverted_writes_end_with_the_workload_released() {
         result = adoption => result.expect("the adoption ends"),
         () = revert => unreachable!("the revert loop never ends"),
     };
-    assert_eq!((result.conclusion, result.exit_code), (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8));
+    assert_eq!(
+        (result.conclusion, result.exit_code()),
+        (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8)
+    );
     let web = deployment(&harness);
     assert_eq!((&web["spec"]["paused"], cpu_of(&web["spec"]["template"])), (&Value::Null, "100m"));
 }

@@ -77,7 +77,7 @@ async fn a_throttling_limit_is_rolled_back_and_denied_after_two_failed_measureme
     else {
         panic!("{:?}", result.conclusion);
     };
-    assert_eq!((evaluator.as_str(), result.exit_code), ("cpu-throttling", 3));
+    assert_eq!((evaluator.as_str(), result.exit_code()), ("cpu-throttling", 3));
     assert!(message.starts_with("2 of 2 pods failed: web-"), "{message}");
     assert!(
         query.contains("container_cpu_cfs_(throttled_)?periods_total") || query.contains("cfs_throttled"),
@@ -137,7 +137,7 @@ async fn a_data_gap_holds_the_run_until_it_is_resumed() {
         "{:?}",
         result.conclusion
     );
-    assert_eq!(result.exit_code, 11);
+    assert_eq!(result.exit_code(), 11);
     assert!(harness.lease_is_free());
     assert!(harness.record().await.compacted.denied.is_empty());
     harness.sandbox.prometheus(|p| p.scraped_until = None);

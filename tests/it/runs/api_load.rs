@@ -62,7 +62,7 @@ async fn throttling_pauses_patches_and_lowers_concurrency() {
         if is_accepted { Fault::Delay(PATCH_DURATION) } else { too_many_requests(7) }
     })));
     let result = harness.process("ann").execute(TestCommand::Rollout(MORE_CPU, single_step())).await.unwrap();
-    assert_eq!(result.exit_code, 0);
+    assert_eq!(result.exit_code(), 0);
     assert!(harness.all_have("150m"));
     let patches = patches.lock().unwrap();
     let (first_burst, later): (Vec<_>, Vec<_>) =
@@ -78,7 +78,10 @@ async fn a_fleet_run_does_not_poll_during_a_pause() {
     for pause in [30, 120] {
         let harness = four_node_cluster(2).await;
         let policy = Policy { pause: Duration::from_secs(pause).into(), ..single_step() };
-        assert_eq!(fleet_process(&harness).execute(TestCommand::Rollout(MORE_CPU, policy)).await.unwrap().exit_code, 0);
+        assert_eq!(
+            fleet_process(&harness).execute(TestCommand::Rollout(MORE_CPU, policy)).await.unwrap().exit_code(),
+            0
+        );
         counts.push(["/configmaps", "/deployments", "/replicasets", "/events"].map(|part| count_reads(&harness, part)));
     }
     assert_eq!(counts[0], counts[1]);
@@ -148,7 +151,7 @@ async fn throttled_time_does_not_count_toward_the_resize_timeout() {
                 Fault::None
             }
         })));
-        assert_eq!(harness.process("ann").execute(command).await.unwrap().exit_code, 0);
+        assert_eq!(harness.process("ann").execute(command).await.unwrap().exit_code(), 0);
         assert!(harness.all_have(cpu));
     }
 }

@@ -49,7 +49,7 @@ async fn a_removed_startup_boost_is_never_restored(#[case] interval_seconds: u64
     }
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert_eq!(result.exit_code, 0, "{:?}", result.pods);
+    assert_eq!(result.exit_code(), 0, "{:?}", result.pods);
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
     let rollback = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert!(

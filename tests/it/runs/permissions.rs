@@ -57,7 +57,7 @@ async fn a_revoked_permission_stops_the_run_resumably(
     };
     let user = "sandbox";
     assert!(message.contains(expected_text) && message.contains(user), "{message}");
-    assert_eq!(result.exit_code, Exit::Refused.code());
+    assert_eq!(result.exit_code(), Exit::Refused.code());
     assert!(result.next.iter().any(|next| next.contains("resume")), "{:?}", result.next);
 
     harness.sandbox.deny(Vec::new());
@@ -191,7 +191,7 @@ async fn a_denied_record_or_lease_write_stops_the_run_resumably(
         panic!("{:?}", result.conclusion)
     };
     assert!(message.contains(WEBHOOK_DENIAL), "{message}");
-    assert_eq!(result.exit_code, Exit::Refused.code());
+    assert_eq!(result.exit_code(), Exit::Refused.code());
     assert!(result.next.iter().any(|next| next.contains("resume")), "{:?}", result.next);
 
     harness.sandbox.intercept(None);

@@ -40,7 +40,7 @@ async fn deploy(harness: &RunHarness, mode: DeployMode) -> Value {
 async fn the_next_image_change_persists_the_values() {
     let harness = RunHarness::with_eleven_pods().await;
     let result = roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    assert_eq!((result.conclusion, result.exit_code), (AWAITING, 0));
+    assert_eq!((result.conclusion, result.exit_code()), (AWAITING, 0));
     assert_eq!(deploy(&harness, DeployMode::Apply).await, "150m");
     let workload = harness.process("bob").cluster.workload(&web()).await.unwrap().unwrap();
     assert!(matches!(harness.record().await.persisted_entry(&workload), Some(Entry::Persisted { .. })));

@@ -82,7 +82,7 @@ async fn a_harmless_reduction_passes(#[values((Pod, 2), (Replace, 1))] case: (St
     let (harness, (mode, survivors)) = (two_pods().await, case);
     let before = uids(&harness);
     let result = run(&harness, rollout(HARMLESS, mode)).await;
-    assert_eq!((result.exit_code, result.checks.startup, result.startup_untested), (0, Passed, false), "{result:?}");
+    assert_eq!((result.exit_code(), result.checks.startup, result.startup_untested), (0, Passed, false), "{result:?}");
     assert_limits(&harness, "110Mi", "110Mi");
     assert_eq!(uids(&harness).intersection(&before).count(), survivors);
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Ready).count(), 2);
@@ -96,7 +96,7 @@ async fn a_reduction_that_breaks_startup_is_denied(
 ) {
     let harness = two_pods().await;
     let result = run(&harness, rollout(values, mode)).await;
-    assert_eq!((result.exit_code, result.checks.startup), (ROLLED_BACK, Failed), "{result:?}");
+    assert_eq!((result.exit_code(), result.checks.startup), (ROLLED_BACK, Failed), "{result:?}");
     assert_eq!(denials(&harness).await, 1, "{result:?}");
     assert_limits(&harness, "128Mi", "128Mi");
     assert_eq!(harness.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
@@ -116,7 +116,7 @@ async fn an_unrelated_failure_denies_nothing(
     let harness = two_pods().await;
     harness.sandbox.behave(NAMESPACE, "web", fault);
     let result = run(&harness, rollout(HARMLESS, mode)).await;
-    assert_eq!((result.exit_code, result.checks.startup), (INCONCLUSIVE, NotChecked), "{result:?}");
+    assert_eq!((result.exit_code(), result.checks.startup), (INCONCLUSIVE, NotChecked), "{result:?}");
     assert_eq!(denials(&harness).await, 0, "{result:?}");
     assert!(result.conclusion.cause().unwrap().to_string().contains(reason), "{result:?}");
     assert_limits(&harness, "128Mi", "128Mi");
@@ -129,7 +129,7 @@ async fn a_disruption_budget_is_respected() {
                   spec: {minAvailable: 2, selector: {matchLabels: {app: web}}}}";
     harness.sandbox.apply_yaml(budget).await.unwrap();
     let before = uids(&harness);
-    assert_eq!(run(&harness, rollout(HARMLESS, Replace)).await.exit_code, INCONCLUSIVE);
+    assert_eq!(run(&harness, rollout(HARMLESS, Replace)).await.exit_code(), INCONCLUSIVE);
     assert_eq!(uids(&harness), before);
     assert_limits(&harness, "128Mi", "128Mi");
 }
@@ -143,8 +143,11 @@ async fn adopt_checks_an_earlier_run(
     for (values, exit_code, limit) in [(HARMLESS, 0, "110Mi"), (TOO_LOW, ROLLED_BACK, "128Mi")] {
         let harness = two_pods().await;
         let unchecked = run(&harness, TestCommand::Rollout(values, Policy { persist, ..policy() })).await;
-        assert_eq!((unchecked.exit_code, unchecked.checks.startup, unchecked.startup_untested), (0, NotChecked, true));
-        assert_eq!(run(&harness, adopt(Some(mode))).await.exit_code, exit_code);
+        assert_eq!(
+            (unchecked.exit_code(), unchecked.checks.startup, unchecked.startup_untested),
+            (0, NotChecked, true)
+        );
+        assert_eq!(run(&harness, adopt(Some(mode))).await.exit_code(), exit_code);
         assert_limits(&harness, limit, limit);
     }
 }
@@ -154,9 +157,9 @@ async fn an_inconclusive_adopt_keeps_the_run_validated() {
     let harness = two_pods().await;
     run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
     harness.sandbox.behave(NAMESPACE, "web", |b| b.image_pull_fails = true);
-    assert_eq!(run(&harness, adopt(Some(Pod))).await.exit_code, INCONCLUSIVE);
+    assert_eq!(run(&harness, adopt(Some(Pod))).await.exit_code(), INCONCLUSIVE);
     assert_limits(&harness, "128Mi", "110Mi");
-    assert_eq!(run(&harness, adopt(None)).await.exit_code, 0);
+    assert_eq!(run(&harness, adopt(None)).await.exit_code(), 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,7 +185,7 @@ async fn a_failed_check_under_gitops_rolls_back_the_pods_and_asks_to_revert_the_
         allow_unhealthy: false,
     };
     let (result, ()) = tokio::join!(run(&harness, TestCommand::Adopt(options)), gitops_sync);
-    assert_eq!(result.exit_code, ROLLED_BACK, "{result:?}");
+    assert_eq!(result.exit_code(), ROLLED_BACK, "{result:?}");
     assert_eq!(result.revert_manifest_to, *recommendation("app=limits.memory=128Mi").containers());
     assert_limits(&harness, "80Mi", "128Mi");
     assert_eq!(harness.sandbox.view().ready_pods(NAMESPACE, "web"), 2);
@@ -197,7 +200,7 @@ async fn an_interrupt_deletes_the_trial_pod() {
         ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
     };
     let (result, ()) = tokio::join!(ann.execute(rollout(HARMLESS, Pod)), interrupt);
-    assert_eq!(result.unwrap().exit_code, 130);
+    assert_eq!(result.unwrap().exit_code(), 130);
     assert_limits(&harness, "128Mi", "128Mi");
 }
 
@@ -217,7 +220,7 @@ async fn an_orphaned_trial_pod_stops_and_is_cleaned_up(#[case] next: TestCommand
         view.list("pods", NAMESPACE).iter().any(|pod| pod["status"]["reason"] == "DeadlineExceeded")
     });
     stopped.await.unwrap();
-    assert_eq!(harness.process("bob").execute(next).await.unwrap().exit_code, 0);
+    assert_eq!(harness.process("bob").execute(next).await.unwrap().exit_code(), 0);
     assert_limits(&harness, limit, limit);
 }
 
@@ -278,10 +281,10 @@ async fn an_oom_kill_since_the_run_blocks_adoption() {
     harness.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_mins(5)));
     run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
     wait_for_oom_kill(&harness).await;
-    assert_eq!(run(&harness, adopt(None)).await.exit_code, REFUSED);
+    assert_eq!(run(&harness, adopt(None)).await.exit_code(), REFUSED);
     // A later CPU change would carry the same memory limit into the template.
     let cpu_change = TestCommand::Rollout("app=requests.cpu=150m", Policy { persist: Persist::Adopt, ..policy() });
-    assert_eq!(run(&harness, cpu_change).await.exit_code, REFUSED);
+    assert_eq!(run(&harness, cpu_change).await.exit_code(), REFUSED);
     assert_limits(&harness, "128Mi", "110Mi");
     run(&harness, TestCommand::Adopt(AdoptOptions { allow_unhealthy: true, ..AdoptOptions::default() })).await;
     assert_limits(&harness, "110Mi", "110Mi");
@@ -292,7 +295,7 @@ async fn an_oom_kill_at_rolled_back_values_does_not_count() {
     let harness = two_pods().await;
     run(&harness, TestCommand::Rollout(HARMLESS, policy())).await;
     harness.sandbox.behave(NAMESPACE, "web", |b| b.oom_after_resize = Some(Duration::from_secs(4)));
-    assert_eq!(run(&harness, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code, ROLLED_BACK);
+    assert_eq!(run(&harness, TestCommand::Rollout("app=limits.memory=105Mi", policy())).await.exit_code(), ROLLED_BACK);
     assert_eq!(harness.status().await.unhealthy, []);
 }
 

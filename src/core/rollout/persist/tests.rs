@@ -112,7 +112,7 @@ fn a_persistence_failure_leaves_the_run_validated() {
     assert_eq!(written(&output), ["ended", "persistenceCleared"]);
     let Some(Event::Result(result)) = output.events.last() else { panic!("{:?}", output.events) };
     assert_eq!(
-        (result.exit_code, &result.conclusion),
+        (result.exit_code(), &result.conclusion),
         (Exit::PartiallyDone.code(), &Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence))
     );
     assert!(matches!(&output.events[0], Event::Notice { level: Level::Warning, message } if message.ends_with(": no")));

@@ -26,7 +26,7 @@ async fn execute(harness: &RunHarness, command: TestCommand<'_>) -> RunResult {
 
 /// Executes the command. Returns its exit code and the number of pods with the new values afterwards.
 async fn advance(harness: &RunHarness, command: TestCommand<'_>) -> (u8, usize) {
-    let exit_code = execute(harness, command).await.exit_code;
+    let exit_code = execute(harness, command).await.exit_code();
     assert!(harness.lease_is_free());
     (exit_code, harness.cpus().iter().filter(|(spec, _)| spec == "150m").count())
 }
@@ -69,7 +69,7 @@ async fn a_pod_that_fails_during_the_wait_rolls_the_run_back(#[case] behavior: B
     let unhealthy = harness.sandbox.wait_until(Duration::from_mins(10), |view| view.ready_pods(NAMESPACE, "web") < 11);
     assert!(unhealthy.await.is_ok());
     let result = execute(&harness, TestCommand::Resume).await;
-    assert_eq!((result.exit_code, result.pods.len()), (3, 1), "{result:?}");
+    assert_eq!((result.exit_code(), result.pods.len()), (3, 1), "{result:?}");
     assert!(harness.all_have("100m"));
 }
 

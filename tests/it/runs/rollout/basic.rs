@@ -17,7 +17,7 @@ async fn eleven_pods_are_validated_in_steps_of_2_3_and_11() {
     let process = harness.process("ann");
     let result = process.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert_eq!(result.exit_code, 0);
+    assert_eq!(result.exit_code(), 0);
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
     assert!(harness.lease_is_free());
     let passed = process
@@ -56,7 +56,7 @@ async fn infeasible_has_the_same_outcome_on_1_34_and_1_37() {
             panic!("{version:?}: {:?}", result.conclusion);
         };
         assert!(message.contains("cpu"), "{message}");
-        assert_eq!(result.exit_code, 3);
+        assert_eq!(result.exit_code(), 3);
         assert!(harness.all_have("100m"), "{:?}", harness.cpus());
         let rerun = harness.process("bob").execute(TestCommand::Rollout("app=requests.cpu=200", policy())).await;
         assert!(matches!(rerun, Err(kapr::engine::RunError::Declined(reason)) if reason.contains("Infeasible")));
@@ -201,7 +201,7 @@ async fn an_unresponsive_kubelet_times_out_and_the_rollback_is_incomplete() {
         "{:?}",
         result.conclusion
     );
-    assert_eq!(result.exit_code, 4);
+    assert_eq!(result.exit_code(), 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -215,7 +215,7 @@ async fn a_signal_stops_and_resume_finishes() {
     });
     let stopped = first.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::Interrupted { signal: 2 }));
-    assert_eq!(stopped.exit_code, 130);
+    assert_eq!(stopped.exit_code(), 130);
     assert!(harness.lease_is_free());
     let record = harness.record().await;
     assert_eq!(record.active().unwrap().stopped, Some(StopReason::Interrupted { signal: 2 }));
@@ -230,7 +230,7 @@ async fn rollback_after_validation_restores_and_does_not_deny() {
     let _ = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let result = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
     assert!(matches!(result.conclusion, Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } })));
-    assert_eq!(result.exit_code, 0);
+    assert_eq!(result.exit_code(), 0);
     assert!(harness.all_have("100m"));
     assert!(harness.record().await.compacted.denied.is_empty());
 }
@@ -313,7 +313,7 @@ async fn a_run_resumed_in_a_pause_keeps_its_ready_pods() {
     let policy = Policy { pause: Duration::from_mins(1).into(), min_ready: Duration::from_secs(10), ..policy() };
     let _ = first.execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap();
     let second = harness.process("ann");
-    assert_eq!(second.execute(TestCommand::Resume).await.unwrap().exit_code, 0);
+    assert_eq!(second.execute(TestCommand::Resume).await.unwrap().exit_code(), 0);
     let events = second.events_json();
     assert_eq!(events[0]["begun"], serde_json::json!([{"pods": 2, "passed": false}]));
     let states = events.iter().filter(|event| event["kind"] == "Pod").map(|event| event["state"].clone());

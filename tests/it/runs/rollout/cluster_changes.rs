@@ -126,7 +126,7 @@ async fn a_pod_that_another_client_resizes_is_left_alone() {
     });
     let result = rollout(&harness).await;
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
-    assert_eq!(result.exit_code, 8);
+    assert_eq!(result.exit_code(), 8);
     assert_eq!(result.pods.iter().filter(|pod| pod.state == PodState::Foreign).count(), 1);
     let edited = result.pods.iter().find(|pod| pod.state == PodState::Foreign).unwrap();
     assert_eq!(edited.message, "field manager \"tuner\" set container app requests.cpu to 777m");
@@ -134,7 +134,7 @@ async fn a_pod_that_another_client_resizes_is_left_alone() {
     assert_eq!(foreign, 1, "{:?}", harness.cpus());
     // A rollback also skips the pod that the other client resized.
     let rollback = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    assert_eq!(rollback.exit_code, 8);
+    assert_eq!(rollback.exit_code(), 8);
     assert_eq!(harness.cpus().iter().filter(|(desired, _)| desired == "777m").count(), 1);
     assert_eq!(harness.cpus().iter().filter(|(desired, _)| desired == "100m").count(), 10);
 }
@@ -161,7 +161,7 @@ async fn a_namespace_that_is_deleted_ends_the_run_without_a_denial() {
     };
     assert!(matches!(cause, Cause::WorkloadGone { .. }), "{cause:?}");
     assert!(!cause.denies_revision());
-    assert_eq!(result.exit_code, 3);
+    assert_eq!(result.exit_code(), 3);
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +281,7 @@ async fn a_full_quota_rolls_back_without_a_denial() {
         panic!("{:?}", result.conclusion)
     };
     assert!(matches!(cause, Cause::NamespaceLimit { message, .. } if message.contains("exceeded quota")), "{cause:?}");
-    assert_eq!(result.exit_code, 3);
+    assert_eq!(result.exit_code(), 3);
     assert!(harness.record().await.compacted.denied.is_empty());
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }
@@ -368,5 +368,5 @@ async fn raising_the_memory_limit_of_crash_looping_pods(
         .unwrap();
     let ready = harness.sandbox.view().ready_pods(NAMESPACE, "web");
     let denied = harness.record().await.compacted.denied.len();
-    assert_eq!((result.exit_code, ready, denied), expected, "{:?}", result.conclusion);
+    assert_eq!((result.exit_code(), ready, denied), expected, "{:?}", result.conclusion);
 }

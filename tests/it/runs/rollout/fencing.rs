@@ -148,6 +148,6 @@ async fn a_process_that_lost_its_lease_while_starting_does_not_stop_the_new_hold
     };
     let (stale, current) = tokio::join!(wake, bob.execute(rollout()));
     assert!(matches!(stale, Err(RunError::LeaseExpired { .. })), "{stale:?}");
-    assert_eq!(current.unwrap().exit_code, 0);
+    assert_eq!(current.unwrap().exit_code(), 0);
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 }

@@ -30,7 +30,7 @@ async fn a_new_revision_restarts_the_steps_and_keeps_the_first_baselines() {
     assert_eq!(result.run, 2);
     assert!(harness.all_have("170m"), "{:?}", harness.cpus());
     let rollback = harness.process("ann").execute(TestCommand::RollBack).await.unwrap();
-    assert_eq!(rollback.exit_code, 0);
+    assert_eq!(rollback.exit_code(), 0);
     assert!(harness.all_have("100m"), "baselines are those from before the first run: {:?}", harness.cpus());
 }
 
@@ -51,7 +51,7 @@ async fn pods_of_a_superseded_run_keep_their_values_until_their_turn() {
         !events.iter().any(|event| event["kind"] == "Pod" && event["state"] == "Restored"),
         "no pod is restored first"
     );
-    assert!(result.exit_code == 0 && harness.all_have("170m"), "{result:?}");
+    assert!(result.exit_code() == 0 && harness.all_have("170m"), "{result:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -63,7 +63,7 @@ async fn a_second_process_is_refused_and_told_who_holds_the_lease() {
         tokio::time::sleep(Duration::from_secs(3)).await;
         bob.execute(TestCommand::Rollout("app=requests.cpu=170m", policy())).await
     });
-    assert_eq!(ann_result.unwrap().exit_code, 0);
+    assert_eq!(ann_result.unwrap().exit_code(), 0);
     let Err(RunError::Lease(error @ LeaseError::Held { .. })) = bob_result else { panic!("{bob_result:?}") };
     assert!(error.to_string().contains("locked by ann@test (pid "), "{error}");
     assert!(error.to_string().contains(" since 2"), "the acquisition date is shown: {error}");
@@ -83,7 +83,7 @@ async fn a_stale_lease_is_taken_over() {
     assert!(!harness.lease_is_free());
     let started = Instant::now();
     let result = harness.process("bob").execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
-    assert_eq!(result.exit_code, 0);
+    assert_eq!(result.exit_code(), 0);
     assert!(started.elapsed() >= Duration::from_mins(1));
     assert!(harness.all_have("150m"));
     assert_eq!(result.run, 1, "it is the same run");
@@ -96,13 +96,13 @@ async fn a_suspended_process_reports_what_happened_to_its_run() {
     // Leaving the future unpolled simulates SIGSTOP.
     let mut first = Box::pin(ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())));
     assert!(tokio::time::timeout(Duration::from_secs(11), &mut first).await.is_err());
-    assert_eq!(harness.process("bob").execute(TestCommand::RollBack).await.unwrap().exit_code, 0);
+    assert_eq!(harness.process("bob").execute(TestCommand::RollBack).await.unwrap().exit_code(), 0);
     let result = first.await.unwrap();
     let Conclusion::Stopped(StopReason::LostLease { takeover: Some(takeover), .. }) = &result.conclusion else {
         panic!("{:?}", result.conclusion)
     };
     assert!(takeover.starts_with("bob@test rolled this run back at 2026-12-01 08:"), "{takeover}");
-    assert_eq!((result.exit_code, result.pods), (6, Vec::new()), "stale pod states must not be reported");
+    assert_eq!((result.exit_code(), result.pods), (6, Vec::new()), "stale pod states must not be reported");
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,7 +116,7 @@ async fn supersede_stops_the_holder_and_takes_over() {
     });
     let stopped = ann_result.unwrap();
     assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::SupersedeRequested { by: "bob@test".to_owned() }));
-    assert_eq!(stopped.exit_code, 6);
+    assert_eq!(stopped.exit_code(), 6);
     assert_eq!(bob_result.unwrap().conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
     assert!(harness.all_have("170m"));
     assert!(harness.lease_is_free());
@@ -165,7 +165,7 @@ async fn an_active_run_is_taken_over_and_aborted() {
 #[tokio::test(start_paused = true)]
 async fn an_active_run_is_taken_over_and_resumed() {
     let (harness, result) = Box::pin(taken_over(TestCommand::Resume)).await;
-    assert_eq!((result.run, result.exit_code), (1, 0));
+    assert_eq!((result.run, result.exit_code()), (1, 0));
     assert!(harness.all_have("150m"), "{:?}", harness.cpus());
 }
 
@@ -203,7 +203,7 @@ async fn a_rollback_is_not_stopped_by_its_own_supersede_request() {
     harness.hold_lease("ann@test:1:2").await;
     let rollback =
         harness.process("bob").execute(TestCommand::TakeOver(Box::new(TestCommand::RollBack))).await.unwrap();
-    assert_eq!(rollback.exit_code, 0);
+    assert_eq!(rollback.exit_code(), 0);
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }
 

@@ -70,7 +70,7 @@ async fn the_unready_pod_that_exhausts_the_pdb_is_restored_at_once() {
     let ann = harness.process("ann");
     let result = run_to_end(&ann, TestCommand::Rollout("app=limits.memory=100Mi", policy("1,100%"))).await;
     assert_eq!(
-        (result.exit_code, pod_values(&harness, "limits.memory")),
+        (result.exit_code(), pod_values(&harness, "limits.memory")),
         (ROLLED_BACK, vec!["128Mi".to_owned(); 4]),
         "{result:?}"
     );

@@ -57,7 +57,7 @@ fn all_resized(amount: &str, pods: usize) -> FinalState {
 
 async fn final_state(harness: &RunHarness, result: &RunResult, key: &str) -> FinalState {
     let denied = harness.record().await.compacted.denied;
-    (result.exit_code, denied.values().map(|denial| denial.cause.to_string()).collect(), pod_values(harness, key))
+    (result.exit_code(), denied.values().map(|denial| denial.cause.to_string()).collect(), pod_values(harness, key))
 }
 
 /// One value of each pod, such as `requests.cpu`. Shows both spec and status if they differ.
@@ -148,7 +148,7 @@ async fn run_and_interrupt(harness: &RunHarness, values: &str, policy: Policy) {
     let commands = ann.commands.clone();
     let stop = async move { commands.send(Command::Interrupt { signal: 2 }).unwrap() };
     let stopped = run_with_change(&ann, TestCommand::Rollout(values, policy), is_step_at_target, stop).await;
-    assert_eq!(stopped.exit_code, 130, "{stopped:?}");
+    assert_eq!(stopped.exit_code(), 130, "{stopped:?}");
 }
 
 /// `kubectl debug` and other tools write pod fields that are unrelated to resources.
@@ -237,7 +237,7 @@ async fn an_infeasible_resize_is_rolled_back_on_1_33() {
     assert_eq!((exit_code, denied.len(), pods), (ROLLED_BACK, 1, vec!["100m".to_owned(); 4]), "{result:?}");
     let shown = harness.status().await.inspection.and_then(|inspection| inspection.result).expect("the run has ended");
     assert!(matches!(shown.conclusion, Conclusion::Ended(RunOutcome::RolledBack { .. })), "{shown:?}");
-    assert_eq!((shown.exit_code, shown.pods), (result.exit_code, result.pods));
+    assert_eq!((shown.exit_code(), shown.pods), (result.exit_code(), result.pods));
 }
 
 #[tokio::test(start_paused = true)]
