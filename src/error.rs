@@ -9,6 +9,9 @@ use crate::cluster::ClusterError;
 use crate::cluster::client::connection::ConnectError;
 use crate::cluster::errors::OperationError;
 use crate::core::exit::{Exit, SIGINT, SIGTERM};
+use crate::core::intent::Declined;
+use crate::core::lease::format_holder;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::persist::PersistRefusal;
 use crate::core::preflight::error::PreflightError;
@@ -17,8 +20,8 @@ use crate::core::status::command;
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{EngineError, LeaseError, RunError};
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::preflight;
 use crate::render::term::text::{sanitize, wrap_paragraphs};
+use crate::render::{control, preflight};
 use crate::repository::error::PlacementError;
 use crate::repository::git::GitError;
 use crate::source::SourceError;
@@ -63,6 +66,26 @@ impl CommandError {
     pub fn block(mut self, text: impl Into<String>) -> Self {
         self.block = Some(text.into());
         self
+    }
+
+    pub(crate) fn declined(workload: &WorkloadRef, declined: Declined) -> Self {
+        match declined {
+            Declined::Preflight(error) => (*error).into(),
+            Declined::Control(action, error) => {
+                let (message, hints) = control::error(&error, action, workload);
+                Self { hints, ..Self::refused(message) }
+            }
+            Declined::ValuesChanged => {
+                Self::refused(format!("another command has changed {workload} since the confirmation; run adopt again"))
+            }
+            Declined::UnconfirmedHolder(holder) => {
+                let message =
+                    format!("{workload} is now locked by {}, which the prompt did not mention", format_holder(&holder));
+                Self::from_message(Exit::LeaseHeld, message)
+                    .hint(format!("to follow it: {}", command("status -w", workload)))
+                    .hint("to stop it and take over: rerun the command")
+            }
+        }
     }
 
     /// The outcome of a workload whose command ended with this error.
@@ -204,11 +227,11 @@ impl From<LeaseError> for CommandError {
     }
 }
 
-impl From<RunError<Self>> for CommandError {
-    fn from(failed: RunError<Self>) -> Self {
+impl From<RunError> for CommandError {
+    fn from(failed: RunError) -> Self {
         match failed {
             RunError::Lease(error) => error.into(),
-            RunError::Declined(error) => error,
+            RunError::Declined(workload, declined) => Self::declined(&workload, declined),
             RunError::Engine(error) => error.into(),
             RunError::ConcurrentWrite { workload } => {
                 Self::from_message(Exit::LeaseHeld, "another kapr process just modified the record")
@@ -226,13 +249,10 @@ impl From<RunError<Self>> for CommandError {
                     .hint(format!("to continue it: {}", command("resume", &with)))
                     .hint(format!("to end it: {}", command("abort", &with)))
             }
-            RunError::TimedOut => Self::from_message(
-                Exit::TimedOut,
-                "--timeout expired while the run was starting; no pods were resized by this command",
-            ),
-            RunError::Interrupted { signal } => {
-                let exit = Exit::from_signal(signal);
-                Self::from_message(exit, "stopped while the run was starting; no pods were resized by this command")
+            RunError::Stopped(reason) => {
+                let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "stopped" };
+                let message = format!("{cause} while the run was starting; no pods were resized by this command");
+                Self::from_message(Outcome::Unfinished(reason).exit(), message)
             }
             RunError::NoRun => Self::refused("the record has no unfinished run"),
         }

@@ -12,15 +12,16 @@ use super::args::recommendation::SourceArgs;
 use super::args::workload::{parse, parse_all};
 use super::fleet;
 use super::pipeline::credentials::CredentialGuard;
-use super::pipeline::execute::RunTask;
 use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
+use crate::core::intent::{Declined, RunIntent};
 use crate::core::journal::{Record, Run};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::preflight::PermissionPurpose;
-use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::core::preflight::consent::ConsentFlags;
+use crate::engine::RunRequest;
 use crate::engine::preflight::run_permissions;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
@@ -190,7 +191,8 @@ impl<'a> ControlRequest<'a> {
         record: &Record,
         warn: Warn<'_>,
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
-        let refuse = |error: ControlError| refusal(&error, self.action, &workload.reference);
+        let refuse =
+            |error: ControlError| CommandError::declined(&workload.reference, Declined::Control(self.action, error));
         let (run, intent) = match self.action.select(record, self.skip_analysis) {
             Err(error) if error.is_noop() => return Ok(Err(refuse(error))),
             selected => selected.map_err(refuse)?,
@@ -228,33 +230,14 @@ impl<'a> ControlRequest<'a> {
             Ok(selected) => selected,
             Err(reason) => return Ok(Preflight::NothingToDo(reason)),
         };
-        let (action, operator, reference) = (self.action, session.process.operator.clone(), reference.clone());
-        let prompt = control::prompt(action, &run, &reference, session.connection.context.as_deref());
-        let task = RunTask {
-            workload,
-            read_at: None,
-            record: None,
-            // The caller sets this after the prompt.
-            confirmation: ConsentDecision::No,
-            revision: run.started.revision,
-            command: action.command(&operator),
-            decide: Box::new(move |record| {
-                intent.first_entries(record, &operator).map_err(|error| refusal(&error, action, &reference))
-            }),
-            timeout: self.args.timeout,
-            metrics,
-            background: None,
-        };
-        Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
+        let prompt = control::prompt(self.action, &run, reference, session.connection.context.as_deref());
+        let (intent, revision) = (RunIntent::Control(intent), run.started.revision);
+        let request = RunRequest { workload, read_at: None, cached_record: None, intent, revision };
+        Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
     }
 }
 
 /// Reports all missing permissions at once, instead of failing on the first forbidden request.
 pub(crate) async fn require_permissions(session: &Session, workload: &WorkloadRef) -> CommandResult<()> {
     Ok(session.preflight().require_permissions(&workload.namespace, &run_permissions(), PermissionPurpose::Run).await?)
-}
-
-fn refusal(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> CommandError {
-    let (message, hints) = control::error(error, action, workload);
-    CommandError { hints, ..CommandError::refused(message) }
 }

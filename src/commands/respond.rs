@@ -7,12 +7,11 @@ use tokio::sync::watch;
 use super::args::formats;
 use super::session::Session;
 use super::ui::screen::Screen;
-use super::ui::signals::Signals;
+use super::ui::signals::{self, Signals};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::assignments::{KubeAssignments, responder_permissions};
-use crate::commands::environment;
-use crate::core::exit::{Exit, SIGINT};
+use crate::core::exit::Exit;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::preflight::PermissionPurpose;
 use crate::core::respond::event::Event;
@@ -98,7 +97,7 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
     let screen = session.screen(reporter);
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
-    let first_signal = environment::spawn(forward_signals(shutdown_sender, screen.clone()));
+    let signals = signals::current()?;
     let responder = Responder {
         name: &args.name,
         assignments: &KubeAssignments::new(&session.connection),
@@ -110,29 +109,26 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
         context: session.connection.context.clone(),
     };
     let report = |at: Timestamp, event: &Event| screen.event(at, event);
-    let mut totals = Box::pin(responder.respond(shutdown, &report)).await;
-    let signal = first_signal.await.unwrap_or(SIGINT);
-    let exit = Exit::from_signal(signal);
+    let mut totals = signals::alongside(
+        forward_signals(&signals, &shutdown_sender, &screen),
+        Box::pin(responder.respond(shutdown, &report)),
+    )
+    .await;
+    let exit = Exit::from_signal(signals.first().await);
     totals.exit_code = exit.code();
     screen.report_now(&Event::Result(totals));
     screen.finish()?;
     Ok(exit)
 }
 
-/// The first signal starts a graceful shutdown, and the second stops running hooks. Returns the first signal.
-async fn forward_signals(shutdown_sender: watch::Sender<ShutdownPhase>, screen: Screen<Event>) -> i32 {
-    let Ok(mut signals) = Signals::listen() else { return std::future::pending().await };
-    let first = signals.next().await;
+/// The first signal starts a graceful shutdown, and the second stops running hooks.
+async fn forward_signals(signals: &Signals, phase: &watch::Sender<ShutdownPhase>, screen: &Screen<Event>) {
+    signals.first().await;
     let message = "shutting down: waiting for running hooks; a second signal stops them".to_owned();
     screen.report_now(&Event::Notice { level: Level::Info, message });
-    let _ = shutdown_sender.send(ShutdownPhase::Draining);
-    environment::spawn(async move {
-        signals.next().await;
-        let _ = shutdown_sender.send(ShutdownPhase::Stopping);
-        // Keep the channel open, or `changed()` would return at once forever.
-        shutdown_sender.closed().await;
-    });
-    first
+    phase.send_replace(ShutdownPhase::Draining);
+    signals.second().await;
+    phase.send_replace(ShutdownPhase::Stopping);
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use clap::builder::{PossibleValue, TypedValueParser};
 use super::args::global::choice;
 use super::session::{print, write_stderr};
 use crate::commands::environment::{self, Stream};
-use crate::commands::ui::signals::Signals;
+use crate::commands::ui::signals;
 use crate::core::exit::Exit;
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::shell_quote;
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &SandboxArgs) -> CommandResult {
     if args.write_kubeconfig.is_none() && !environment::is_terminal(Stream::Stdout) {
         print(&server.kubeconfig())?;
     }
-    Signals::listen()?.next().await;
+    signals::current()?.first().await;
     // A leftover file is harmless.
     let _ = std::fs::remove_file(temporary);
     Ok(Exit::Done)

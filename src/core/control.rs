@@ -4,7 +4,6 @@ use super::journal::{Entry, PodDisposition, Record, Run, Stage};
 use super::preflight::capacity::preemption::RollbackCapacity;
 use super::preflight::start_decision::can_roll_back;
 use super::run::cause::Cause;
-use super::run::observation::Command;
 use super::run::outcome::RunOutcome;
 
 /// An action on a recorded run.
@@ -18,7 +17,7 @@ pub enum ControlAction {
 /// The run and step that the user confirmed. The record may change while the prompt is open.
 #[derive(Clone, Copy, Debug)]
 pub struct ControlIntent {
-    action: ControlAction,
+    pub action: ControlAction,
     /// The run number.
     run: u32,
     /// The step whose analysis is skipped.
@@ -73,15 +72,6 @@ impl ControlAction {
         }
     }
 
-    /// The command to pass to the first reconcile, if any. `by` is the `user@host` that requests it.
-    pub fn command(self, by: &str) -> Option<Command> {
-        match self {
-            Self::Resume => None,
-            Self::RollBack => Some(Command::RollBack { by: by.to_owned() }),
-            Self::Abort => Some(Command::Abort { by: by.to_owned() }),
-        }
-    }
-
     /// Selects the run to act on.
     pub fn select(self, record: &Record, skip_analysis: bool) -> Result<(&Run, ControlIntent), ControlError> {
         let run = record.run.as_ref().ok_or(ControlError::NoRun)?;
@@ -106,6 +96,19 @@ impl ControlAction {
         };
         let approved_step = run.awaited_approval().filter(|_| self == Self::Resume);
         Ok((run, ControlIntent { action: self, run: number, skipped_step, approved_step }))
+    }
+
+    /// The entry that records a rollback or abort, so that `resume` continues it however early this process stops. It
+    /// also reopens a finished run.
+    fn request_entry(self, run: &Run, by: &str) -> Option<Entry> {
+        let is_abort = match self {
+            Self::Resume => return None,
+            Self::RollBack => false,
+            Self::Abort => true,
+        };
+        // A rollback that is already in progress keeps its cause.
+        let is_recorded = matches!(run.stage, Stage::RollingBack { is_abort: recorded, .. } if recorded == is_abort);
+        (!is_recorded).then(|| Entry::RollbackStarted { cause: Cause::Requested { by: by.to_owned() }, is_abort })
     }
 
     /// Whether the action moves pods back to their old values.
@@ -145,11 +148,7 @@ impl ControlIntent {
         match self.skipped_step.zip(rechecked.skipped_step) {
             Some((confirmed, step)) if confirmed == step => Ok(vec![Entry::Passed { step }]),
             Some((confirmed, current)) => Err(ControlError::StepChanged { run: self.run, confirmed, current }),
-            // Only a rollback selects a finished run. It must reopen it, because the state machine needs an active run.
-            None if run.is_ended() => {
-                Ok(vec![Entry::RollbackStarted { cause: Cause::Requested { by: by.to_owned() }, is_abort: false }])
-            }
-            None => Ok(Vec::new()),
+            None => Ok(self.action.request_entry(run, by).into_iter().collect()),
         }
     }
 }
@@ -233,12 +232,21 @@ pub(crate) mod tests {
     ) {
         let at_target = Entry::AtTarget { step: 0, pods: 2, generations: Generations::default() };
         let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
-        for action in [ControlAction::Resume, ControlAction::RollBack, ControlAction::Abort] {
-            assert_eq!(
-                ControlIntent { action, run, skipped_step, approved_step: None }.first_entries(&record, "bob@desk"),
-                want
-            );
-        }
+        let intent = ControlIntent { action: ControlAction::Resume, run, skipped_step, approved_step: None };
+        assert_eq!(intent.first_entries(&record, "bob@desk"), want);
+    }
+
+    #[rstest]
+    #[case(ControlAction::RollBack, false)]
+    #[case(ControlAction::Abort, true)]
+    fn a_rollback_or_abort_of_an_active_run_is_recorded_first_and_once(
+        #[case] action: ControlAction,
+        #[case] is_abort: bool,
+    ) {
+        let first_entries = |record: &Record| action.select(record, false).unwrap().1.first_entries(record, "bob@desk");
+        let request = vec![Entry::RollbackStarted { cause: Cause::Requested { by: "bob@desk".into() }, is_abort }];
+        assert_eq!(first_entries(&record(Vec::new())), Ok(request.clone()));
+        assert_eq!(first_entries(&record(request)), Ok(Vec::new()));
     }
 
     #[test]

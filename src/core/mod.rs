@@ -22,6 +22,7 @@ pub mod eviction;
 pub mod evidence;
 pub mod exit;
 pub mod fleet;
+pub mod intent;
 pub mod journal;
 pub(crate) mod lease;
 pub mod model;

@@ -12,14 +12,16 @@ pub mod preflight;
 mod recommend;
 pub mod respond;
 pub(crate) mod rollout;
+mod shutdown;
 mod status;
 mod usage;
 
 pub use self::lease::{LeaseError, ProcessIdentity};
 pub(crate) use self::persist::{pending_revision, remove_policies};
 pub use self::rollout::in_flight::InFlightByNode;
-pub use self::rollout::request::{FirstEntriesFn, RunRequest, Runner};
+pub use self::rollout::request::{RunRequest, Runner};
 pub use self::rollout::runner::RunError;
+pub use self::shutdown::Shutdown;
 pub use self::status::StatusReader;
 pub(crate) use self::status::lease_holder;
 pub use self::usage::{query_permits, read_usage};

@@ -7,11 +7,13 @@ use tokio::sync::watch;
 
 use crate::commands::environment;
 use crate::commands::session::{Session, stderr_columns, write_stderr_verbatim};
-use crate::commands::ui::signals::{Signals, exit_with_signal};
+use crate::commands::ui::signals::{self, exit_with_signal};
 use crate::core::exit::Exit;
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
-use crate::engine::DeployGate;
+use crate::core::outcome::Outcome;
+use crate::core::run::outcome::StopReason;
+use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult};
 use crate::render::rollout::wording::changes;
 use crate::render::term::text::{sanitize, wrap_paragraphs};
@@ -27,18 +29,14 @@ pub(crate) struct DeployCommand<'a> {
     command: &'a [String],
     command_line: String,
     is_running: watch::Sender<bool>,
-    /// The number of the signal that stopped the adoption. Setting it releases all workloads.
-    stop: watch::Sender<Option<i32>>,
+    /// Releases all workloads. It follows the first signal once the command has ended.
+    pub shutdown: Shutdown,
 }
 
 impl<'a> DeployCommand<'a> {
     pub(crate) fn new(command: &'a [String]) -> Self {
         let command_line = command.join(" ");
-        Self { command, command_line, is_running: watch::Sender::new(false), stop: watch::Sender::new(None) }
-    }
-
-    pub(crate) fn stop_signal(&self) -> watch::Receiver<Option<i32>> {
-        self.stop.subscribe()
+        Self { command, command_line, is_running: watch::Sender::new(false), shutdown: Shutdown::default() }
     }
 
     /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and that of
@@ -49,7 +47,7 @@ impl<'a> DeployCommand<'a> {
         gates: &[DeployGate],
     ) -> (Vec<CommandResult>, CommandResult<bool>) {
         let signals = environment::spawn(handle_signals(
-            self.stop.clone(),
+            self.shutdown.clone(),
             self.is_running.subscribe(),
             self.command_line.clone(),
         ));
@@ -78,7 +76,7 @@ impl<'a> DeployCommand<'a> {
         match select(adoptions, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
             Either::Left((results, _)) => results,
             Either::Right(((), adoptions)) => {
-                if !self.command_line.is_empty() && self.stop.borrow().is_none() {
+                if !self.command_line.is_empty() && self.shutdown.reason().is_none() {
                     write_without_flags(&format!(
                         "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads",
                         self.command_line
@@ -96,7 +94,7 @@ impl<'a> DeployCommand<'a> {
         let all_held = !futures::future::join_all(gates.iter().map(DeployGate::ready)).await.contains(&false);
         // The first workload may have been released before the last one was held.
         let any_released = gates.iter().any(DeployGate::is_cancelled);
-        let is_interrupted = self.stop.borrow().is_some();
+        let is_interrupted = self.shutdown.reason().is_some();
         if !all_held || any_released || is_interrupted {
             gates.iter().for_each(DeployGate::cancel);
             return Ok(false);
@@ -125,8 +123,8 @@ impl<'a> DeployCommand<'a> {
         unchanged: &[Unchanged<'_>],
     ) -> CommandResult {
         // A command that was interrupted together with kapr has not failed.
-        if let Some(signal) = *self.stop.borrow() {
-            return Ok(Exit::from_signal(signal));
+        if let Some(reason) = self.shutdown.reason() {
+            return Ok(Outcome::Unfinished(reason).exit());
         }
         let command_line = &self.command_line;
         let was_skipped = !command_result?;
@@ -158,16 +156,16 @@ fn write_without_flags(message: &str) {
 
 /// The first signal releases all workloads, but only after the command has ended: a manifest applied later would
 /// replace the pods. The second signal exits at once.
-async fn handle_signals(stop: watch::Sender<Option<i32>>, mut is_running: watch::Receiver<bool>, command_line: String) {
-    let Ok(mut signals) = Signals::listen() else { return };
-    let first = signals.next().await;
+async fn handle_signals(shutdown: Shutdown, mut is_running: watch::Receiver<bool>, command_line: String) {
+    let Ok(signals) = signals::current() else { return };
+    let first = signals.first().await;
     if *is_running.borrow() {
         write_without_flags(&format!("stopping when `{command_line}` has ended; a second signal stops at once"));
     }
     let command_ended = async { drop(is_running.wait_for(|is_running| !is_running).await) };
-    let second = match select(Box::pin(command_ended), Box::pin(signals.next())).await {
+    let second = match select(Box::pin(command_ended), Box::pin(signals.second())).await {
         Either::Left(((), second)) => {
-            stop.send_replace(Some(first));
+            shutdown.request(StopReason::Interrupted { signal: first });
             second.await
         }
         Either::Right((second, _)) => second,

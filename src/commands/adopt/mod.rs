@@ -9,7 +9,7 @@ use clap::{Args, ValueHint};
 use futures::future::join_all;
 use futures::stream::{StreamExt as _, iter};
 use jiff::{SignedDuration, Timestamp};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 
 use self::deploy_command::{DeployCommand, Unchanged};
 use super::args::fleet::ContextsArg;
@@ -19,7 +19,7 @@ use super::args::policy::startup_mode;
 use super::args::recommendation::SourceArgs;
 use super::args::workload::{full_name, parse_all};
 use super::pipeline::Clusters;
-use super::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
+use super::pipeline::execute::{RunEnvironment, execute_run_in};
 use super::session::{Session, print_wrapped, stderr_columns, warn};
 use super::ui::confirm::confirm;
 use super::ui::progress;
@@ -29,14 +29,14 @@ use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::{Adoptable, preflight};
 use crate::core::exit::Exit;
 use crate::core::fleet::Parallel;
-use crate::core::journal::Record;
+use crate::core::intent::RunIntent;
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
 use crate::core::status::{LeaseHolder, command};
-use crate::engine::{DeployGate, lease_holder};
+use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::AdoptReporter;
 use crate::render::prompt::Prompt;
@@ -161,7 +161,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let deploy = DeployCommand::new(&args.command);
     let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
     let adoptions = targets.into_iter().zip(&gates).map(|(target, gate)| {
-        let (slots, stop) = (&slots, deploy.stop_signal());
+        let (slots, shutdown) = (&slots, &deploy.shutdown);
         async move {
             let slot = slots.acquire().await;
             // A held workload frees its slot, because the command runs only when all are held.
@@ -169,7 +169,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
                 gate.ready().await;
                 drop(slot);
             };
-            let (exit, ()) = tokio::join!(Box::pin(adopt(args, target, gate, stop)), free_slot);
+            let (exit, ()) = tokio::join!(Box::pin(adopt(args, target, gate, shutdown)), free_slot);
             exit
         }
     });
@@ -346,15 +346,14 @@ async fn adopt(
     args: &AdoptArgs,
     target: AdoptTarget<'_>,
     deploy_gate: &DeployGate,
-    stop: watch::Receiver<Option<i32>>,
+    shutdown: &Shutdown,
 ) -> CommandResult {
     let AdoptTarget { session, label, adoptable } = target;
     // Interrupted while it waited for a slot. The exit code comes from the signal.
-    if stop.borrow().is_some() {
+    if shutdown.reason().is_some() {
         deploy_gate.resolve(false);
         return Ok(Exit::Done);
     }
-    let (reference, confirmed) = (adoptable.workload.reference.clone(), adoptable.validated.clone());
     let options = args.options(session.clock.now());
     let screen = match session.mode().output {
         OutputFlag::Json => session.screen(crate::render::reporter),
@@ -362,29 +361,16 @@ async fn adopt(
             Screen::new(Box::new(AdoptReporter::new(label, session.streams(), stderr_columns())), session.clock.clone())
         }
     };
-    let new_pods_have_values = adoptable.is_in_template();
-    let decide = move |record: &Record| {
-        let validated = preflight::adoptable_values(record, &reference)?;
-        if validated != confirmed {
-            let message = format!("another command has changed {reference} since the confirmation; run adopt again");
-            return Err(CommandError::refused(message));
-        }
-        Ok(options.entries(record, validated, new_pods_have_values))
-    };
-    let task = RunTask {
+    let is_in_template = adoptable.is_in_template();
+    let request = RunRequest {
         revision: adoptable.validated.revision.clone(),
         workload: adoptable.workload,
         read_at: None,
-        record: None,
-        confirmation: ConsentDecision::Yes,
-        decide: Box::new(decide),
-        command: None,
-        timeout: None,
-        metrics: None,
-        background: None,
+        cached_record: None,
+        intent: RunIntent::Adopt { options, confirmed: Box::new(adoptable.validated), is_in_template },
     };
-    let exit =
-        execute_run_in(session, task, RunEnvironment { screen, deploy_gate, in_flight: None, stop: Some(stop) }).await;
+    let environment = RunEnvironment { screen, deploy_gate, in_flight: None, metrics: None, shutdown };
+    let exit = execute_run_in(session, request, &ConsentDecision::Yes, environment).await;
     let exit = exit.map(|result| result.outcome.exit());
     // Resolves the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
     let is_done = matches!(exit, Ok(Exit::Done));

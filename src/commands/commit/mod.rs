@@ -11,18 +11,17 @@ use clap::{Args, ValueHint};
 
 use self::next_steps::{Checkout, Committed};
 use self::output::CommitItem;
-use self::planner::{Planner, interrupted, interruptible};
+use self::planner::{Planner, interrupted};
 use super::args::formats;
 use super::args::workload::parse_all;
 use super::export::parse_values_paths;
 use super::session::{Session, warn, write_stderr};
 use super::status::history::read_workload_record;
 use super::status::{list_records, none_recorded};
-use super::ui::confirm::confirm;
+use super::ui::confirm::confirm_interruptibly;
 use super::ui::progress;
-use super::ui::signals::Signals;
+use super::ui::signals::{self, Signals};
 use super::validated_values::{add_defaulted_requests, drop_injected_sidecars, recheck_pods, validated_values};
-use crate::commands::environment;
 use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
@@ -103,12 +102,12 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         write_stderr(&format!("nothing to commit: {none}, or none was validated\n"));
     }
     // From here on, signals are handled so that scratch files are removed and the work tree is restored.
-    let mut signals = Signals::listen()?;
+    let signals = signals::current()?;
     let tools = Tools { timeout: args.render_timeout, is_offline: args.offline, ..Tools::default() };
-    let opening = Planner::open(session, &git, options, tools, &mut signals);
+    let opening = Planner::open(session, &git, options, tools, &signals);
     let planner = progress::during(session.mode(), "reading the repository", None, opening).await?;
     let total = Some(items.len());
-    let planning = plan_edits(args, session, &git, &planner, &mut items, &mut signals);
+    let planning = plan_edits(args, session, &git, &planner, &mut items, &signals);
     let some_not_planned = progress::during(session.mode(), "rendering", total, planning).await?;
     let exit = if some_not_planned || some_not_loaded { Exit::PartiallyDone } else { Exit::Done };
     if args.dry_run {
@@ -126,11 +125,11 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
         super::session::write_stderr_verbatim(&items.iter().map(CommitItem::preview).collect::<String>());
         let commits = plural(commit_count, "commit");
         let question = format!("This makes {commits} on {destination} of {}.", git.root.display());
-        if !prompt(question, &mut signals).await? {
+        if !confirm_interruptibly(question.as_str()).await? {
             return Ok(Exit::Done);
         }
     }
-    let commit_result = commit_all(session, &git, &planner, &mut items, &mut signals).await;
+    let commit_result = commit_all(session, &git, &planner, &mut items, &signals).await;
     // The commits that were made are listed even if a later one failed.
     output::print(session, &git, &items, || output::oneline_log(&items))?;
     commit_result?;
@@ -140,16 +139,6 @@ pub(crate) async fn run(args: &CommitArgs, session: &Session) -> CommandResult {
     let checkout = Checkout { root: git.root, current_dir, branch, default_branch, branches, has_remote, flags };
     write_stderr(&checkout.next_steps(&items.iter().filter_map(Committed::of).collect::<Vec<_>>()));
     Ok(exit)
-}
-
-/// Prompts on another thread, so that a signal can end the wait: it does not interrupt a read from stdin.
-async fn prompt(question: String, signals: &mut Signals) -> CommandResult<bool> {
-    let (sender, answer) = tokio::sync::oneshot::channel();
-    std::thread::spawn(environment::inherit(move || sender.send(confirm(&question, false)).is_ok()));
-    tokio::select! {
-        signal = signals.next() => Err(interrupted(signal, "interrupted; nothing was committed")),
-        answer = answer => answer.unwrap_or(Ok(false)),
-    }
 }
 
 /// The path flags are relative to `--repo`; the returned paths are relative to the root of the work tree.
@@ -244,10 +233,10 @@ async fn plan_edits(
     git: &Git,
     planner: &Planner,
     items: &mut Vec<CommitItem>,
-    signals: &mut Signals,
+    signals: &Signals,
 ) -> CommandResult<bool> {
     let (mut some_not_planned, mut not_in_repository) = (false, Vec::new());
-    let dirty = interruptible(signals, git.dirty()).await??;
+    let dirty = signals.interruptible("interrupted", git.dirty()).await??;
     for item in std::mem::take(items) {
         let name = workload_label(&item.recommendation.workload);
         let placement = planner.place(session, &item.recommendation, signals).await?;
@@ -313,7 +302,7 @@ async fn commit_all(
     git: &Git,
     planner: &Planner,
     items: &mut [CommitItem],
-    signals: &mut Signals,
+    signals: &Signals,
 ) -> CommandResult<()> {
     // Planning applied every edit in memory. From here on, only committed edits are applied.
     planner.update(Repository::reset);
@@ -356,7 +345,7 @@ async fn commit_placement(
     git: &Git,
     placement: &Placement,
     message: &str,
-    signals: &mut Signals,
+    signals: &Signals,
 ) -> (Result<String, GitError>, Option<i32>) {
     let before = |file: &String| placement.original_files.get(file).map(String::as_str);
     let writes =
@@ -365,7 +354,7 @@ async fn commit_placement(
     tokio::select! {
         // If the signal also killed git, report the signal.
         biased;
-        signal = signals.next() => (work.await, Some(signal)),
+        signal = signals.first() => (work.await, Some(signal)),
         result = &mut work => (result, None),
     }
 }

@@ -30,26 +30,17 @@ pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandErr
     CommandError::from_message(Exit::from_signal(signal), message)
 }
 
-/// Runs read-only work until a signal arrives.
-pub(crate) async fn interruptible<T>(signals: &mut Signals, work: impl Future<Output = T>) -> CommandResult<T> {
-    tokio::select! {
-        biased;
-        signal = signals.next() => Err(interrupted(signal, "interrupted")),
-        result = work => Ok(result),
-    }
-}
-
 /// Runs blocking work. A signal stops the renderer and waits for the work, so that the scratch directory is removed.
 async fn blocking<T: Send + 'static>(
     tools: &Tools,
-    signals: &mut Signals,
+    signals: &Signals,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> CommandResult<T> {
     let mut task = tokio::task::spawn_blocking(work);
     tokio::select! {
         // Ctrl-C also kills the renderer, which must not count as a failed render.
         biased;
-        signal = signals.next() => {
+        signal = signals.first() => {
             tools.cancelled.store(true, Ordering::Relaxed);
             drop(task.await);
             Err(interrupted(signal, "interrupted while rendering"))
@@ -64,9 +55,9 @@ impl Planner {
         git: &Git,
         options: PlacementOptions,
         tools: Tools,
-        signals: &mut Signals,
+        signals: &Signals,
     ) -> CommandResult<Self> {
-        let paths = interruptible(signals, git.files()).await??;
+        let paths = signals.interruptible("interrupted", git.files()).await??;
         let (root, remotes) = (git.root.clone(), git.remotes().await);
         let renderer = Renderer::new(tools.clone())?;
         let deleted = git.deleted().await;
@@ -86,9 +77,9 @@ impl Planner {
         &self,
         session: &Session,
         recommendation: &Recommendation,
-        signals: &mut Signals,
+        signals: &Signals,
     ) -> CommandResult<Result<Placement, PlacementError>> {
-        let live = interruptible(signals, self.live_source(session, &recommendation.workload)).await??;
+        let live = signals.interruptible("interrupted", self.live_source(session, &recommendation.workload)).await??;
         let (repository, desired, options) = (self.repository.clone(), recommendation.clone(), self.options.clone());
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);

@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinHandle};
 
 pub use self::process::ProcessEnvironment;
+use super::ui::signals::Signals;
 use crate::clock::Clock;
 use crate::cluster::client::environment::{self as client, Transport};
 use crate::engine::{ProcessIdentity, query_permits};
@@ -59,6 +60,8 @@ pub(crate) struct Scope {
     pub flags: OnceLock<ConnectionFlags>,
     /// What has been read from stdin.
     pub stdin: Mutex<Vec<u8>>,
+    /// Set once the command line handles signals.
+    pub signals: Mutex<Option<Signals>>,
     pub query_permits: Arc<Semaphore>,
     pub trusted: TrustStore,
     tasks: Mutex<Vec<AbortHandle>>,
@@ -70,9 +73,9 @@ tokio::task_local! {
 
 impl Scope {
     fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
-        let (flags, stdin, tasks) = Default::default();
+        let (flags, stdin, signals, tasks) = Default::default();
         let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
-        Arc::new(Self { environment, flags, stdin, query_permits, trusted, tasks })
+        Arc::new(Self { environment, flags, stdin, signals, query_permits, trusted, tasks })
     }
 
     /// The scope of the running command line. Outside of one, as in shell completion, that of the process.

@@ -23,7 +23,6 @@ use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::rbac::missing_permissions;
-use crate::commands::environment;
 use crate::core::eviction::event::Event;
 use crate::core::eviction::mode::{Mode, ResolvedMode};
 use crate::core::eviction::outcome::EvictStopReason;
@@ -213,8 +212,8 @@ async fn execute(
     };
     let message = "withdrawing: canceling active responders; a second signal stops at once".to_owned();
     let notice = Event::Notice { level: Level::Info, message };
-    let stop = move |signal| drop(stop_sender.send(EvictStopReason::Interrupted { signal }));
-    let signal_task = environment::spawn(signals::forward(screen.clone(), notice, stop, second_signal_message));
+    let signals = signals::current()?;
+    let stop = async { drop(stop_sender.send(EvictStopReason::Interrupted { signal: signals.first().await })) };
     let clock = session.server_clock();
     let runner = EvictionRunner {
         lifecycle,
@@ -232,8 +231,8 @@ async fn execute(
         stops,
     };
     let mut events = |at: Timestamp, event: &Event| screen.event(at, event);
-    let result = screen.during(Box::pin(runner.evict(spec, &mut events))).await;
-    signal_task.abort();
+    let evict = signals::alongside(stop, Box::pin(runner.evict(spec, &mut events)));
+    let result = screen.during(signals.graceful(&screen, notice, &second_signal_message, evict)).await;
     screen.finish()?;
     Ok(Exit::from_code(result.exit_code))
 }

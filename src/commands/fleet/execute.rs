@@ -6,14 +6,12 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::Options;
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged};
 use crate::clock::Clock as _;
-use crate::commands::environment;
-use crate::commands::pipeline::execute::{RunEnvironment, RunTask, execute_run_in};
+use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::commands::pipeline::{Preflight, Prepared, Target};
 use crate::commands::session::{Session, command_line_flags};
 use crate::commands::ui::screen::Screen;
@@ -25,13 +23,10 @@ use crate::core::fleet::{
 };
 use crate::core::outcome::Outcome;
 use crate::core::run::event::{Event as RunEvent, Level};
-use crate::engine::DeployGate;
+use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::{plural, sanitize};
 use crate::render::{Reporter, Streams, fleet};
-
-/// Receives the signal number when all runs must stop.
-type StopSignal = watch::Receiver<Option<i32>>;
 
 /// Forwards the events of one run to the fleet's view.
 struct MemberReporter {
@@ -81,9 +76,11 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         }
     }
     if !is_dry_run {
-        screen
-            .during(schedule(&workloads, &wave_by_member, options.gate(), &mut scheduler, &screen, &mut outcomes))
-            .await;
+        let (signals, notice) = (signals::current()?, FleetEvent::Notice(signals::STOPPING_NOTICE.to_owned()));
+        let fleet = Fleet { workloads: &workloads, wave_by_member: &wave_by_member, gate: options.gate() };
+        let run = Box::pin(schedule(fleet, &mut scheduler, &screen, &signals.shutdown, &mut outcomes));
+        let exit_message = "stopped at once; run the same command again to resume";
+        screen.during(signals.graceful(&screen, notice, exit_message, run)).await;
     }
     let not_run = |member: &FleetMember| {
         let outcome = if is_dry_run { Outcome::Planned } else { Outcome::NotTried };
@@ -108,27 +105,27 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
     Ok(exit)
 }
 
+/// The workloads and their waves.
+#[derive(Clone, Copy)]
+struct Fleet<'a> {
+    workloads: &'a [Surveyed<'a>],
+    wave_by_member: &'a [usize],
+    gate: WaveGate<'a>,
+}
+
 /// Starts workloads as the scheduler allows, until none is running.
 async fn schedule(
-    workloads: &[Surveyed<'_>],
-    wave_by_member: &[usize],
-    gate: WaveGate<'_>,
+    Fleet { workloads, wave_by_member, gate }: Fleet<'_>,
     scheduler: &mut FleetScheduler,
     screen: &Screen<FleetEvent>,
+    shutdown: &Shutdown,
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
-    let (stop_sender, stop_signal) = watch::channel(None);
-    let notice = FleetEvent::Notice(signals::STOPPING_NOTICE.to_owned());
-    let exit_message = "stopped at once; run the same command again to resume".to_owned();
-    let send = move |signal| {
-        let _ = stop_sender.send(Some(signal));
-    };
-    let signal_task = environment::spawn(signals::forward(screen.clone(), notice, send, exit_message));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
     loop {
-        if let Some(signal) = *stop_signal.borrow() {
-            scheduler.stop(Exit::from_signal(signal));
+        if let Some(reason) = shutdown.reason() {
+            scheduler.stop(Outcome::Unfinished(reason).exit());
         }
         while let Some(member) = scheduler.start_next() {
             let wave = wave_by_member[member];
@@ -138,14 +135,14 @@ async fn schedule(
                 let notice = format!("wave {} of {} begins: {size}", wave + 1, last_wave + 1);
                 screen.report_now(&FleetEvent::Notice(notice));
             }
-            let (reporter, stop_signal) = (MemberReporter { member, screen: screen.clone() }, stop_signal.clone());
+            let reporter = MemberReporter { member, screen: screen.clone() };
             let fleet = workloads.iter().zip(&*outcomes);
             let fleet = fleet.map(|(other, ended)| (&other.member, ended.as_ref().map(|ended| &ended.outcome)));
             let blocker = gate.blocker(&workloads[member].member, &fleet);
             running.push(async move {
                 let outcome = match blocker {
                     Some(outcome) => Ok(outcome),
-                    None => run_member(&workloads[member].target, reporter, stop_signal).await,
+                    None => run_member(&workloads[member].target, reporter, shutdown).await,
                 };
                 (member, outcome.unwrap_or_else(|error| failed(&error)))
             });
@@ -159,7 +156,6 @@ async fn schedule(
             screen.report_now(&FleetEvent::BudgetExceeded);
         }
     }
-    signal_task.abort();
 }
 
 /// How long a workload that has not started waits for an unreachable API server.
@@ -167,33 +163,45 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_mins(2);
 const OUTAGE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs one workload. Preflight is repeated first, because the survey may be hours old.
-async fn run_member(target: &Target<'_>, reporter: MemberReporter, stop: StopSignal) -> CommandResult<WorkloadOutcome> {
-    let (session, deadline) = (target.session, Instant::now() + OUTAGE_TIMEOUT);
+async fn run_member(
+    target: &Target<'_>,
+    reporter: MemberReporter,
+    shutdown: &Shutdown,
+) -> CommandResult<WorkloadOutcome> {
+    let patience = target.timeout().map_or(OUTAGE_TIMEOUT, |timeout| timeout.min(OUTAGE_TIMEOUT));
+    let (session, deadline) = (target.session, Instant::now() + patience);
     let screen = Screen::new(Box::new(reporter), session.clock.clone());
     let warn = |warnings: &[String]| {
         for warning in warnings {
             screen.report_now(&RunEvent::Notice { level: Level::Warning, message: sanitize(warning).into_owned() });
         }
     };
-    let Prepared { task, warnings, .. } = loop {
-        match target.preflight(&warn).await {
+    let Prepared { request, metrics, warnings, .. } = loop {
+        let Ok(preflight) = shutdown.unless_requested(Box::pin(target.preflight(&warn))).await else {
+            return Ok(WorkloadOutcome::new(Outcome::NotTried, ""));
+        };
+        match preflight {
             Ok(Preflight::Ready(prepared)) => break *prepared,
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
             Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
             // Only an unexpected error, such as an API server outage, is retried.
             Err(error) if error.exit != Exit::Unexpected => return Err(error),
-            Err(error) if Instant::now() >= deadline || stop.borrow().is_some() => return Ok(not_tried(&error)),
+            Err(error) if Instant::now() >= deadline => return Ok(not_tried(&error)),
             Err(_) => tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await,
         }
     };
     warn(&warnings);
     // The fleet's prompt does not show lease holders, so taking over another run requires --supersede.
     let (is_confirmed, named_holder) = (true, None);
-    let confirmation = target.consent().resolve(is_confirmed, named_holder);
-    let gate = DeployGate::default();
-    let environment =
-        RunEnvironment { screen, deploy_gate: &gate, in_flight: Some(&session.in_flight), stop: Some(stop) };
-    let result = Box::pin(execute_run_in(session, RunTask { confirmation, ..task }, environment)).await;
+    let consent = target.consent().resolve(is_confirmed, named_holder);
+    let environment = RunEnvironment {
+        screen,
+        deploy_gate: &DeployGate::default(),
+        in_flight: Some(&session.in_flight),
+        metrics: metrics.as_deref(),
+        shutdown: &shutdown.child(target.timeout()),
+    };
+    let result = Box::pin(execute_run_in(session, request, &consent, environment)).await;
     // The run has ended, so it has no resizes in flight.
     session.in_flight.set(target.workload(), BTreeMap::new());
     Ok(WorkloadOutcome::of(&result?))

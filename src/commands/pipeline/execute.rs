@@ -1,65 +1,34 @@
 //! Executes one run, with its reporter and signal handling.
 
-use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use futures::future::BoxFuture;
 use jiff::Timestamp;
-use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
 
+use super::{Prepared, Target};
 use crate::cluster::KubeLifecycle;
 use crate::cluster::events::EventRecorder;
-use crate::commands::environment;
 use crate::commands::session::Session;
-use crate::commands::ui::confirm::expect_confirmed_holder;
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
-use crate::core::journal::{Entry, Record};
-use crate::core::model::revision::Revision;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::outcome::Outcome;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::run::event::{Event, Level};
-use crate::core::run::observation::Command;
-use crate::core::run::outcome::RunResult;
+use crate::core::run::outcome::{RunResult, StopReason};
 use crate::core::status::command;
 use crate::engine::eviction::EvictionTasks;
-use crate::engine::{DeployGate, InFlightByNode, RunRequest, Runner};
+use crate::engine::{DeployGate, InFlightByNode, RunRequest, Runner, Shutdown};
 use crate::error::CommandResult;
 use crate::metrics::Metrics;
 use crate::render::rollout::workload_event::WorkloadEvent;
 use crate::render::{eviction, reporter};
-use crate::store::{KubeStore, StoredRecord};
-
-/// Returns the first entries to record, or refuses, given the record as read under the lease.
-pub(crate) type Decide<'a> = Box<dyn Fn(&Record) -> CommandResult<Vec<Entry>> + Send + Sync + 'a>;
-
-/// A run to execute.
-pub struct RunTask<'a> {
-    pub workload: WorkloadView,
-    /// When `workload` was read; `None` forces a new read.
-    pub read_at: Option<Instant>,
-    /// The record as preflight read it.
-    pub record: Option<StoredRecord>,
-    /// The user's answer to the prompt.
-    pub confirmation: ConsentDecision,
-    pub revision: Revision,
-    pub decide: Decide<'a>,
-    /// The first input of the state machine, if the run is to be rolled back or aborted.
-    pub command: Option<Command>,
-    pub timeout: Option<Duration>,
-    pub metrics: Option<Box<dyn Metrics>>,
-    pub background: Option<BackgroundTask<'a>>,
-}
 
 /// A background task that is cancelled when the run ends.
 pub(crate) type BackgroundTask<'a> = Box<dyn FnOnce(RunHandle) -> BoxFuture<'a, ()> + Send + 'a>;
 
 /// A background task's handle to its run.
 pub struct RunHandle {
-    commands: mpsc::UnboundedSender<Command>,
+    shutdown: Shutdown,
     screen: Screen,
 }
 
@@ -70,8 +39,8 @@ impl RunHandle {
     }
 
     /// Does nothing if the run has ended.
-    pub fn send(&self, command: Command) {
-        let _ = self.commands.send(command);
+    pub fn stop(&self, reason: StopReason) {
+        self.shutdown.request(reason);
     }
 }
 
@@ -81,50 +50,62 @@ pub(crate) struct RunEnvironment<'a> {
     pub deploy_gate: &'a DeployGate,
     /// Resizes in flight across all runs of this process.
     pub in_flight: Option<&'a InFlightByNode>,
-    /// Receives the number of the OS signal that stops all runs of this process. Without it, the run installs its own
-    /// handler.
-    pub stop: Option<watch::Receiver<Option<i32>>>,
+    pub metrics: Option<&'a dyn Metrics>,
+    pub shutdown: &'a Shutdown,
 }
 
-/// Executes a single run and returns its outcome.
-pub(crate) async fn execute_run(session: &Session, task: RunTask<'_>) -> CommandResult<Outcome> {
-    let (screen, gate) = (session.screen(reporter), DeployGate::default());
-    let environment = RunEnvironment { screen, deploy_gate: &gate, in_flight: None, stop: None };
-    Ok(execute_run_in(session, task, environment).await?.outcome)
+/// Executes a single run with its own view, and returns its outcome. A second signal exits at once, which is safe
+/// because the record and the lease are in the cluster.
+pub(crate) async fn execute_run(
+    target: &Target<'_>,
+    Prepared { request, metrics, .. }: Prepared,
+    consent: &ConsentDecision,
+    background: Option<BackgroundTask<'_>>,
+) -> CommandResult<Outcome> {
+    let (signals, screen) = (signals::current()?, target.session.screen(reporter));
+    let shutdown = signals.shutdown.child(target.timeout());
+    let environment = RunEnvironment {
+        screen: screen.clone(),
+        deploy_gate: &DeployGate::default(),
+        in_flight: None,
+        metrics: metrics.as_deref(),
+        shutdown: &shutdown,
+    };
+    let background = async {
+        if let Some(background) = background {
+            background(RunHandle { shutdown: shutdown.clone(), screen: screen.clone() }).await;
+        }
+    };
+    let run = signals::alongside(background, Box::pin(execute_run_in(target.session, request, consent, environment)));
+    let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.to_owned() };
+    let (resume, rollback) = (command("resume", target.workload()), command("rollback", target.workload()));
+    let exit_message = format!("stopped at once; resume with `{resume}`, or undo with `{rollback}`");
+    Ok(signals.graceful(&screen, notice, &exit_message, run).await?.outcome)
 }
 
 /// Executes a run in the caller's environment and returns its full result.
 pub(crate) async fn execute_run_in(
     session: &Session,
-    task: RunTask<'_>,
+    request: RunRequest,
+    consent: &ConsentDecision,
     environment: RunEnvironment<'_>,
 ) -> CommandResult<RunResult> {
-    let RunEnvironment { screen, deploy_gate, in_flight, stop } = environment;
-    let (sender, commands) = mpsc::unbounded_channel();
-    let handle = RunHandle { commands: sender.clone(), screen: screen.clone() };
-    let reference = task.workload.reference.clone();
-    let signal_task = match stop {
-        None => environment::spawn(forward_signals(sender, screen.clone(), reference.clone())),
-        Some(stop) => environment::spawn(forward_shared_signal(sender, stop)),
+    let RunEnvironment { screen, deploy_gate, in_flight, metrics, shutdown } = environment;
+    let evictions = eviction_tasks(session, &screen, &request.workload.reference.namespace);
+    let runner = Runner {
+        deploy_gate,
+        in_flight,
+        evictor: Some(&evictions),
+        cluster: &session.cluster,
+        store: &session.store,
+        clock: &session.clock,
+        metrics,
+        shutdown,
+        process: &session.process,
+        server_minor: session.version.minor,
+        context: session.connection.context.clone(),
     };
-    let evictions = eviction_tasks(session, &screen, &reference.namespace);
-    let runner =
-        Runner { in_flight, evictor: Some(&evictions), ..runner(session, deploy_gate, task.metrics.as_deref()) };
-    let mut recorder = EventRecorder::new(&session.cluster, &task.workload);
-    let takes_over = matches!(task.confirmation, ConsentDecision::TakeOver(_));
-    let request = RunRequest {
-        workload: task.workload,
-        read_at: task.read_at,
-        cached_record: task.record,
-        first_entries: Box::new(move |record, holder| {
-            expect_confirmed_holder(&task.confirmation, holder, &reference)?;
-            (task.decide)(record)
-        }),
-        initial_command: task.command,
-        commands,
-        deadline: task.timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
-        supersede: takes_over.then_some(task.revision),
-    };
+    let mut recorder = EventRecorder::new(&session.cluster, &request.workload);
     let mut on_event = |at: Timestamp, event: &Event| {
         screen.event(at, event);
         if let Some(WorkloadEvent { is_warning, reason, message }) = WorkloadEvent::of(event, &session.process.operator)
@@ -133,67 +114,19 @@ pub(crate) async fn execute_run_in(
         }
     };
     // Boxed because it is the largest future of the program.
-    let run = Box::pin(runner.run(request, &mut on_event));
-    // Never completes, so that a finished background task does not end the run.
-    let background = async {
-        if let Some(background) = task.background {
-            background(handle).await;
-        }
-        std::future::pending::<Infallible>().await
-    };
+    let run = Box::pin(runner.run(request, consent, &mut on_event));
     let outcome = screen.during(async {
-        let outcome = tokio::select! {
-            biased;
-            outcome = run => outcome,
-            never = background => match never {},
-        };
+        let outcome = run.await;
         evictions.finish().await;
         outcome
     });
     let outcome = outcome.await;
     recorder.flush().await;
-    signal_task.abort();
     // The screen is finished in any case, but an error of the run takes precedence.
     let finished = screen.finish();
     let result = outcome?;
     finished?;
     Ok(result)
-}
-
-fn runner<'a>(
-    session: &'a Session,
-    deploy_gate: &'a DeployGate,
-    metrics: Option<&'a dyn Metrics>,
-) -> Runner<'a, KubeStore> {
-    Runner {
-        deploy_gate,
-        in_flight: None,
-        evictor: None,
-        cluster: &session.cluster,
-        store: &session.store,
-        clock: &session.clock,
-        metrics,
-        process: &session.process,
-        server_minor: session.version.minor,
-        context: session.connection.context.clone(),
-    }
-}
-
-async fn forward_shared_signal(sender: mpsc::UnboundedSender<Command>, mut stop: watch::Receiver<Option<i32>>) {
-    if let Ok(Some(signal)) = stop.wait_for(Option::is_some).await.map(|signal| *signal) {
-        // Sending fails only if the run has ended.
-        let _ = sender.send(Command::Interrupt { signal });
-    }
-}
-
-/// Stops the run gracefully at the first signal, and exits at the second. That is safe because the record and the lease
-/// are in the cluster.
-async fn forward_signals(sender: mpsc::UnboundedSender<Command>, screen: Screen, workload: WorkloadRef) {
-    let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.to_owned() };
-    let stop = move |signal| drop(sender.send(Command::Interrupt { signal }));
-    let (resume, rollback) = (command("resume", &workload), command("rollback", &workload));
-    let exit_message = format!("stopped at once; resume with `{resume}`, or undo with `{rollback}`");
-    signals::forward(screen, notice, stop, exit_message).await;
 }
 
 /// Evicts pods that cannot be resized in place, in the background, and reports blockers in the run's output.

@@ -7,10 +7,11 @@ pub(crate) mod credentials;
 pub(crate) mod execute;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use futures::future::join_all;
 
-use self::execute::{BackgroundTask, RunTask, execute_run};
+use self::execute::{BackgroundTask, execute_run};
 use super::args::fleet::FleetArgs;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::RolloutArgs;
@@ -19,7 +20,7 @@ use super::control::{ControlArgs, ControlRequest, ControlTarget};
 use super::rollout;
 use super::session::{Session, command_line_flags, is_env_set, print_wrapped, warn, write_stderr};
 use super::ui::confirm::{can_prompt, confirm_takeover};
-use super::ui::progress;
+use super::ui::{progress, signals};
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::Waves;
@@ -27,7 +28,9 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::engine::RunRequest;
 use crate::error::{CommandError, CommandResult};
+use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
 
@@ -163,7 +166,8 @@ pub enum Preflight {
 
 /// An operation that awaits confirmation.
 pub struct Prepared {
-    pub task: RunTask<'static>,
+    pub request: RunRequest,
+    pub metrics: Option<Box<dyn Metrics>>,
     pub prompt: Prompt,
     /// Appended to the prompt, or printed if `--yes` skips it.
     pub warnings: Vec<String>,
@@ -184,6 +188,14 @@ impl Target<'_> {
         }
     }
 
+    /// `--timeout`, which each run has in full.
+    pub(crate) const fn timeout(&self) -> Option<Duration> {
+        match &self.operation {
+            Operation::Rollout(args, _) => args.timeout,
+            Operation::Control(request, _) => request.args.timeout,
+        }
+    }
+
     pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
         match &self.operation {
             Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
@@ -194,11 +206,11 @@ impl Target<'_> {
     /// Runs the target with its own prompt and live view. On a terminal, also prompts for each manual approval.
     pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Outcome> {
         let Some(mut outcome) = Box::pin(self.run_once(background)).await? else { return Ok(Outcome::NothingToDo) };
-        let (timeout, prometheus) = match &self.operation {
-            Operation::Rollout(args, _) => (args.timeout, Some(&args.recommendation.policy.analysis.prometheus)),
-            Operation::Control(request, _) => (request.args.timeout, request.prometheus),
+        let prometheus = match &self.operation {
+            Operation::Rollout(args, _) => Some(&args.recommendation.policy.analysis.prometheus),
+            Operation::Control(request, _) => request.prometheus,
         };
-        let args = ControlArgs { timeout, ..ControlArgs::default() };
+        let args = ControlArgs { timeout: self.timeout(), ..ControlArgs::default() };
         let request = ControlRequest { prometheus, ..ControlRequest::new(ControlAction::Resume, &args) };
         let resume =
             Target { session: self.session, operation: Operation::Control(request, self.workload().clone().into()) };
@@ -218,8 +230,10 @@ impl Target<'_> {
     /// Runs preflight, confirmation and execution. Returns `None` if the user declined.
     async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Outcome>> {
         let (session, consent) = (self.session, self.consent());
-        let preflight = progress::during(session.mode(), "planning", None, self.preflight(&warn)).await?;
-        let Prepared { task, prompt, warnings } = match preflight {
+        let (signals, interrupted) =
+            (signals::current()?, format!("interrupted before {} was changed", self.workload()));
+        let preflight = signals.interruptible(&interrupted, Box::pin(self.preflight(&warn)));
+        let prepared = match progress::during(session.mode(), "planning", None, preflight).await?? {
             Preflight::Ready(prepared) => *prepared,
             Preflight::NothingToDo(reason) => return Err(reason),
             Preflight::Unchanged => {
@@ -229,12 +243,12 @@ impl Target<'_> {
             }
         };
         if consent.yes {
-            warn(&warnings);
+            warn(&prepared.warnings);
         }
-        let prompt = prompt.warnings(warnings);
-        match confirm_takeover(session, &task.workload, prompt, consent).await? {
+        let prompt = prepared.prompt.clone().warnings(prepared.warnings.clone());
+        match confirm_takeover(session, &prepared.request.workload, prompt, consent).await? {
             ConsentDecision::No => Ok(None),
-            confirmation => execute_run(session, RunTask { confirmation, background, ..task }).await.map(Some),
+            consent => execute_run(self, prepared, &consent, background).await.map(Some),
         }
     }
 }

@@ -8,7 +8,6 @@ use crate::commands::pipeline::execute::{BackgroundTask, RunHandle};
 use crate::commands::session::Session;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
-use crate::core::run::observation::Command;
 use crate::core::run::outcome::StopReason;
 use crate::core::run::policy::Pause;
 use crate::engine::preflight::PreflightDepth;
@@ -50,7 +49,7 @@ async fn supersede_on_change(
                 let (origin, revision) = (&next.origin, next.revision());
                 run.notice(format!("{origin} now recommends revision {revision}: superseding this run"));
                 newer.get_or_init(|| next);
-                run.send(Command::Supersede { by: session.process.operator.clone() });
+                run.stop(StopReason::SupersedeRequested { by: session.process.operator.clone() });
                 return;
             }
             // The source may be half written or briefly missing, so the run continues.

@@ -8,7 +8,6 @@ use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::pipeline::credentials::CredentialGuard;
-use super::pipeline::execute::RunTask;
 use super::pipeline::{
     Clusters, Coverage, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped,
 };
@@ -16,13 +15,14 @@ use super::session::{Session, inform, warn};
 use super::ui::progress;
 use super::{fleet, plan};
 use crate::core::exit::Exit;
+use crate::core::intent::RunIntent;
 use crate::core::persist::Persist;
-use crate::core::preflight::consent::ConsentDecision;
 use crate::core::preflight::start_decision::StartDecision;
-use crate::core::preflight::{PreflightReport, RunSpec, first_entries};
+use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::policy::Pause;
 use crate::core::startup::preflight::description;
 use crate::core::status::command;
+use crate::engine::RunRequest;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
 use crate::render::plan as plan_view;
@@ -150,20 +150,14 @@ pub(crate) async fn preflight(
     }
     let (prompt, warnings) = (prompt(session, spec, &report), report.prompt_warnings(spec));
     let start = report.run_started_entry(spec, args.reason.clone(), env!("CARGO_PKG_VERSION"));
-    let task = RunTask {
+    let request = RunRequest {
         workload: report.workload,
         read_at,
-        record: Some(StoredRecord { record: report.record, version: record_version }),
-        // The caller replaces this with the user's answer.
-        confirmation: ConsentDecision::No,
+        cached_record: Some(StoredRecord { record: report.record, version: record_version }),
+        intent: RunIntent::Start(Box::new(start)),
         revision: spec.revision(),
-        decide: Box::new(move |record| Ok(first_entries(record, &reference, &start)?)),
-        command: None,
-        timeout: args.timeout,
-        metrics,
-        background: None,
     };
-    Ok(Preflight::Ready(Box::new(Prepared { task, prompt, warnings })))
+    Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
 }
 
 fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt {

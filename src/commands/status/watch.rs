@@ -14,11 +14,12 @@ use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, print, write_stderr};
 use crate::commands::ui::printer;
 use crate::commands::ui::screen::Screen;
+use crate::commands::ui::signals;
 use crate::core::exit::Exit;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::status::Status;
 use crate::core::status::watch::{RunWatcher, WatchedWorkload};
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::render::format::document::Document;
 use crate::render::status::workload::StatusView;
 use crate::render::status::{json, list};
@@ -117,24 +118,22 @@ fn screen(session: &Session) -> Screen {
     Screen::new(reporter(mode, streams), session.clock.clone())
 }
 
-/// Runs `watching` until it ends or the user presses Ctrl-C. A watch holds no lease, so it needs no cleanup.
-async fn until_interrupt(watching: impl Future<Output = Result<(), crate::engine::EngineError>>) -> CommandResult {
+/// Runs `watching` until it ends or a signal arrives. A watch holds no lease, so it needs no cleanup.
+async fn until_interrupt(watching: impl Future<Output = Result<(), impl Into<CommandError>>>) -> CommandResult {
+    let signals = signals::current()?;
     tokio::select! {
         ended = watching => ended.map(|()| Exit::Done).map_err(Into::into),
-        _ = tokio::signal::ctrl_c() => Ok(Exit::Interrupted),
+        signal = signals.first() => Ok(Exit::from_signal(signal)),
     }
 }
 
 /// Lists the records of one or all namespaces, then prints each one that changes.
 pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> CommandResult {
-    tokio::select! {
-        result = print_changed_records(session, all_namespaces) => result,
-        _ = tokio::signal::ctrl_c() => Ok(Exit::Interrupted),
-    }
+    until_interrupt(print_changed_records(session, all_namespaces)).await
 }
 
 /// Returns only on an error.
-async fn print_changed_records(session: &Session, all_namespaces: bool) -> CommandResult {
+async fn print_changed_records(session: &Session, all_namespaces: bool) -> CommandResult<()> {
     let (mut printed, mut is_first_list) = (BTreeMap::new(), true);
     loop {
         let needs_header = printed.is_empty();

@@ -4,15 +4,14 @@ use std::io::{BufRead as _, BufReader};
 
 use jiff::Timestamp;
 
-use super::signals::{Signals, exit_with_signal};
+use super::signals;
 use crate::clock::Clock as _;
 use crate::commands::environment::{self, Stream};
 use crate::commands::session::{Session, command_line_flags, stderr_columns, write_stderr, write_stderr_verbatim};
 use crate::core::exit::Exit;
 use crate::core::lease::{LeaseView, format_holder};
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
-use crate::core::status::command;
 use crate::error::{CommandError, CommandResult};
 use crate::render::prompt::Prompt;
 use crate::store::{RecordOwner, Store as _};
@@ -53,32 +52,18 @@ pub(crate) async fn confirm_takeover(
     Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
 }
 
-/// Prompts on another thread, because Ctrl-C does not end a blocking read once an earlier run in this process has
-/// installed signal handlers.
-async fn confirm_interruptibly(prompt: Prompt) -> CommandResult<bool> {
-    let mut signals = Signals::listen()?;
+/// Prompts on another thread, because a signal does not end a blocking read once the command handles signals.
+pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<bool> {
+    let (signals, prompt) = (signals::current()?, prompt.into());
+    let answer = tokio::task::spawn_blocking(environment::inherit(|| confirm(prompt, false)));
     tokio::select! {
-        // The leading space separates the message from the `^C` that the terminal echoes.
-        signal = signals.next() => exit_with_signal(signal, " cancelled; this request changed nothing"),
-        answer = tokio::task::spawn_blocking(environment::inherit(|| confirm(prompt, false))) => answer.unwrap_or(Ok(false)),
-    }
-}
-
-/// Fails if the current `holder` is not the one that the user agreed to take over from.
-pub(crate) fn expect_confirmed_holder(
-    agreed: &ConsentDecision,
-    holder: Option<&str>,
-    workload: &WorkloadRef,
-) -> CommandResult<()> {
-    match holder.filter(|holder| !agreed.may_supersede(holder)) {
-        None => Ok(()),
-        Some(holder) => {
-            let message =
-                format!("{workload} is now locked by {}, which the prompt did not mention", format_holder(holder));
-            Err(CommandError::from_message(Exit::LeaseHeld, message)
-                .hint(format!("to follow it: {}", command("status -w", workload)))
-                .hint("to stop it and take over: rerun the command"))
+        biased;
+        signal = signals.first() => {
+            // Ends the line of the prompt.
+            write_stderr("\n");
+            Err(CommandError::from_message(Exit::from_signal(signal), "cancelled; this request changed nothing"))
         }
+        answer = answer => answer.unwrap_or(Ok(false)),
     }
 }
 

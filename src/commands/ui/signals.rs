@@ -1,32 +1,121 @@
 //! Signal handling: the first signal requests a graceful stop, and the second exits immediately.
+//!
+//! A command line has one listener, from its first call of [`current`] to its end. After that call, every wait must
+//! select on the first signal.
 
+use std::convert::Infallible;
+use std::io;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use futures::stream::{BoxStream, StreamExt as _};
+use futures::stream::StreamExt as _;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::screen::Screen;
-use crate::commands::environment;
+use crate::commands::environment::{self, Scope};
 use crate::commands::session::write_stderr;
-use crate::core::exit::SIGTERM;
+use crate::core::exit::{Exit, SIGTERM};
+use crate::core::run::outcome::StopReason;
+use crate::engine::Shutdown;
+use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::sanitize;
 
 pub(crate) const SIGHUP: i32 = 1;
 
 pub(crate) const STOPPING_NOTICE: &str = "stopping after the requests in flight; a second signal stops at once";
 
-/// On the first signal, reports `notice` and calls `stop`. On the second, prints `exit_message` and exits. With an
-/// embedded cluster, the first signal exits.
-pub(crate) async fn forward<E: 'static>(screen: Screen<E>, notice: E, stop: impl FnOnce(i32), exit_message: String) {
-    let Ok(mut signals) = Signals::listen() else { return };
-    let first = signals.next().await;
-    if screen.is_embedded() {
-        finish_and_exit(&screen, first, EMBEDDED_EXIT_MESSAGE);
+/// The signals that the command line has received.
+#[derive(Clone)]
+pub(crate) struct Signals {
+    /// Requested at the first signal.
+    pub shutdown: Shutdown,
+    received: Arc<watch::Sender<Vec<i32>>>,
+}
+
+/// The signals of the running command line.
+pub(crate) fn current() -> io::Result<Signals> {
+    let scope = Scope::current();
+    let mut signals = scope.signals.lock().unwrap_or_else(PoisonError::into_inner);
+    match &*signals {
+        Some(signals) => Ok(signals.clone()),
+        None => Ok(signals.insert(Signals::listen()?).clone()),
     }
-    screen.report_now(&notice);
-    stop(first);
-    let second = signals.next().await;
-    finish_and_exit(&screen, second, &exit_message)
+}
+
+impl Signals {
+    fn listen() -> io::Result<Self> {
+        let (mut source, mut last) = (environment::current().signals()?, None);
+        let signals = Self { shutdown: Shutdown::default(), received: Arc::default() };
+        let Self { shutdown, received } = signals.clone();
+        environment::spawn(async move {
+            while let Some(signal) = source.next().await {
+                let now = Instant::now();
+                if is_new(last, now) {
+                    last = Some(now);
+                    received.send_modify(|received| received.push(signal));
+                    shutdown.request(StopReason::Interrupted { signal });
+                }
+            }
+        });
+        Ok(signals)
+    }
+
+    /// The number of the first signal. Returns at once if it has already arrived.
+    pub(crate) async fn first(&self) -> i32 {
+        self.nth(0).await
+    }
+
+    pub(crate) async fn second(&self) -> i32 {
+        self.nth(1).await
+    }
+
+    async fn nth(&self, index: usize) -> i32 {
+        let mut received = self.received.subscribe();
+        received.wait_for(|received| received.len() > index).await.map_or(SIGTERM, |received| received[index])
+    }
+
+    /// Runs work that changes nothing, and fails with `message` at the first signal.
+    pub(crate) async fn interruptible<T>(&self, message: &str, work: impl Future<Output = T>) -> CommandResult<T> {
+        tokio::select! {
+            biased;
+            signal = self.first() => Err(CommandError::from_message(Exit::from_signal(signal), message)),
+            result = work => Ok(result),
+        }
+    }
+
+    /// Runs work that stops by itself at the first signal. Reports `notice` at that signal, and prints `exit_message`
+    /// and exits at the second. With an embedded cluster, the first signal exits.
+    pub(crate) async fn graceful<E: 'static, T>(
+        &self,
+        screen: &Screen<E>,
+        notice: E,
+        exit_message: &str,
+        work: impl Future<Output = T>,
+    ) -> T {
+        let announce = async {
+            let first = self.first().await;
+            if screen.is_embedded() {
+                finish_and_exit(screen, first, EMBEDDED_EXIT_MESSAGE);
+            }
+            screen.report_now(&notice);
+            finish_and_exit(screen, self.second().await, exit_message)
+        };
+        alongside(announce, work).await
+    }
+}
+
+/// Runs `work`, and `background` until `work` ends.
+pub(crate) async fn alongside<T>(background: impl Future<Output = ()>, work: impl Future<Output = T>) -> T {
+    let endless = async {
+        background.await;
+        std::future::pending::<Infallible>().await
+    };
+    tokio::select! {
+        biased;
+        never = endless => match never {},
+        result = work => result,
+    }
 }
 
 /// The exit message for an embedded cluster, where a graceful stop has nothing to save.
@@ -34,8 +123,8 @@ const EMBEDDED_EXIT_MESSAGE: &str = "stopped; the embedded cluster has shut down
 
 /// Exits the demo on a signal, even between runs.
 pub(crate) async fn exit_demo_on_signal() {
-    let Ok(mut signals) = Signals::listen() else { return };
-    let signal = signals.next().await;
+    let Ok(signals) = current() else { return };
+    let signal = signals.first().await;
     // Give an active run time to restore the terminal and exit first.
     tokio::time::sleep(Duration::from_millis(200)).await;
     exit_with_signal(signal, EMBEDDED_EXIT_MESSAGE)
@@ -57,30 +146,6 @@ pub(crate) fn exit_with_signal(signal: i32, exit_message: &str) -> ! {
 
 /// Signals within this interval count as one, because timeout(1) signals both the process and its group.
 const DEBOUNCE: Duration = Duration::from_millis(500);
-
-/// A debounced stream of termination signals.
-pub(crate) struct Signals {
-    source: BoxStream<'static, i32>,
-    last: Option<Instant>,
-}
-
-impl Signals {
-    pub(crate) fn listen() -> std::io::Result<Self> {
-        Ok(Self { source: environment::current().signals()?, last: None })
-    }
-
-    /// Waits for the next signal and returns its number.
-    pub(crate) async fn next(&mut self) -> i32 {
-        loop {
-            let Some(signal) = self.source.next().await else { return std::future::pending().await };
-            let now = Instant::now();
-            if is_new(self.last, now) {
-                self.last = Some(now);
-                return signal;
-            }
-        }
-    }
-}
 
 fn is_new(last: Option<Instant>, now: Instant) -> bool {
     last.is_none_or(|last| now - last >= DEBOUNCE)

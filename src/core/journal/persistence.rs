@@ -119,16 +119,15 @@ impl Record {
         self.active().is_some() && self.compacted.runs.iter().any(is_validated)
     }
 
-    /// Whether the active run must remove pending admission policies before it continues. `is_rollback` is set if
-    /// the run is about to be rolled back.
-    pub(crate) fn must_clear_policies(&self, is_rollback: bool) -> bool {
+    /// Whether the active run must remove pending admission policies before it continues.
+    pub(crate) fn must_clear_policies(&self) -> bool {
         let (Some(run), Some(persistence)) = (self.active(), self.pending_persistence()) else { return false };
         match run.stage {
-            // A policy would reapply the values after a rollback, or modify the template during an adoption.
-            Stage::Persisting { .. } => is_rollback || run.adoption.is_some(),
+            // A policy would modify the template during an adoption.
+            Stage::Persisting { .. } => run.adoption.is_some(),
             // A rollback keeps the policy of an earlier validated run.
             Stage::RollingBack { .. } => !self.is_of_earlier_run(persistence),
-            Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } => !is_rollback,
+            Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } => true,
             Stage::Ended { .. } => false,
         }
     }

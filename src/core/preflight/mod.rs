@@ -4,7 +4,7 @@
 mod analysis;
 pub(crate) mod argo;
 pub mod capacity;
-pub(crate) mod consent;
+pub mod consent;
 pub(crate) mod eligibility;
 pub(crate) mod error;
 pub(crate) mod limit_range;

@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use proptest::prelude::*;
 
 use super::{Rollout, reconcile};
+use crate::core::control::ControlAction;
 use crate::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, SCHEMA};
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::{ContainerResources, Resources};
@@ -14,7 +15,7 @@ use crate::core::model::revision::Revision;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::run::cause::Cause;
 use crate::core::run::effect::{Effect, Resize};
-use crate::core::run::observation::{Command, Observation, ObservedWorkload, ResizePatchResult};
+use crate::core::run::observation::{Observation, ObservedWorkload, ResizePatchResult};
 use crate::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use crate::core::run::policy::Policy;
 use crate::core::testing::{containers, pod};
@@ -112,8 +113,18 @@ impl FakeCluster {
         Record::replay(CompactedHistory::default(), self.appends.clone()).unwrap()
     }
 
+    /// Continues in a new process, as `rollback` does.
+    fn request_rollback(&mut self) {
+        let record = self.record();
+        let (_, intent) = ControlAction::RollBack.select(&record, false).unwrap();
+        self.write(intent.first_entries(&record, "ann@test").unwrap());
+        self.process = None;
+        self.responses.clear();
+        self.reconcile(None);
+    }
+
     /// One reconcile. After a crash, a new process starts from the record.
-    fn reconcile(&mut self, command: Option<Command>) {
+    fn reconcile(&mut self, stop: Option<StopReason>) {
         let rollout = match self.process.take() {
             Some(rollout) => rollout,
             None => Rollout::new(workload(), self.record().run.unwrap(), SERVER_MINOR),
@@ -121,7 +132,7 @@ impl FakeCluster {
         let observation = Observation {
             connected_now: ConnectedInstant::after_start(elapsed(Timestamp::UNIX_EPOCH, self.now)),
             responses: std::mem::take(&mut self.responses),
-            command,
+            stop,
             ..Observation::new(self.now, &self.pods, &self.workload)
         };
         let output = reconcile(rollout, &observation);
@@ -316,7 +327,7 @@ proptest! {
             cluster.apply_action(action);
         }
         if cluster.conclusion.is_none() {
-            cluster.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
+            cluster.request_rollback();
             for action in &actions_in_rollback {
                 cluster.apply_action(action);
             }
@@ -344,7 +355,7 @@ proptest! {
             cluster.start(2, target, fast_policy(4), Some(1));
             if roll_back {
                 cluster.reconcile(None);
-                cluster.reconcile(Some(Command::RollBack { by: "ann@test".into() }));
+                cluster.request_rollback();
             }
             cluster.finish();
             let cpu = if roll_back { "100m" } else { "300m" };
@@ -359,7 +370,7 @@ fn an_interrupt_awaits_responses_and_sends_nothing_new() {
     cluster.reconcile(None);
     assert_eq!(cluster.responses.len(), 1, "the first step patches one pod");
     let responses = std::mem::take(&mut cluster.responses);
-    cluster.reconcile(Some(Command::Interrupt { signal: 2 }));
+    cluster.reconcile(Some(StopReason::Interrupted { signal: 2 }));
     assert_eq!(cluster.conclusion, None, "a patch is still in flight");
     cluster.responses = responses;
     cluster.reconcile(None);

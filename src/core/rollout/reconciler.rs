@@ -1,6 +1,6 @@
 //! One reconcile of a run.
 //!
-//! The order is fixed: API responses, commands, pods, stage, patches. Decisions are derived from the pod states
+//! The order is fixed: API responses, the request to stop, pods, stage, patches. Decisions are derived from the pod states
 //! (`pods/state.rs`, `pods/counts.rs`) and returned as record entries, effects and events.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,10 +30,9 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::PersistRequest;
 use crate::core::preflight::capacity::preemption;
-use crate::core::run::cause::Cause;
 use crate::core::run::effect::{Effect, Resize};
 use crate::core::run::event::{Event, Level, PodEvent, PodState};
-use crate::core::run::observation::{Command, Observation, ResizePatchResult};
+use crate::core::run::observation::{Observation, ResizePatchResult};
 use crate::core::run::outcome::{Conclusion, StopReason};
 use crate::core::run::wait_reason::WaitingOn;
 use crate::core::startup::trial;
@@ -139,7 +138,7 @@ pub fn reconcile(mut rollout: Rollout, observation: &Observation<'_>) -> Reconci
     if !rollout.is_finished() {
         rollout.startup.receive(observation);
         let responded = rollout.handle_responses(observation, &mut out);
-        rollout.handle_command(observation, &mut out);
+        rollout.handle_stop(observation, &mut out);
         if observation.outage.is_none() && !rollout.is_finished() {
             rollout.reconcile_changed_pods(responded, observation, &mut out);
             rollout.check_stability(observation, &mut out);
@@ -226,6 +225,11 @@ impl Rollout {
         deferred.take(self.counts.deferred)
     }
 
+    /// Whether a patch was sent and has no response yet.
+    pub(crate) const fn has_unanswered_patch(&self) -> bool {
+        self.counts.requests_in_flight > 0
+    }
+
     /// Resizes in flight, by node.
     pub fn in_flight(&self) -> BTreeMap<Arc<str>, usize> {
         patches::in_flight_by_node(&self.pods, BTreeMap::new())
@@ -308,15 +312,8 @@ impl Rollout {
         Some(Event::Pod(PodEvent { name: recorded.name.clone(), node, step, state, message, restoring }))
     }
 
-    fn handle_command(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let Some(command) = &observation.command else { return };
-        match command {
-            Command::Abort { by } => return self.abort(by, observation, out),
-            Command::RollBack { .. } if matches!(self.run.stage, Stage::RollingBack { is_abort: false, .. }) => return,
-            Command::RollBack { by } => return self.roll_back(Cause::Requested { by: by.clone() }, observation, out),
-            Command::Interrupt { .. } | Command::TimedOut | Command::Refused { .. } | Command::Supersede { .. } => {}
-        }
-        let Some(reason) = command.stop_reason() else { return };
+    fn handle_stop(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let Some(reason) = observation.stop.clone() else { return };
         // Do not stop while the workload may be paused for adoption.
         if self.process == ProcessState::AwaitingPersistence && self.run.adoption.is_some() {
             self.adopting.deferred_stop = Some(reason);

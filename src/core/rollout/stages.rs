@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::analysis;
-use super::persist::{self, RemovedPolicy};
+use super::persist;
 use super::pods::counts::PodCounts;
 use super::pods::evictions;
 use super::pods::selection::{self, StepSlots};
@@ -316,31 +316,6 @@ impl Rollout {
         // Make every pod due, so that it is reconciled as soon as the connection is back.
         self.counts.deadline = Some(observation.connected_now);
         self.pods.values_mut().for_each(|pod| pod.deadline = Some(observation.connected_now));
-    }
-
-    /// Ends the run and leaves the pods as they are. Pending resizes are cancelled first, because they reserve node
-    /// capacity and might be applied much later.
-    pub(super) fn abort(&mut self, by: &str, observation: &Observation<'_>, out: &mut PendingOutput) {
-        // Refresh the pod states, which decide whether anything has to be cancelled.
-        self.reconcile_new_goal(observation, out);
-        let has_pending_resize = |pod: &TrackedRunPod| {
-            let is_in_flight = matches!(
-                pod.progress,
-                PodProgress::PatchSent { .. } | PodProgress::Resizing(_) | PodProgress::Failed(..)
-            );
-            let is_in_run = pod.disposition.is_some();
-            is_in_flight || (is_in_run && pod.observed.resize_outstanding)
-        };
-        let needs_restore = self.run.adoption.is_some()
-            || self.run.has_trial_pod
-            || self.removed_policy.as_ref().is_some_and(RemovedPolicy::needs_restore);
-        if observation.outage.is_none() && !needs_restore && !self.pods.values().any(has_pending_resize) {
-            self.pods.values_mut().filter(|pod| pod.disposition.is_some()).for_each(TrackedRunPod::freeze);
-            return self.end(RunOutcome::Aborted { by: by.to_owned() }, out);
-        }
-        let cause = Cause::Requested { by: by.to_owned() };
-        self.record(out, Entry::RollbackStarted { cause, is_abort: true });
-        self.reconcile_new_goal(observation, out);
     }
 
     fn advance_rollback(

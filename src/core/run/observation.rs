@@ -1,4 +1,4 @@
-//! Inputs of the state machine: the time, cluster state, API responses and commands.
+//! Inputs of the state machine: the time, cluster state, API responses and the request to stop.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +48,8 @@ pub struct Observation<'a> {
     pub preempted: Vec<String>,
     /// Resizes in flight for other runs of this process, by node.
     pub other_runs_in_flight: BTreeMap<Arc<str>, usize>,
-    pub command: Option<Command>,
+    /// Set from the moment that this process is asked to stop.
+    pub stop: Option<StopReason>,
 }
 
 impl<'a> Observation<'a> {
@@ -69,7 +70,7 @@ impl<'a> Observation<'a> {
             budget: DisruptionBudget::Unlimited,
             preempted: Vec::new(),
             other_runs_in_flight: BTreeMap::new(),
-            command: None,
+            stop: None,
         }
     }
 
@@ -133,36 +134,6 @@ impl DisruptionBudget {
                 "PodDisruptionBudget {name} never allows a disruption: {message}; set minAvailable to an integer"
             )),
             Self::Unknown | Self::Unlimited | Self::Limited { .. } => None,
-        }
-    }
-}
-
-/// An external event that stops the process or changes the run's goal.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Command {
-    /// A signal: send nothing new, wait for pending responses, then stop.
-    Interrupt { signal: i32 },
-    /// `--timeout` has passed.
-    TimedOut,
-    /// A required permission was revoked, with the server's message.
-    Refused { message: String },
-    /// Another process recorded a request to supersede this run.
-    Supersede { by: String },
-    /// `kubectl kapr rollback`.
-    RollBack { by: String },
-    /// `kubectl kapr abort`.
-    Abort { by: String },
-}
-
-impl Command {
-    /// Why the process stops; `None` for a command that changes the run's goal instead.
-    pub(crate) fn stop_reason(&self) -> Option<StopReason> {
-        match self {
-            Self::Interrupt { signal } => Some(StopReason::Interrupted { signal: *signal }),
-            Self::TimedOut => Some(StopReason::TimedOut),
-            Self::Refused { message } => Some(StopReason::Refused { message: message.clone() }),
-            Self::Supersede { by } => Some(StopReason::SupersedeRequested { by: by.clone() }),
-            Self::RollBack { .. } | Self::Abort { .. } => None,
         }
     }
 }

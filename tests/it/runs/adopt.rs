@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::adopt::preflight;
 use kapr::core::persist::Persist;
-use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::StopReason;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use kapr::core::run::policy::Policy;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig};
@@ -154,7 +154,7 @@ async fn a_terminated_hold_has_no_success_mark() {
     };
     let terminate = async {
         assert!(ann.deploy_gate.ready().await);
-        let _ = ann.commands.send(Command::Interrupt { signal: 15 });
+        ann.shutdown.request(StopReason::Interrupted { signal: 15 });
     };
     let result = tokio::join!(ann.execute(TestCommand::Adopt(hold)), terminate).0.unwrap();
     assert_eq!(result.conclusion, Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence));
@@ -220,7 +220,7 @@ async fn an_interrupt_leaves_the_workload_released() {
         let interrupt = async {
             held.notified().await;
             tokio::time::sleep(Duration::from_millis(milliseconds)).await;
-            let _ = ann.commands.send(Command::Interrupt { signal: 2 });
+            ann.shutdown.request(StopReason::Interrupted { signal: 2 });
         };
         let (result, ()) = tokio::join!(ann.execute(rollout()), interrupt);
         assert_eq!(result.unwrap().conclusion, PERSISTED);
@@ -304,7 +304,7 @@ async fn reverted_writes_end_with_the_workload_released() {
         () = revert => unreachable!("the revert loop never ends"),
     };
     assert_eq!(
-        (result.conclusion, result.exit_code()),
+        (result.conclusion.clone(), result.exit_code()),
         (Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence), 8)
     );
     let web = deployment(&harness);

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use kapr::core::run::cause::Cause;
-use kapr::core::run::observation::Command;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::core::run::policy::Policy;
 use kapr::sandbox::{NodeConfig, Sandbox, SandboxConfig, Version};
@@ -106,11 +105,11 @@ async fn preemptions_are_counted_across_a_resume() {
     let policy = Policy { steps: "1,100%".parse().unwrap(), allow_preemption: true, ..policy() };
 
     let ann = harness.process("ann");
-    let (sandbox, commands) = (harness.sandbox.clone(), ann.commands.clone());
+    let (sandbox, shutdown) = (harness.sandbox.clone(), ann.shutdown.clone());
     tokio::spawn(async move {
         let preempted = sandbox.wait_until(Duration::from_mins(1), |view| view.ready_pods(NAMESPACE, "") == 3).await;
         preempted.unwrap_or_else(|_| panic!("no pod was preempted"));
-        commands.send(Command::Interrupt { signal: 2 }).unwrap();
+        shutdown.request(StopReason::Interrupted { signal: 2 });
     });
     let stopped = ann.execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
     assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::Interrupted { signal: 2 }));

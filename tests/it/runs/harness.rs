@@ -11,23 +11,22 @@ use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::adopt::preflight;
 use kapr::core::analysis::gate::ServerTiming;
 use kapr::core::control::ControlAction;
-use kapr::core::journal::{Entry, Record, RunStarted};
+use kapr::core::intent::{Declined, RunIntent};
+use kapr::core::journal::{Record, RunStarted};
 use kapr::core::model::recommendation::Recommendation;
 use kapr::core::model::revision::Revision;
 use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use kapr::core::preflight::first_entries;
+use kapr::core::preflight::consent::{ConsentDecision, SupersedeScope};
 use kapr::core::run::event::Event;
-use kapr::core::run::observation::Command;
 use kapr::core::run::outcome::RunResult;
 use kapr::core::run::policy::Policy;
 use kapr::core::status::Status;
 use kapr::engine::eviction::EvictionTasks;
-use kapr::engine::{DeployGate, FirstEntriesFn, ProcessIdentity, RunError, RunRequest, Runner, StatusReader};
+use kapr::engine::{DeployGate, ProcessIdentity, RunError, RunRequest, Runner, Shutdown, StatusReader};
 use kapr::sandbox::{LoggedRequest, Sandbox, SandboxConfig};
 use kapr::source::set;
 use kapr::store::{KubeStore, LeaseClaim, RecordOwner, Store as _};
 use serde_json::Value;
-use tokio::sync::mpsc;
 
 use crate::metrics::SandboxTransport;
 
@@ -48,12 +47,11 @@ pub struct TestProcess {
     pub holder: ProcessIdentity,
     clock: Arc<dyn Clock>,
     server_minor: u32,
-    /// Sends signals to the running command, as `Command::Interrupt`.
-    pub commands: mpsc::UnboundedSender<Command>,
+    /// Stops the running command, as a signal does.
+    pub shutdown: Shutdown,
     prometheus: Option<kapr::metrics::Prometheus>,
     pub evictor: EvictionTasks<KubeLifecycle>,
     pub deploy_gate: DeployGate,
-    command_receiver: Mutex<Option<mpsc::UnboundedReceiver<Command>>>,
     pub events: Arc<Mutex<Vec<(Timestamp, Event)>>>,
 }
 
@@ -220,7 +218,6 @@ pub fn recommendation(values: &str) -> Recommendation {
 impl TestProcess {
     pub fn new(connection: &Connection, name: &str, clock: impl Clock + 'static) -> Self {
         let clock: Arc<dyn Clock> = Arc::new(clock);
-        let (commands, receiver) = mpsc::unbounded_channel();
         Self {
             // `name` is the field manager, which identifies this process in the request log.
             cluster: KubeCluster::new(connection, name),
@@ -228,7 +225,7 @@ impl TestProcess {
             holder: ProcessIdentity::new(name, "test"),
             clock: Arc::clone(&clock),
             server_minor: 37,
-            commands,
+            shutdown: Shutdown::default(),
             prometheus: None,
             deploy_gate: DeployGate::default(),
             evictor: EvictionTasks {
@@ -239,62 +236,32 @@ impl TestProcess {
                 on_event: Arc::new(|_, _| {}),
                 tasks: Mutex::default(),
             },
-            command_receiver: Mutex::new(Some(receiver)),
             events: Arc::default(),
         }
     }
 
     /// Executes the command as the CLI does after confirmation.
-    pub async fn execute(&self, command: TestCommand<'_>) -> Result<RunResult, RunError<String>> {
+    pub async fn execute(&self, command: TestCommand<'_>) -> Result<RunResult, RunError> {
         let workload = self.cluster.workload(&web()).await?.expect("the workload exists");
-        let (uid, eligible) = (workload.uid.clone(), usize::try_from(workload.replicas).unwrap());
-        let owner = RecordOwner::of(&workload);
-        let mut initial_command = None;
-        let (command, supersede) = match command {
-            TestCommand::TakeOver(command) => {
-                let record = self.store.read(&owner).await.unwrap().record;
-                (*command, Some(record.run.expect("there is a run to take over").started.revision))
-            }
-            command => (command, None),
+        let (command, consent) = match command {
+            TestCommand::TakeOver(command) => (*command, ConsentDecision::TakeOver(SupersedeScope::AnyHolder)),
+            command => (command, ConsentDecision::Yes),
         };
         // Preflight would have read the record.
-        let cached_record =
-            if matches!(command, TestCommand::Rollout(..)) { self.store.read(&owner).await.ok() } else { None };
-        let by = self.holder.operator.as_str();
-        let mut control = |action: ControlAction| -> FirstEntriesFn<'_, String> {
-            initial_command = action.command(by);
-            Box::new(move |record, _| {
-                let skip_analysis = false;
-                let entries =
-                    action.select(record, skip_analysis).and_then(|(_, intent)| intent.first_entries(record, by));
-                entries.map_err(|error| format!("{error:?}"))
-            })
+        let stored = self.store.read(&RecordOwner::of(&workload)).await;
+        let (intent, revision, cached_record) = if let TestCommand::Rollout(values, policy) = command {
+            let start = run_started(&recommendation(values), policy, &workload);
+            (RunIntent::Start(Box::new(start.clone())), start.revision, stored.ok())
+        } else {
+            let record = stored?.record;
+            let intent =
+                intent(&command, &record, &workload).map_err(|declined| RunError::Declined(web(), declined))?;
+            (intent, record.run.expect("an intent needs a run").started.revision, None)
         };
-        let first_entries: FirstEntriesFn<'_, String> = match command {
-            TestCommand::Rollout(values, policy) => {
-                let recommendation = recommendation(values);
-                Box::new(move |record, _| rollout_entries(record, &recommendation, policy.clone(), &uid, eligible))
-            }
-            TestCommand::Adopt(options) => adopt_entries(options, workload.clone()),
-            TestCommand::Resume => control(ControlAction::Resume),
-            TestCommand::RollBack => control(ControlAction::RollBack),
-            TestCommand::Abort => control(ControlAction::Abort),
-            TestCommand::TakeOver(_) => unreachable!("TakeOver is unwrapped above"),
-        };
-        let commands = self.command_receiver.lock().unwrap().take().expect("a process executes only one command");
-        let request = RunRequest {
-            workload,
-            read_at: None,
-            cached_record,
-            first_entries,
-            initial_command,
-            commands,
-            deadline: None,
-            supersede,
-        };
+        let request = RunRequest { workload, read_at: None, cached_record, intent, revision };
         let events = self.events.clone();
         let mut report = move |at: Timestamp, event: &Event| events.lock().unwrap().push((at, event.clone()));
-        Box::pin(self.runner().run(request, &mut report)).await
+        Box::pin(self.runner().run(request, &consent, &mut report)).await
     }
 
     fn runner(&self) -> Runner<'_, KubeStore> {
@@ -302,6 +269,7 @@ impl TestProcess {
             metrics: self.prometheus.as_ref().map(|prometheus| prometheus as &dyn kapr::metrics::Metrics),
             deploy_gate: &self.deploy_gate,
             in_flight: None,
+            shutdown: &self.shutdown,
             evictor: Some(&self.evictor),
             cluster: &self.cluster,
             store: &self.store,
@@ -318,39 +286,45 @@ impl TestProcess {
     }
 }
 
-/// The first entries of a rollout, with fixed values in place of preflight results.
-fn rollout_entries(
-    record: &Record,
-    recommendation: &Recommendation,
-    policy: Policy,
-    uid: &str,
-    eligible: usize,
-) -> Result<Vec<Entry>, String> {
+/// The start of a rollout, with fixed values in place of preflight results.
+fn run_started(recommendation: &Recommendation, policy: Policy, workload: &WorkloadView) -> RunStarted {
     // Preflight would have measured the scrape interval and the clock skew.
     let timing = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
-    let start = RunStarted {
+    RunStarted {
         // A placeholder: `first_entries` assigns the number.
         run: 0,
         revision: Revision::of(recommendation),
-        workload_uid: uid.to_owned(),
+        workload_uid: workload.uid.clone(),
         target: recommendation.containers().clone(),
         metrics: policy.analysis.is_enabled().then_some(timing),
         policy,
-        eligible,
+        eligible: usize::try_from(workload.replicas).unwrap(),
         reason: None,
         origin: "--set".to_owned(),
         supersedes: None,
         history: Vec::new(),
         has_pod_level_resources: false,
         version: "test".to_owned(),
-    };
-    first_entries(record, &web(), &start).map_err(|error| error.to_string())
+    }
 }
 
-fn adopt_entries(options: AdoptOptions, workload: WorkloadView) -> FirstEntriesFn<'static, String> {
-    Box::new(move |record, _| {
-        let validated = preflight::adoptable_values(record, &web()).map_err(|error| error.to_string())?;
-        let new_pods_have_values = workload.new_pods_have(&validated.target);
-        Ok(options.entries(record, validated, new_pods_have_values))
-    })
+/// The intent of a command that acts on a recorded run.
+fn intent(command: &TestCommand<'_>, record: &Record, workload: &WorkloadView) -> Result<RunIntent, Declined> {
+    let action = match *command {
+        TestCommand::Adopt(options) => {
+            let confirmed = Box::new(preflight::adoptable_values(record, &web())?);
+            return Ok(RunIntent::Adopt {
+                options,
+                is_in_template: workload.new_pods_have(&confirmed.target),
+                confirmed,
+            });
+        }
+        TestCommand::Resume => ControlAction::Resume,
+        TestCommand::RollBack => ControlAction::RollBack,
+        TestCommand::Abort => ControlAction::Abort,
+        TestCommand::Rollout(..) | TestCommand::TakeOver(_) => unreachable!("the caller handles these"),
+    };
+    let skip_analysis = false;
+    let (_, intent) = action.select(record, skip_analysis).map_err(|error| Declined::Control(action, error))?;
+    Ok(RunIntent::Control(intent))
 }

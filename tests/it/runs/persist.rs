@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use kapr::core::journal::Entry;
 use kapr::core::persist::Persist;
-use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::StopReason;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use kapr::core::run::policy::Policy;
 use kapr::sandbox::DenyRule;
@@ -40,7 +40,7 @@ async fn deploy(harness: &RunHarness, mode: DeployMode) -> Value {
 async fn the_next_image_change_persists_the_values() {
     let harness = RunHarness::with_eleven_pods().await;
     let result = roll_out(&harness, "150m", Persist::AdmissionOnNextPodTemplateChange).await;
-    assert_eq!((result.conclusion, result.exit_code()), (AWAITING, 0));
+    assert_eq!((result.conclusion.clone(), result.exit_code()), (AWAITING, 0));
     assert_eq!(deploy(&harness, DeployMode::Apply).await, "150m");
     let workload = harness.process("bob").cluster.workload(&web()).await.unwrap().unwrap();
     assert!(matches!(harness.record().await.persisted_entry(&workload), Some(Entry::Persisted { .. })));
@@ -98,11 +98,11 @@ async fn an_abort_restores_the_previous_policy() {
     roll_out(&harness, "150m", Persist::Pods).await;
     let before = admission_policies(&harness);
     let ann = harness.process("ann");
-    let commands = ann.commands.clone();
+    let shutdown = ann.shutdown.clone();
     let run = ann.execute(TestCommand::Rollout("app=requests.cpu=200m", policy()));
     let stop = async {
         tokio::time::sleep(std::time::Duration::from_secs(4)).await;
-        commands.send(Command::Interrupt { signal: 2 }).unwrap();
+        shutdown.request(StopReason::Interrupted { signal: 2 });
     };
     let _ = tokio::join!(run, stop);
     // The interrupted run has removed the first run's policy.

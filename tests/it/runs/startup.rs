@@ -8,8 +8,8 @@ use kapr::core::evidence::CheckResult::{Failed, NotChecked, Passed};
 use kapr::core::exit::Exit;
 use kapr::core::persist::Persist;
 use kapr::core::run::event::PodState;
-use kapr::core::run::observation::Command;
 use kapr::core::run::outcome::RunResult;
+use kapr::core::run::outcome::StopReason;
 use kapr::core::run::policy::Policy;
 use kapr::core::startup::StartupMode::{self, Pod, Replace};
 use kapr::sandbox::{Behavior, ClusterSnapshot, SandboxConfig};
@@ -197,7 +197,7 @@ async fn an_interrupt_deletes_the_trial_pod() {
     let ann = harness.process("ann");
     let interrupt = async {
         wait_for_trial_pod(&harness).await;
-        ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
+        ann.shutdown.request(StopReason::Interrupted { signal: 2 });
     };
     let (result, ()) = tokio::join!(ann.execute(rollout(HARMLESS, Pod)), interrupt);
     assert_eq!(result.unwrap().exit_code(), 130);

@@ -13,9 +13,9 @@ use crate::core::persist::Persist;
 use crate::core::rollout::{ReconcileOutput, reconcile};
 use crate::core::run::effect::Effect;
 use crate::core::run::event::Level;
-use crate::core::run::observation::Command;
 use crate::core::run::observation::ObservedWorkload;
 use crate::core::run::outcome::Conclusion;
+use crate::core::run::outcome::StopReason;
 use crate::core::run::policy::Policy;
 use crate::core::testing::{containers, pod, run_started, workload};
 
@@ -48,14 +48,14 @@ fn validated_run(persist: Persist) -> Rollout {
 fn reconcile_once(
     rollout: Rollout,
     persist_outcome: Option<PersistOutcome>,
-    command: Option<Command>,
+    stop: Option<StopReason>,
 ) -> ReconcileOutput {
     let pod = pod(&[("app", "requests.cpu=25m,requests.memory=64Mi")]);
     let pods = BTreeMap::from([(pod.uid.clone(), pod)]);
     let workload = WorkloadView { reference: web(), ..workload("requests.cpu=20m") };
     let workload = ObservedWorkload::Present(Box::new(workload));
     let observation =
-        Observation { persist_outcome, command, ..Observation::new(Timestamp::UNIX_EPOCH, &pods, &workload) };
+        Observation { persist_outcome, stop, ..Observation::new(Timestamp::UNIX_EPOCH, &pods, &workload) };
     reconcile(rollout, &observation)
 }
 
@@ -121,7 +121,7 @@ fn a_persistence_failure_leaves_the_run_validated() {
 #[test]
 fn an_interrupted_request_is_repeated_on_resume() {
     let requested = reconcile_once(validated_run(Persist::Pods), None, None);
-    let stopped = reconcile_once(requested.rollout, None, Some(Command::Interrupt { signal: 2 }));
+    let stopped = reconcile_once(requested.rollout, None, Some(StopReason::Interrupted { signal: 2 }));
     assert_eq!(written(&stopped), ["stopped"]);
     let resumed = reconcile_once(Rollout::new(web(), stopped.rollout.run, SERVER_MINOR), None, None);
     assert!(matches!(resumed.effects.as_slice(), [Effect::Persist(_)]), "{:?}", resumed.effects);

@@ -1,4 +1,4 @@
-//! Execution of effects: record writes, patches and queries. Signals, the deadline and lease renewal are still handled
+//! Execution of effects: record writes, patches and queries. A request to stop and lease renewal are still handled
 //! while a record write is pending. No effect runs unless its entry was written.
 
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::core::journal::Entry;
 use crate::core::persist::PersistRequest;
 use crate::core::run::effect::{Effect, Resize};
 use crate::core::run::event::{Event, Level};
-use crate::core::run::observation::{Command, ResizePatchResult};
+use crate::core::run::observation::ResizePatchResult;
 use crate::core::run::outcome::StopReason;
 use crate::core::run::wait_reason::WaitingOn;
 use crate::core::startup::trial;
@@ -23,11 +23,9 @@ use crate::engine::analysis::measure;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::persist::install_policies;
 use crate::engine::rollout::health_probe::{OnWebhookOutage, append_reporting_outage};
+use crate::engine::rollout::{ADOPTION_STOP_GRACE, STOP_GRACE, WRITE_GRACE};
 use crate::engine::{EngineError, RunEventSink};
 use crate::store::{Store, StoreError};
-
-/// How long a stopping process waits for its last write.
-const FINAL_WRITE_GRACE: Duration = Duration::from_secs(2);
 
 /// The retry reason for a request that is not sent because the lease may have expired.
 const LEASE_NOT_RENEWED: &str = "the lease must be renewed first";
@@ -111,30 +109,29 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
             report(now, &Event::Waiting { on: Some(on.clone()) });
             reported_wait = Some(on);
         };
-        let (mut queued_inputs, mut first_command) = (Vec::new(), None::<(Instant, Command)>);
+        let grace = if journal.record.active().is_some_and(|run| run.adoption.is_some()) {
+            ADOPTION_STOP_GRACE
+        } else {
+            WRITE_GRACE
+        };
+        let (mut queued_inputs, shutdown) = (Vec::new(), self.shutdown.clone());
         let written = {
             let append = append_reporting_outage(journal, store, entries, now, OnWebhookOutage::Wait, report_wait);
-            tokio::pin!(append);
+            let mut append = Box::pin(shutdown.within(grace, append));
             loop {
                 self.renew_when_due();
                 tokio::select! {
                     biased;
-                    written = &mut append => break Some(written),
-                    Some(command) = self.commands.recv() => {
-                        first_command.get_or_insert((Instant::now(), command));
-                    }
+                    written = &mut append => match written {
+                        Ok(written) => break Some(written),
+                        Err(reason) => self.stop = Some(reason),
+                    },
                     Some(input) = self.requests.next(), if !self.requests.is_empty() => match input {
                         Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
                         other => queued_inputs.push(other),
                     },
                     () = tokio::time::sleep(RECONCILE_INTERVAL) => {}
                 }
-                if let Some(deadline) = self.deadline.take_if(|deadline| Instant::now() >= *deadline) {
-                    first_command.get_or_insert((deadline, Command::TimedOut));
-                }
-                // Abandon the write once a command to stop has waited for the grace period.
-                let overdue = first_command.as_ref().filter(|(at, _)| at.elapsed() >= FINAL_WRITE_GRACE);
-                self.stop = self.stop.take().or_else(|| overdue.and_then(|(_, command)| command.stop_reason()));
                 if self.stop.is_some() {
                     break None;
                 }
@@ -142,9 +139,6 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
         };
         if reported_wait.is_some() {
             self.reported_wait = reported_wait;
-        }
-        if let Some((_, command)) = first_command {
-            self.command = Some(command);
         }
         for input in queued_inputs {
             self.handle_input(input, journal);
@@ -163,7 +157,9 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
         self.record_needs_restore = false;
         let current = loop {
             match self.runner.cluster.workload(&self.reference).await {
-                Err(ClusterError::Unknown { .. }) if self.lease.is_valid() => {
+                Err(ClusterError::Unknown { .. })
+                    if self.lease.is_valid() && self.shutdown.overdue_reason(STOP_GRACE).is_none() =>
+                {
                     tokio::time::sleep(RECONCILE_INTERVAL).await;
                 }
                 // The workload may still exist, and no pod may be resized without a record.

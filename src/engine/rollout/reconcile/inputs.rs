@@ -9,7 +9,7 @@ use super::{
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, WatchEvent};
 use crate::core::lease::format_holder;
-use crate::core::run::observation::{Command, ResizePatchResult};
+use crate::core::run::observation::ResizePatchResult;
 use crate::core::run::outcome::StopReason;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, RenewResult};
@@ -118,7 +118,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
     /// valid lease, stops immediately.
     pub(super) fn handle_forbidden(&mut self, message: String) {
         if self.cache.listed && self.lease.is_valid() {
-            self.command = Some(Command::Refused { message });
+            self.shutdown.request(StopReason::Refused { message });
         } else {
             self.stop = Some(StopReason::Refused { message });
         }

@@ -1,7 +1,7 @@
 //! The reconcile loop: observe, reconcile, write the record, perform the effects.
 //!
-//! It is a single task. Requests run concurrently as futures and return as inputs. Only record writes are awaited,
-//! because no effect may precede its entry.
+//! It is a single task. Requests run concurrently as futures and return as inputs. Record writes are awaited, because
+//! no effect may precede its entry, and so are the reads of preemptions and of a workload whose record was deleted.
 
 mod effects;
 mod inputs;
@@ -14,7 +14,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt};
 use jiff::Timestamp;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use self::takeover::with_takeover_details;
@@ -25,6 +24,7 @@ use super::pdb_cache::PdbCache;
 use super::periodic_task::PeriodicTask;
 use super::preemptions::PreemptionTracker;
 use super::request::{RunRequest, Runner};
+use super::{ADOPTION_STOP_GRACE, STOP_GRACE, WRITE_GRACE};
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, PodListing, WatchEvent};
 use crate::core::adopt::AdoptionOutcome;
@@ -33,7 +33,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::PersistOutcome;
 use crate::core::rollout::{ReconcileOutput, Rollout, add_preempted, reconcile, stopped_result};
 use crate::core::run::event::Event;
-use crate::core::run::observation::{Command, CompletedQuery, DisruptionBudget, Observation, ResizePatchResult};
+use crate::core::run::observation::{CompletedQuery, DisruptionBudget, Observation, ResizePatchResult};
 use crate::core::run::outcome::{RunResult, StopReason};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::startup::trial;
@@ -41,7 +41,7 @@ use crate::core::time::elapsed;
 use crate::engine::journal::Journal;
 use crate::engine::lease::{HeldLease, RenewResult};
 use crate::engine::pod_cache::PodCache;
-use crate::engine::{EngineError, RunEventSink};
+use crate::engine::{EngineError, RunEventSink, Shutdown};
 use crate::store::{Store, StoreError, StoredRecord, Version};
 
 /// Maximum interval between reconciles. Timeouts are evaluated only during a reconcile.
@@ -94,18 +94,19 @@ struct ReconcileLoop<'a, S> {
     runner: &'a Runner<'a, S>,
     reference: WorkloadRef,
     pod_watch: BoxStream<'static, WatchEvent>,
-    /// Commands for the running process, such as an interrupt signal.
-    commands: mpsc::UnboundedReceiver<Command>,
+    /// The request to stop. The loop adds its own reasons: a takeover, or a revoked permission.
+    shutdown: Shutdown,
+    /// The last reconcile knew of the request to stop.
+    is_stopping: bool,
     cache: PodCache,
     /// The requests in flight.
     requests: FuturesUnordered<BoxFuture<'a, Input>>,
-    // The results and the command that are queued for the next reconcile.
+    // The results that are queued for the next reconcile.
     responses: Vec<(PodUid, ResizePatchResult)>,
     measured: Option<Vec<CompletedQuery>>,
     persist_outcome: Option<PersistOutcome>,
     adoption_outcome: Option<AdoptionOutcome>,
     startup_response: Option<trial::Response>,
-    command: Option<Command>,
 
     pdb_cache: PdbCache,
     /// `None` if resizes cannot preempt in this cluster, or before the first read.
@@ -123,8 +124,6 @@ struct ReconcileLoop<'a, S> {
     relist_grace_until: Option<Instant>,
     workload_poll: PeriodicTask,
     record_poll: PeriodicTask,
-    /// When `--timeout` expires.
-    deadline: Option<Instant>,
     /// When the core asked to be reconciled again.
     wake_at: Option<Instant>,
     debounce: Debounce,
@@ -141,37 +140,40 @@ struct ReconcileLoop<'a, S> {
     reported_wait: Option<WaitingOn>,
 }
 
-/// Reconciles a run until it ends or this process must stop. Returns the lease for the caller to release. `listing` is
-/// a fresh pod list.
-pub(crate) async fn run_reconcile_loop<S: Store + Sync, E>(
+/// Reconciles a run until it ends or this process must stop. Returns the lease if the caller may release it.
+/// `listing` is a fresh pod list.
+pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
     runner: &Runner<'_, S>,
-    request: RunRequest<'_, E>,
+    request: &RunRequest,
     listing: PodListing,
     mut rollout: Rollout,
     journal: &mut Journal,
     lease: HeldLease,
     report: RunEventSink<'_>,
-) -> Result<(RunResult, HeldLease), EngineError> {
+) -> Result<(RunResult, Option<HeldLease>), EngineError> {
     let mut state = ReconcileLoop::new(runner, request, listing, lease);
     loop {
         state.wait(journal).await;
-        if let Some(stop) = state.stop.take() {
+        let abandoned = state.overdue_stop(&rollout);
+        // An unanswered patch may still be applied. Letting the lease expire keeps the next process from racing it.
+        let keeps_lease = abandoned.is_some() && rollout.has_unanswered_patch();
+        if let Some(stop) = state.stop.take().or(abandoned) {
             let stop = with_takeover_details(stop, runner.store, journal).await;
-            let result = stopped_result(&rollout, stop, &state.observation(None, Vec::new()));
-            report(runner.clock.now(), &Event::Result(Box::new(result.clone())));
-            return Ok((result, state.lease));
+            let result = stopped_result(&rollout, stop, &state.observation(Vec::new()));
+            return Ok((result, (!keeps_lease).then_some(state.lease)));
         }
         if !state.cache.listed {
             state.report_wait(state.outage_wait(), report);
             continue;
         }
-        state.track_preemptions(&rollout).await;
+        // Abandoning this read loses nothing, because the process is about to stop.
+        let _ = state.shutdown.clone().unless_requested(state.track_preemptions(&rollout)).await;
         if state.record_needs_restore {
             state.restore_record(journal, Vec::new(), report).await?;
             // Restart the loop: the cached state may be stale, or the write may have set `stop`.
             continue;
         }
-        let (command, responses) = (state.command.take(), std::mem::take(&mut state.responses));
+        let responses = std::mem::take(&mut state.responses);
         // While disconnected, changes and results stay queued.
         let connected = state.outage().is_none();
         let changed = if connected { state.cache.take_changed() } else { None };
@@ -180,14 +182,8 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync, E>(
         let adoption = state.adoption_outcome.take_if(|_| connected);
         let (changed, startup) = (changed.as_ref(), state.startup_response.take());
         let started = Instant::now();
-        let observed = Observation {
-            changed,
-            measured,
-            persist_outcome,
-            adoption,
-            startup,
-            ..state.observation(command, responses)
-        };
+        let observed =
+            Observation { changed, measured, persist_outcome, adoption, startup, ..state.observation(responses) };
         let output = reconcile(rollout, &observed);
         state.debounce.begin(Instant::now(), started.elapsed());
         let ReconcileOutput { rollout: next, mut effects, mut events, waiting, wake_after, conclusion } = output;
@@ -200,19 +196,22 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync, E>(
             evictor.cancel_all();
         }
         if let Some(preemptions) = state.preemptions.as_mut().filter(|_| conclusion.is_some() && connected) {
-            let pods = preemptions.refresh(runner.cluster, &state.reference.namespace).await;
-            add_preempted(&mut effects, &mut events, &pods);
+            let refresh = preemptions.refresh(runner.cluster, &state.reference.namespace);
+            add_preempted(
+                &mut effects,
+                &mut events,
+                &state.shutdown.within(WRITE_GRACE, refresh).await.unwrap_or_default(),
+            );
         }
         if !state.perform(effects, journal, report).await? {
             continue;
         }
-        for event in &events {
-            report(runner.clock.now(), event);
-        }
-        if conclusion.is_some()
-            && let Some(Event::Result(result)) = events.into_iter().next_back()
-        {
-            return Ok((*result, state.lease));
+        for event in events {
+            match event {
+                // Always the last event. The runner reports it.
+                Event::Result(result) => return Ok((*result, Some(state.lease))),
+                event => report(runner.clock.now(), &event),
+            }
         }
         state.report_wait(waiting, report);
         state.wake_at = wake_after.map(|wait| Instant::now() + wait);
@@ -220,22 +219,22 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync, E>(
 }
 
 impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
-    fn new<E>(runner: &'a Runner<'a, S>, request: RunRequest<'_, E>, listing: PodListing, lease: HeldLease) -> Self {
-        let RunRequest { workload, read_at, initial_command, commands, deadline, .. } = request;
+    fn new(runner: &'a Runner<'a, S>, request: &RunRequest, listing: PodListing, lease: HeldLease) -> Self {
+        let RunRequest { workload, read_at, .. } = request;
         let now = Instant::now();
         Self {
             runner,
             reference: workload.reference.clone(),
-            pod_watch: runner.cluster.watch(&workload, Some(listing)),
-            commands,
-            cache: PodCache::new(workload),
+            pod_watch: runner.cluster.watch(workload, Some(listing)),
+            shutdown: runner.shutdown.child(None),
+            is_stopping: false,
+            cache: PodCache::new(workload.clone()),
             requests: FuturesUnordered::new(),
             responses: Vec::new(),
             measured: None,
             persist_outcome: None,
             adoption_outcome: None,
             startup_response: None,
-            command: initial_command,
             pdb_cache: PdbCache::new(),
             preemptions: None,
             renewal: PeriodicTask::at(lease.next_renewal()),
@@ -247,7 +246,6 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
             lease,
             workload_poll: PeriodicTask::at(read_at.map_or(now, |at| at + WORKLOAD_POLL_INTERVAL)),
             record_poll: PeriodicTask::at(now + RECORD_POLL_INTERVAL),
-            deadline,
             wake_at: None,
             debounce: Debounce::new(now),
             connected_clock: ConnectedClock::new(),
@@ -265,7 +263,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
         let until = self.next_reconcile();
         tokio::select! {
             biased;
-            Some(command) = self.commands.recv() => self.command = Some(command),
+            _ = self.shutdown.requested(), if !self.is_stopping => {}
             Some(input) = self.requests.next(), if !self.requests.is_empty() => self.handle_input(input, journal),
             Some(change) = self.pod_watch.next() => self.handle_pod_change(change),
             () = tokio::time::sleep_until(until) => {}
@@ -285,14 +283,19 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
         self.pdb_cache.record_disruptions(std::mem::take(&mut self.cache.disruptions));
         self.detect_outage();
         if let Some((_, by)) = &journal.record.supersede_request {
-            self.command.get_or_insert(Command::Supersede { by: by.clone() });
+            self.shutdown.request(StopReason::SupersedeRequested { by: by.clone() });
         }
         if let Some(message) = self.cache.forbidden.take() {
             self.handle_forbidden(message);
         }
-        if self.deadline.take_if(|deadline| Instant::now() >= *deadline).is_some() {
-            self.command = Some(Command::TimedOut);
-        }
+        self.is_stopping = self.shutdown.reason().is_some();
+    }
+
+    /// The reason to stop without the responses that a stop normally waits for, because they may never come.
+    fn overdue_stop(&self, rollout: &Rollout) -> Option<StopReason> {
+        let grace = if rollout.run.adoption.is_some() { ADOPTION_STOP_GRACE } else { STOP_GRACE };
+        let is_stuck = self.outage().is_some() || !self.cache.listed || rollout.has_unanswered_patch();
+        self.shutdown.overdue_reason(grace).filter(|_| is_stuck)
     }
 
     /// Starts the tracker, or updates it when a Deferred pod has changed. A resize preempts only while it is Deferred,
@@ -316,7 +319,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
 
     fn next_reconcile(&self) -> Instant {
         let periodic = Instant::now() + RECONCILE_INTERVAL;
-        [self.wake_at, self.deadline, self.probe.overdue_at()].into_iter().flatten().fold(periodic, Instant::min)
+        [self.wake_at, self.probe.overdue_at()].into_iter().flatten().fold(periodic, Instant::min)
     }
 
     /// Starts the reads and renewals that are due.
@@ -362,7 +365,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
     }
 
     /// The core's input. A possibly expired lease counts as a disconnection, so no new work starts.
-    fn observation(&self, command: Option<Command>, responses: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
+    fn observation(&self, responses: Vec<(PodUid, ResizePatchResult)>) -> Observation<'_> {
         let other_runs = self.runner.in_flight.map(|in_flight| in_flight.others(&self.reference));
         Observation {
             connected_now: self.connected_clock.now(),
@@ -371,7 +374,7 @@ impl<'a, S: Store + Sync> ReconcileLoop<'a, S> {
             budget: self.pdb_cache.current(),
             preempted: self.preemptions.as_ref().map(PreemptionTracker::pods).unwrap_or_default(),
             other_runs_in_flight: other_runs.unwrap_or_default(),
-            command,
+            stop: self.shutdown.reason(),
             ..Observation::new(self.runner.clock.now(), &self.cache.pods, &self.cache.workload)
         }
     }

@@ -6,37 +6,41 @@ use tokio::time::Instant;
 
 use super::RunError;
 
+use crate::core::intent::Declined;
 use crate::core::journal::Entry;
 use crate::core::lease::format_holder;
-use crate::core::model::revision::Revision;
+use crate::core::preflight::consent::ConsentDecision;
 use crate::core::run::event::{Event, Level};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::time::after;
 use crate::engine::RunEventSink;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{AcquireWait, HeldLease, LeaseError, acquire};
-use crate::engine::rollout::request::{FirstEntriesFn, Runner};
-use crate::store::{LeaseClaim, RecordOwner, Store};
+use crate::engine::rollout::request::{RunRequest, Runner};
+use crate::store::{LeaseClaim, RecordOwner, Store, Version};
 
 /// How long a supersede request waits for the holder to stop. The holder polls the record every 5 s and then only
 /// drains its requests.
 const SUPERSEDE_TIMEOUT: Duration = Duration::from_mins(2);
 
 impl<S: Store + Sync> Runner<'_, S> {
-    /// Acquires the workload's lease. `expected_claim` is the lease's likely state, which saves the first read.
-    /// `supersede` is the new run's revision if the current holder should be asked to stop.
-    pub(super) async fn acquire_lease<E>(
+    /// Acquires the workload's lease, after asking its holder to stop if `consent` allows that.
+    pub(super) async fn acquire_lease(
         &self,
-        owner: &RecordOwner,
-        mut expected_claim: Option<LeaseClaim<'static>>,
-        supersede: Option<&Revision>,
-        first_entries: &FirstEntriesFn<'_, E>,
+        request: &RunRequest,
+        consent: &ConsentDecision,
         report: RunEventSink<'_>,
-    ) -> Result<HeldLease, RunError<E>> {
+    ) -> Result<HeldLease, RunError> {
+        let (owner, supersedes) =
+            (&RecordOwner::of(&request.workload), matches!(consent, ConsentDecision::TakeOver(_)));
+        // The lease's likely state saves the first read: without a record there is usually no lease, and with one it is
+        // usually released.
+        let is_absent = request.cached_record.as_ref().map(|cached| cached.version == Version::Absent);
+        let mut expected_claim = is_absent.map(|is_absent| if is_absent { LeaseClaim::New } else { LeaseClaim::Free });
         let mut requested_at = Instant::now();
         // Request the takeover before acquiring: a live holder stops sooner, and a dead one is unaffected.
-        if let Some(revision) = supersede {
-            self.request_supersede(owner, revision, first_entries, report).await?;
+        if supersedes {
+            self.request_supersede(request, consent, report).await?;
         }
         let mut reported = None::<WaitReason>;
         loop {
@@ -64,10 +68,12 @@ impl<S: Store + Sync> Runner<'_, S> {
                     return Ok(acquired);
                 }
                 Err(error @ LeaseError::Held { .. }) => {
-                    let Some(revision) = supersede else { return Err(RunError::Lease(error)) };
+                    if !supersedes {
+                        return Err(RunError::Lease(error));
+                    }
                     // If the request is gone, another process won the lease and cleared it, so request again.
                     if self.store.read(owner).await?.record.supersede_request.is_none() {
-                        self.request_supersede(owner, revision, first_entries, report).await?;
+                        self.request_supersede(request, consent, report).await?;
                         requested_at = Instant::now();
                     } else if requested_at.elapsed() >= SUPERSEDE_TIMEOUT {
                         return Err(RunError::Lease(error));
@@ -79,22 +85,28 @@ impl<S: Store + Sync> Runner<'_, S> {
     }
 
     /// Records a supersede request if the lease is held. The holder polls the record for it.
-    async fn request_supersede<E>(
+    async fn request_supersede(
         &self,
-        owner: &RecordOwner,
-        revision: &Revision,
-        first_entries: &FirstEntriesFn<'_, E>,
+        request: &RunRequest,
+        consent: &ConsentDecision,
         report: RunEventSink<'_>,
-    ) -> Result<(), RunError<E>> {
+    ) -> Result<(), RunError> {
+        let owner = &RecordOwner::of(&request.workload);
         loop {
             let mut journal = Journal::open(self.store, owner.clone(), &self.process.operator).await?;
             // Read the lease after the record, so that the request reaches only this holder: a later one starts with
             // a write, which conflicts with the request or clears it.
             let Some(lease) = self.store.read_lease(owner).await? else { return Ok(()) };
             let Some(holder) = &lease.holder else { return Ok(()) };
+            if !consent.may_supersede(holder) {
+                return Err(RunError::Declined(
+                    request.workload.reference.clone(),
+                    Declined::UnconfirmedHolder(holder.clone()),
+                ));
+            }
             // Check that the new run could start before stopping the current one. The entries are not written yet.
-            first_entries(&journal.record, Some(holder)).map_err(RunError::Declined)?;
-            let entry = Entry::SupersedeRequested { revision: revision.clone() };
+            self.first_entries(request, &journal.record)?;
+            let entry = Entry::SupersedeRequested { revision: request.revision.clone() };
             let now = self.clock.now();
             // The holder writes too, so retry on a conflict.
             if journal.append(self.store, vec![entry], now, |_| {}).await? == AppendResult::Done {

@@ -3,129 +3,143 @@
 
 mod acquire;
 
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::health_probe::{OnWebhookOutage, append_reporting_outage};
 use super::reconcile::run_reconcile_loop;
 use super::request::{RunRequest, Runner};
 
+use super::{STOP_GRACE, WRITE_GRACE};
+use crate::cluster::PodListing;
 use crate::cluster::persist::PolicyClient as _;
+use crate::core::intent::Declined;
 use crate::core::journal::{Entry, Record, Run, Stage, StepRecord, most_frequent};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::supports_policies;
+use crate::core::preflight::consent::ConsentDecision;
 use crate::core::preflight::plan::{Plan, plan};
 use crate::core::rollout::Rollout;
 use crate::core::run::event::{Event, IneligiblePod, Level, ResumedStep, Started};
-use crate::core::run::observation::Command;
-use crate::core::run::outcome::{Conclusion, RunResult};
+use crate::core::run::outcome::{Conclusion, RunResult, StopReason};
 use crate::core::run::wait_reason::WaitingOn;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, LeaseError, RenewResult, acquire};
 use crate::engine::persist::{read_policies, remove_pending_policy};
-use crate::engine::{EngineError, RunEventSink, sleep_until_deadline};
-use crate::store::{LeaseClaim, RecordOwner, Store, StoredRecord, Version};
+use crate::engine::{EngineError, RunEventSink};
+use crate::store::{RecordOwner, Store};
 
 /// Why a run has no result.
 #[derive(Debug)]
-pub enum RunError<E> {
+pub enum RunError {
     /// The lease was not acquired, and nothing was changed.
     Lease(LeaseError),
-    /// `first_entries` declined.
-    Declined(E),
+    Declined(WorkloadRef, Declined),
     /// A cluster or store request failed.
     Engine(EngineError),
     /// The workload `with`, which shares its pods with `workload`, has an unfinished run.
-    RelatedRunActive { workload: WorkloadRef, with: WorkloadRef, run: u32, by: String },
+    RelatedRunActive {
+        workload: WorkloadRef,
+        with: WorkloadRef,
+        run: u32,
+        by: String,
+    },
     /// Another process wrote to the record while the run was starting.
-    ConcurrentWrite { workload: WorkloadRef },
+    ConcurrentWrite {
+        workload: WorkloadRef,
+    },
     /// The lease was not renewed in time while the run was starting.
-    LeaseExpired { workload: WorkloadRef },
+    LeaseExpired {
+        workload: WorkloadRef,
+    },
     /// There is no run to continue.
     NoRun,
-    /// A signal arrived before the run started.
-    Interrupted { signal: i32 },
-    /// `--timeout` expired before the run started.
-    TimedOut,
+    /// The process had to stop while the run was starting.
+    Stopped(StopReason),
 }
 
-impl<E, F: Into<EngineError>> From<F> for RunError<E> {
+impl<F: Into<EngineError>> From<F> for RunError {
     fn from(error: F) -> Self {
         Self::Engine(error.into())
     }
 }
 
-/// Resolves when a signal or `--timeout` cancels the process before the run has started.
-async fn cancelled<E>(commands: &mut mpsc::UnboundedReceiver<Command>, deadline: Option<Instant>) -> RunError<E> {
-    loop {
-        tokio::select! {
-            biased;
-            Some(command) = commands.recv() => {
-                if let Command::Interrupt { signal } = command {
-                    return RunError::Interrupted { signal };
-                }
-            }
-            () = sleep_until_deadline(deadline) => return RunError::TimedOut,
-        }
-    }
-}
-
 impl<S: Store + Sync> Runner<'_, S> {
-    /// Runs until the run ends or this process must stop. Always releases the lease.
-    pub async fn run<E>(
+    /// Runs until the run ends or this process must stop, and releases the lease.
+    pub async fn run(
         &self,
-        mut request: RunRequest<'_, E>,
+        request: RunRequest,
+        consent: &ConsentDecision,
         report: RunEventSink<'_>,
-    ) -> Result<RunResult, RunError<E>> {
-        let subject = RecordOwner::of(&request.workload);
-        // Without a record there is usually no lease; with one, the lease is usually released.
-        let is_absent = |stored: &StoredRecord| stored.version == Version::Absent;
-        let expected_claim = request
-            .cached_record
-            .as_ref()
-            .map(|cached| if is_absent(cached) { LeaseClaim::New } else { LeaseClaim::Free });
-        let lease = tokio::select! {
-            biased;
-            error = cancelled(&mut request.commands, request.deadline) => return Err(error),
-            lease = self.acquire_lease(&subject, expected_claim, request.supersede.as_ref(), &request.first_entries, report) => lease?,
-        };
+    ) -> Result<RunResult, RunError> {
+        let acquire = self.shutdown.unless_requested(self.acquire_lease(&request, consent, report));
+        let lease = acquire.await.map_err(RunError::Stopped)??;
         // `run_with_lease` does not return the lease with an error, but it must be released then too.
         let acquired = lease.clone();
-        let (outcome, lease) = match self.run_with_lease(subject, request, lease, report).await {
+        let (outcome, lease) = match self.run_with_lease(request, lease, report).await {
             Ok((result, lease)) => (Ok(result), lease),
-            Err(error) => (Err(error), acquired),
+            Err(error) => (Err(error), Some(acquired)),
         };
-        lease.release(self.store).await;
+        if let Some(lease) = lease {
+            lease.release(self.store).await;
+        }
         outcome
     }
 
-    async fn run_with_lease<E>(
+    /// Returns the lease if it may be released.
+    async fn run_with_lease(
         &self,
-        subject: RecordOwner,
-        mut request: RunRequest<'_, E>,
+        mut request: RunRequest,
         mut lease: HeldLease,
         report: RunEventSink<'_>,
-    ) -> Result<(RunResult, HeldLease), RunError<E>> {
-        let operator = &self.process.operator;
+    ) -> Result<(RunResult, Option<HeldLease>), RunError> {
+        let prepare = self.shutdown.within(STOP_GRACE, Box::pin(self.prepare(&mut request, &mut lease, report)));
+        let (mut journal, run, listing) = prepare.await.map_err(RunError::Stopped)??;
+        let eviction_targets = run.eviction_targets();
+        let delete_orphaned_requests = || {
+            if let Some(evictor) = self.evictor.filter(|_| !eviction_targets.is_empty()) {
+                evictor.delete_orphaned_requests(eviction_targets.clone());
+            }
+        };
+        // An eviction request left by a crashed process would evict a pod during or after a rollback or abort.
+        if run.is_rolling_back() {
+            delete_orphaned_requests();
+        }
+        let rollout =
+            Rollout::new(request.workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
+        let (result, lease) = run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
+        if matches!(result.conclusion, Conclusion::Ended(_)) {
+            delete_orphaned_requests();
+        }
+        report(self.clock.now(), &Event::Result(Box::new(result.clone())));
+        Ok((result, lease))
+    }
+
+    /// Records the request, reads the pods and reports the start.
+    async fn prepare(
+        &self,
+        request: &mut RunRequest,
+        lease: &mut HeldLease,
+        report: RunEventSink<'_>,
+    ) -> Result<(Journal, Run, PodListing), RunError> {
+        let (subject, operator) = (RecordOwner::of(&request.workload), &self.process.operator);
         let journal = match request.cached_record.take() {
             Some(stored) => Journal::from_stored(subject.clone(), stored, operator),
             None => Journal::open(self.store, subject.clone(), operator).await?,
         };
-        let begun = match self.begin(journal, &mut request, &mut lease, report).await? {
+        let begun = match self.begin(journal, request, lease, report).await? {
             // The record was stale, so read it again and retry once.
             None => {
                 let journal = Journal::open(self.store, subject.clone(), operator).await?;
-                self.begin(journal, &mut request, &mut lease, report).await?
+                self.begin(journal, request, lease, report).await?
             }
             begun => begun,
         };
-        let (mut journal, resumed) = begun.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
-        let RunRequest { workload, initial_command, .. } = &mut request;
+        let (journal, resumed) = begun.ok_or(RunError::ConcurrentWrite { workload: subject.workload })?;
+        let workload = &mut request.workload;
         // The run may have ended while this process waited for the lease.
         let Some(run) = journal.record.active().cloned() else { return Err(RunError::NoRun) };
-        let is_rollback = matches!(run.stage, Stage::RollingBack { is_abort: false, .. })
-            || matches!(initial_command, Some(Command::RollBack { .. }));
+        let is_rollback = matches!(run.stage, Stage::RollingBack { is_abort: false, .. });
         // After a takeover, the template may have changed during the wait for the lease, or through an admission policy
         // that was only now removed.
         if resumed || run.started.supersedes.is_some() {
@@ -139,66 +153,47 @@ impl<S: Store + Sync> Runner<'_, S> {
         let owned = listing.pods.iter().filter(|pod| workload.owns(pod));
         let plan = plan(workload, owned, &run.started.target, &run.started.policy, self.server_minor);
         let started = self.started(&run, workload, &plan, resumed, is_rollback);
-        // The plan has an entry per pod, so free it before the long reconcile loop.
-        drop(plan);
         report(self.clock.now(), &Event::Started(Box::new(started)));
-        let eviction_targets = run.eviction_targets();
-        let delete_orphaned_requests = || {
-            if let Some(evictor) = self.evictor.filter(|_| !eviction_targets.is_empty()) {
-                evictor.delete_orphaned_requests(eviction_targets.clone());
-            }
-        };
-        // An eviction request left by a crashed process would evict a pod during or after a rollback or abort.
-        if initial_command.is_some() || run.is_rolling_back() {
-            delete_orphaned_requests();
-        }
-        let rollout = Rollout::new(workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
-        let (result, lease) = run_reconcile_loop(self, request, listing, rollout, &mut journal, lease, report).await?;
-        if matches!(result.conclusion, Conclusion::Ended(_)) {
-            delete_orphaned_requests();
-        }
-        Ok((result, lease))
+        Ok((journal, run, listing))
+    }
+
+    fn first_entries(&self, request: &RunRequest, record: &Record) -> Result<Vec<Entry>, RunError> {
+        let entries = request.intent.first_entries(record, &request.workload.reference, &self.process.operator);
+        entries.map_err(|declined| RunError::Declined(request.workload.reference.clone(), declined))
     }
 
     /// Records the start or resume of the run. Returns the journal and whether the run was resumed, or `None` if the
     /// record changed concurrently.
-    async fn begin<E>(
+    async fn begin(
         &self,
         mut journal: Journal,
-        request: &mut RunRequest<'_, E>,
+        request: &RunRequest,
         lease: &mut HeldLease,
         report: RunEventSink<'_>,
-    ) -> Result<Option<(Journal, bool)>, RunError<E>> {
-        let RunRequest { workload, first_entries, initial_command, commands, deadline, .. } = request;
-        let entries = first_entries(&journal.record, None).map_err(RunError::Declined)?;
-        let is_start = |entry: &Entry| matches!(entry, Entry::RunStarted(_) | Entry::RollbackStarted { .. });
-        let starts_run_or_rollback = entries.iter().any(is_start);
+    ) -> Result<Option<(Journal, bool)>, RunError> {
+        let (workload, entries) = (&request.workload, self.first_entries(request, &journal.record)?);
+        let is_ended = journal.record.active().is_none();
+        let opens_run = |entry: &Entry| {
+            matches!(entry, Entry::RunStarted(_)) || is_ended && matches!(entry, Entry::RollbackStarted { .. })
+        };
         let (mut parent_lease, mut may_have_policy) = (None, false);
-        if starts_run_or_rollback {
+        if entries.iter().any(opens_run) {
             may_have_policy = self.may_have_pending_policy(&journal).await?;
-            parent_lease = tokio::select! {
-                biased;
-                parent_lease = self.ensure_no_related_run(workload) => parent_lease?,
-                error = cancelled(commands, *deadline) => return Err(error),
-            };
+            parent_lease = self.ensure_no_related_run(workload).await?;
         }
         let (entries, resumed) = journal.record.with_resumed_entry(entries);
         if !entries.is_empty() {
-            let written = tokio::select! {
-                biased;
-                written = self.write_first_entries(&mut journal, entries, lease, report) => written,
-                // The write's outcome is unknown, but no pod was patched.
-                error = cancelled(commands, *deadline) => Err(error),
-            };
+            let write = self.write_first_entries(&mut journal, entries, lease, report);
+            // If the write is abandoned, its outcome is unknown, but no pod was patched.
+            let written = self.shutdown.within(WRITE_GRACE, write).await;
             if let Some(parent_lease) = parent_lease {
                 parent_lease.release(self.store).await;
             }
-            if written? != AppendResult::Done {
+            if written.map_err(RunError::Stopped)?? != AppendResult::Done {
                 return Ok(None);
             }
         }
-        let is_rollback_or_abort = initial_command.is_some();
-        if may_have_policy || journal.record.must_clear_policies(is_rollback_or_abort) {
+        if may_have_policy || journal.record.must_clear_policies() {
             if Instant::now() >= lease.next_renewal() {
                 // If this fails, the lease keeps its earlier expiry.
                 let _ = lease.renew(self.store).await;
@@ -214,13 +209,13 @@ impl<S: Store + Sync> Runner<'_, S> {
     }
 
     /// Appends the entries that start or resume the run, reporting a wait while the API server is unreachable.
-    async fn write_first_entries<E>(
+    async fn write_first_entries(
         &self,
         journal: &mut Journal,
         entries: Vec<Entry>,
         lease: &mut HeldLease,
         report: RunEventSink<'_>,
-    ) -> Result<AppendResult, RunError<E>> {
+    ) -> Result<AppendResult, RunError> {
         // Compare-and-swap does not fence a process that read the record after losing its lease, and its write would
         // stop the new holder.
         if !lease.is_valid() && lease.renew(self.store).await != RenewResult::Renewed {
@@ -241,7 +236,7 @@ impl<S: Store + Sync> Runner<'_, S> {
 
     /// A Deployment and its ReplicaSet share pods, so only one may have an unfinished run. A ReplicaSet's run is
     /// recorded while also holding the Deployment's lease, which serializes concurrent starts. Returns that lease.
-    async fn ensure_no_related_run<E>(&self, workload: &WorkloadView) -> Result<Option<HeldLease>, RunError<E>> {
+    async fn ensure_no_related_run(&self, workload: &WorkloadView) -> Result<Option<HeldLease>, RunError> {
         let mut parent_lease = None;
         for related in &workload.related {
             let subject = RecordOwner { workload: related.reference.clone(), uid: related.uid.clone() };
@@ -270,7 +265,7 @@ impl<S: Store + Sync> Runner<'_, S> {
 
     /// Whether a persistence policy may be pending. Fails before any write if one is active and the user cannot read
     /// it.
-    async fn may_have_pending_policy<E>(&self, journal: &Journal) -> Result<bool, RunError<E>> {
+    async fn may_have_pending_policy(&self, journal: &Journal) -> Result<bool, RunError> {
         if !supports_policies(self.server_minor) {
             return Ok(false);
         }
@@ -285,11 +280,7 @@ impl<S: Store + Sync> Runner<'_, S> {
 
     /// Removes pending persistence policies, so that their values cannot reach the template during a new run or a
     /// rollback.
-    async fn clear_pending_policies<E>(
-        &self,
-        journal: &mut Journal,
-        report: RunEventSink<'_>,
-    ) -> Result<(), RunError<E>> {
+    async fn clear_pending_policies(&self, journal: &mut Journal, report: RunEventSink<'_>) -> Result<(), RunError> {
         if !supports_policies(self.server_minor) {
             return Ok(());
         }

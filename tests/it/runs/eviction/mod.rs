@@ -301,7 +301,7 @@ async fn a_run_evicts_pods_whose_node_lacks_capacity() {
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
     let min_ready_pods = track_min_ready_pods(&harness);
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
-    assert_eq!(result.exit_code, 0, "{result:?}");
+    assert_eq!(result.exit_code(), 0, "{result:?}");
     assert_eq!(min_ready_pods.load(Ordering::Relaxed), 2);
     let view = harness.sandbox.view();
     let pods = view.list("pods", NAMESPACE).into_iter().filter(|pod| pod["metadata"]["labels"]["app"] == "web");
@@ -429,7 +429,7 @@ async fn an_unschedulable_template_costs_a_run_only_one_pod() {
     let min_ready_pods = track_min_ready_pods(&harness);
     let policy = Policy { steps: "100%".parse().unwrap(), on_infeasible: OnInfeasible::Evict, ..policy() };
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=3", policy)).await.unwrap();
-    assert_eq!(result.exit_code, Exit::RollbackIncomplete.code(), "{result:?}");
+    assert_eq!(result.exit_code(), Exit::RollbackIncomplete.code(), "{result:?}");
     assert_eq!(min_ready_pods.load(Ordering::Relaxed), 2, "{result:?}");
 }
 
@@ -441,5 +441,5 @@ async fn a_run_does_not_pass_without_the_replacement_pod() {
     shrink_and_fill(&harness).await;
     let policy = Policy { steps: "100%".parse().unwrap(), on_deferred: OnDeferred::Evict, ..policy() };
     let result = harness.process("ann").execute(TestCommand::Rollout("app=requests.cpu=500m", policy)).await.unwrap();
-    assert_eq!(result.exit_code, Exit::RollbackIncomplete.code(), "{result:?}");
+    assert_eq!(result.exit_code(), Exit::RollbackIncomplete.code(), "{result:?}");
 }

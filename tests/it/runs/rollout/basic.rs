@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use kapr::core::run::cause::Cause;
 use kapr::core::run::event::PodState;
-use kapr::core::run::observation::Command;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::core::run::policy::Policy;
 use kapr::sandbox::{NodeConfig, SandboxConfig, Version};
@@ -59,7 +58,9 @@ async fn infeasible_has_the_same_outcome_on_1_34_and_1_37() {
         assert_eq!(result.exit_code(), 3);
         assert!(harness.all_have("100m"), "{:?}", harness.cpus());
         let rerun = harness.process("bob").execute(TestCommand::Rollout("app=requests.cpu=200", policy())).await;
-        assert!(matches!(rerun, Err(kapr::engine::RunError::Declined(reason)) if reason.contains("Infeasible")));
+        assert!(
+            matches!(rerun, Err(kapr::engine::RunError::Declined(_, reason)) if format!("{reason:?}").contains("Infeasible"))
+        );
     }
 }
 
@@ -208,10 +209,10 @@ async fn an_unresponsive_kubelet_times_out_and_the_rollback_is_incomplete() {
 async fn a_signal_stops_and_resume_finishes() {
     let harness = RunHarness::with_eleven_pods().await;
     let first = harness.process("ann");
-    let commands = first.commands.clone();
+    let shutdown = first.shutdown.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(10)).await;
-        let _ = commands.send(Command::Interrupt { signal: 2 });
+        shutdown.request(StopReason::Interrupted { signal: 2 });
     });
     let stopped = first.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(stopped.conclusion, Conclusion::Stopped(StopReason::Interrupted { signal: 2 }));
@@ -239,10 +240,10 @@ async fn rollback_after_validation_restores_and_does_not_deny() {
 async fn abort_leaves_the_pods_as_they_are() {
     let harness = RunHarness::with_eleven_pods().await;
     let first = harness.process("ann");
-    let commands = first.commands.clone();
+    let shutdown = first.shutdown.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(4)).await;
-        let _ = commands.send(Command::Interrupt { signal: 15 });
+        shutdown.request(StopReason::Interrupted { signal: 15 });
     });
     let _ = first.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let before = harness.cpus();
@@ -257,10 +258,10 @@ async fn abort_leaves_the_pods_as_they_are() {
 async fn an_abort_skips_deferred_pods() {
     let harness = RunHarness::start(small_node(), WEB, 11).await;
     let first = harness.process("ann");
-    let commands = first.commands.clone();
+    let shutdown = first.shutdown.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(9)).await;
-        let _ = commands.send(Command::Interrupt { signal: 15 });
+        shutdown.request(StopReason::Interrupted { signal: 15 });
     });
     let single_step = Policy { steps: "100%".parse().unwrap(), ..policy() };
     let _ = first.execute(TestCommand::Rollout("app=requests.cpu=500m", single_step)).await.unwrap();
@@ -305,10 +306,10 @@ async fn a_rollback_counts_the_pods_that_are_not_back_at_the_template() {
 async fn a_run_resumed_in_a_pause_keeps_its_ready_pods() {
     let harness = RunHarness::with_eleven_pods().await;
     let first = harness.process("ann");
-    let commands = first.commands.clone();
+    let shutdown = first.shutdown.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(20)).await;
-        let _ = commands.send(Command::Interrupt { signal: 2 });
+        shutdown.request(StopReason::Interrupted { signal: 2 });
     });
     let policy = Policy { pause: Duration::from_mins(1).into(), min_ready: Duration::from_secs(10), ..policy() };
     let _ = first.execute(TestCommand::Rollout("app=requests.cpu=150m", policy)).await.unwrap();

@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kapr::core::control::ControlError;
+use kapr::core::intent::Declined;
 use kapr::core::run::cause::Cause;
 use kapr::core::run::event::{Event, PodState};
-use kapr::core::run::observation::Command;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, StopReason};
 use kapr::core::run::policy::Policy;
 use kapr::core::run::wait_reason::WaitReason;
+use kapr::engine::RunError;
 use kapr::sandbox::{Fault, LoggedRequest, Phase, SandboxConfig, StatusError};
 use serde_json::{Value, json};
 
@@ -224,7 +226,7 @@ async fn a_signal_ends_the_attempts_to_recreate_the_record() {
     let ann = harness.process("ann");
     let interrupt = async {
         tokio::time::sleep(Duration::from_secs(20)).await;
-        ann.commands.send(Command::Interrupt { signal: 2 }).unwrap();
+        ann.shutdown.request(StopReason::Interrupted { signal: 2 });
     };
     let run = ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy()));
     let (result, ()) = tokio::join!(tokio::time::timeout(Duration::from_secs(30), run), interrupt);
@@ -291,7 +293,10 @@ async fn aborting_an_ended_run_is_refused() {
     let harness = RunHarness::with_eleven_pods().await;
     rollout(&harness).await;
     let failed = harness.process("bob").execute(TestCommand::Abort).await.unwrap_err();
-    assert!(matches!(&failed, kapr::engine::RunError::Declined(reason) if reason == "Ended { run: 1 }"), "{failed:?}");
+    assert!(
+        matches!(&failed, RunError::Declined(_, Declined::Control(_, ControlError::Ended { run: 1 }))),
+        "{failed:?}"
+    );
     assert!(harness.lease_is_free());
 }
 

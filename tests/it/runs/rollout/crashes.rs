@@ -9,8 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::read::GzDecoder;
 use kapr::core::persist::Persist;
-use kapr::core::run::observation::Command;
 use kapr::core::run::outcome::Conclusion;
+use kapr::core::run::outcome::StopReason;
 use kapr::core::run::policy::Policy;
 use kapr::sandbox::{Fault, LoggedRequest, Phase};
 use serde_json::Value;
@@ -142,7 +142,7 @@ async fn finish(
     match harness.process("bob").execute(command).await {
         Ok(result) => Ok(result.conclusion),
         // The first process's last write ended the run, so take the outcome from the record.
-        Err(kapr::engine::RunError::Declined(_) | kapr::engine::RunError::NoRun) => {
+        Err(kapr::engine::RunError::Declined(..) | kapr::engine::RunError::NoRun) => {
             Ok(recorded_conclusion(harness).await)
         }
         Err(other) => Err(format!("{other:?}")),
@@ -257,10 +257,10 @@ async fn a_failure_after_a_persisted_run() {
 async fn interrupted_run() -> RunHarness {
     let harness = RunHarness::with_eleven_pods().await;
     let ann = harness.process("ann");
-    let commands = ann.commands.clone();
+    let shutdown = ann.shutdown.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(11)).await;
-        let _ = commands.send(Command::Interrupt { signal: 2 });
+        shutdown.request(StopReason::Interrupted { signal: 2 });
     });
     ann.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     harness

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use kapr::core::run::cause::Cause;
 use kapr::core::run::event::PodState;
-use kapr::core::run::observation::Command;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use kapr::core::run::policy::Policy;
 use kapr::engine::{LeaseError, RunError};
@@ -17,11 +16,11 @@ use crate::runs::harness::{RunHarness, TestCommand, policy};
 async fn a_new_revision_restarts_the_steps_and_keeps_the_first_baselines() {
     let harness = RunHarness::with_eleven_pods().await;
     let first = harness.process("ann");
-    let commands = first.commands.clone();
+    let shutdown = first.shutdown.clone();
     tokio::spawn(async move {
         // In the second step: three pods are at 150m.
         tokio::time::sleep(Duration::from_secs(11)).await;
-        let _ = commands.send(Command::Interrupt { signal: 2 });
+        shutdown.request(StopReason::Interrupted { signal: 2 });
     });
     let _ = first.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     assert_eq!(harness.cpus().iter().filter(|(desired, _)| desired == "150m").count(), 3);
@@ -38,10 +37,10 @@ async fn a_new_revision_restarts_the_steps_and_keeps_the_first_baselines() {
 async fn pods_of_a_superseded_run_keep_their_values_until_their_turn() {
     let harness = RunHarness::with_eleven_pods().await;
     let first = harness.process("ann");
-    let commands = first.commands.clone();
+    let shutdown = first.shutdown.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(11)).await;
-        let _ = commands.send(Command::Interrupt { signal: 2 });
+        shutdown.request(StopReason::Interrupted { signal: 2 });
     });
     let _ = first.execute(TestCommand::Rollout("app=requests.cpu=150m", policy())).await.unwrap();
     let second = harness.process("ann");
@@ -214,7 +213,7 @@ async fn no_takeover_is_requested_for_a_declined_command() {
     harness.hold_lease("ann@test:1:2").await;
     let started = Instant::now();
     let declined = harness.process("bob").execute(TestCommand::TakeOver(Box::new(TestCommand::Resume))).await;
-    assert!(matches!(declined, Err(RunError::Declined(_))), "{declined:?}");
+    assert!(matches!(declined, Err(RunError::Declined(..))), "{declined:?}");
     assert_eq!(harness.record().await.supersede_request, None);
     assert!(started.elapsed() < Duration::from_secs(5), "there is nothing to wait for");
 }

@@ -13,7 +13,7 @@ use jiff::{SignedDuration, Timestamp};
 use kapr::clock::{Clock, TokioClock};
 use kapr::core::exit::Exit;
 use kapr::core::run::event::{Event, PodState};
-use kapr::core::run::observation::Command;
+use kapr::core::run::outcome::StopReason;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use kapr::core::run::policy::Policy;
 use kapr::sandbox::{ClusterSnapshot, Sandbox, SandboxConfig, Version};
@@ -145,8 +145,8 @@ const fn is_step_at_target(event: &Event) -> bool {
 /// Runs until the first step is at target, then interrupts it like Ctrl-C.
 async fn run_and_interrupt(harness: &RunHarness, values: &str, policy: Policy) {
     let ann = harness.process("ann");
-    let commands = ann.commands.clone();
-    let stop = async move { commands.send(Command::Interrupt { signal: 2 }).unwrap() };
+    let shutdown = ann.shutdown.clone();
+    let stop = async move { shutdown.request(StopReason::Interrupted { signal: 2 }) };
     let stopped = run_with_change(&ann, TestCommand::Rollout(values, policy), is_step_at_target, stop).await;
     assert_eq!(stopped.exit_code(), 130, "{stopped:?}");
 }
