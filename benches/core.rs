@@ -134,6 +134,7 @@ fn started_rollout(count: usize) -> Rollout {
         metrics: None,
         history: Vec::new(),
         has_pod_level_resources: false,
+        job: None,
         version: "0".into(),
     };
     let entries = vec![Entry::RunStarted(Box::new(run))];

@@ -78,6 +78,11 @@ impl CommandError {
             Declined::ValuesChanged => {
                 Self::refused(format!("another command has changed {workload} since the confirmation; run adopt again"))
             }
+            Declined::JobOverruled { run } => {
+                Self::refused(format!("this Job started run {run} of {workload}, which was since undone or replaced"))
+                    .hint(format!("to see why: {}", command("history", workload)))
+                    .hint("to roll the values out again, create a new Job")
+            }
             Declined::UnconfirmedHolder(holder) => {
                 let message =
                     format!("{workload} is now locked by {}, which the prompt did not mention", format_holder(&holder));

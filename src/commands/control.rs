@@ -16,6 +16,7 @@ use super::pipeline::{Clusters, Operation, Preflight, Prepared, Target, Warn};
 use super::session::Session;
 use super::ui::progress;
 use crate::core::control::{ControlAction, ControlError, ControlIntent, check_preemption};
+use crate::core::final_check::rollback;
 use crate::core::intent::{Declined, RunIntent};
 use crate::core::journal::{Record, Run};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -43,9 +44,9 @@ pub struct ResumeArgs {
     pub prometheus: PrometheusFlags,
 }
 
-/// Restore the previous values of every pod that the last run resized
+/// Restore the previous values of every pod that has the last run's values
 ///
-/// Also works after a validated run. Completes when the status of every pod shows its previous values.
+/// Also works after a validated run, and on pods that were created since. Completes when the status of every pod shows its previous values.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::help::examples::ROLLBACK)]
 pub struct RollbackArgs {
@@ -193,7 +194,10 @@ impl<'a> ControlRequest<'a> {
     ) -> CommandResult<Result<SelectedRun, CommandError>> {
         let refuse =
             |error: ControlError| CommandError::declined(&workload.reference, Declined::Control(self.action, error));
-        let (run, intent) = match self.action.select(record, self.skip_analysis) {
+        let to_roll_back = record.run.as_ref().filter(|_| self.action == ControlAction::RollBack);
+        let pods = if to_roll_back.is_some() { session.cluster.cached_pods(workload).await? } else { Vec::new() };
+        let has_pods_to_restore = to_roll_back.is_some_and(|run| rollback::has_pods_to_restore(run, workload, &pods));
+        let (run, intent) = match self.action.select_given_pods(record, self.skip_analysis, has_pods_to_restore) {
             Err(error) if error.is_noop() => return Ok(Err(refuse(error))),
             selected => selected.map_err(refuse)?,
         };
@@ -207,14 +211,14 @@ impl<'a> ControlRequest<'a> {
             let guard = CredentialGuard { session, trusted_source: from_flags.as_ref(), yes: self.args.yes, warn };
             metrics = guard.metrics(&analysis, &workload.reference)?;
         }
-        let mut warnings = Vec::new();
+        let (run, mut warnings) = (rollback::with_current_pods(run, workload, &pods), Vec::new());
         if self.action == ControlAction::RollBack {
-            let capacity = session.preflight().check_rollback(workload, run).await?;
-            check_preemption(&capacity, run, self.allow_preemption).map_err(refuse)?;
+            let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
+            check_preemption(&capacity, &run, self.allow_preemption).map_err(refuse)?;
             warnings.extend(capacity.preemption.into_iter().chain(capacity.shortages));
             warnings.extend(run.adoption.as_ref().map(|_| control::template_note(workload)));
         }
-        Ok(Ok(SelectedRun { run: run.clone(), intent, metrics, warnings }))
+        Ok(Ok(SelectedRun { run, intent, metrics, warnings }))
     }
 
     pub async fn preflight(

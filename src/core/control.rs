@@ -24,6 +24,8 @@ pub struct ControlIntent {
     skipped_step: Option<usize>,
     /// The step after which the run was waiting for approval.
     approved_step: Option<usize>,
+    /// Pods had the run's values at the prompt.
+    has_pods_to_restore: bool,
 }
 
 /// Why an action does not apply.
@@ -74,10 +76,20 @@ impl ControlAction {
 
     /// Selects the run to act on.
     pub fn select(self, record: &Record, skip_analysis: bool) -> Result<(&Run, ControlIntent), ControlError> {
+        self.select_given_pods(record, skip_analysis, false)
+    }
+
+    /// Like [`Self::select`], but rolls a run back again if pods have its values, as they do after a GitOps sync.
+    pub(crate) fn select_given_pods(
+        self,
+        record: &Record,
+        skip_analysis: bool,
+        has_pods_to_restore: bool,
+    ) -> Result<(&Run, ControlIntent), ControlError> {
         let run = record.run.as_ref().ok_or(ControlError::NoRun)?;
         let (number, is_rollback) = (run.started.run, self == Self::RollBack);
         if let Some(outcome) = run.outcome()
-            && !(is_rollback && can_roll_back(run))
+            && !(is_rollback && (can_roll_back(run) || has_pods_to_restore && outcome.cause().is_some()))
         {
             return Err(if matches!(outcome, RunOutcome::RolledBack { .. }) {
                 ControlError::RolledBack { run: number }
@@ -95,7 +107,7 @@ impl ControlAction {
             return Err(ControlError::NotAnalyzing { run: number });
         };
         let approved_step = run.awaited_approval().filter(|_| self == Self::Resume);
-        Ok((run, ControlIntent { action: self, run: number, skipped_step, approved_step }))
+        Ok((run, ControlIntent { action: self, run: number, skipped_step, approved_step, has_pods_to_restore }))
     }
 
     /// The entry that records a rollback or abort, so that `resume` continues it however early this process stops. It
@@ -137,7 +149,8 @@ impl ControlIntent {
         if let Some(run) = record.run.as_ref().filter(|run| run.started.run != self.run) {
             return Err(ControlError::RunChanged { confirmed: self.run, current: run.started.run, by: run.by.clone() });
         }
-        let (run, rechecked) = self.action.select(record, self.skipped_step.is_some())?;
+        let (run, rechecked) =
+            self.action.select_given_pods(record, self.skipped_step.is_some(), self.has_pods_to_restore)?;
         match self.approved_step.zip(rechecked.approved_step) {
             Some((confirmed, step)) if confirmed == step => {
                 return Ok(vec![Entry::Approved { step, by: by.to_owned() }]);
@@ -205,6 +218,7 @@ pub(crate) mod tests {
             metrics: None,
             history: Vec::new(),
             has_pod_level_resources: false,
+            job: None,
             version: "0".into(),
         };
         let pod = |n: usize| SelectedPod {
@@ -232,7 +246,13 @@ pub(crate) mod tests {
     ) {
         let at_target = Entry::AtTarget { step: 0, pods: 2, generations: Generations::default() };
         let record = record(vec![at_target, Entry::Analyzing { step: 0 }]);
-        let intent = ControlIntent { action: ControlAction::Resume, run, skipped_step, approved_step: None };
+        let intent = ControlIntent {
+            action: ControlAction::Resume,
+            run,
+            skipped_step,
+            approved_step: None,
+            has_pods_to_restore: false,
+        };
         assert_eq!(intent.first_entries(&record, "bob@desk"), want);
     }
 
@@ -265,7 +285,13 @@ pub(crate) mod tests {
         #[case] expected: Result<Vec<Entry>, ControlError>,
     ) {
         let record = record(vec![Entry::Stopped(StopReason::AwaitingApproval { step: 1 })]);
-        let intent = ControlIntent { action: ControlAction::Resume, run: 1, skipped_step: None, approved_step };
+        let intent = ControlIntent {
+            action: ControlAction::Resume,
+            run: 1,
+            skipped_step: None,
+            approved_step,
+            has_pods_to_restore: false,
+        };
         assert_eq!(intent.first_entries(&record, "bob@desk"), expected);
     }
 }

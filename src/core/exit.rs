@@ -82,7 +82,7 @@ impl Exit {
     pub(crate) const fn meaning(self) -> &'static str {
         match self {
             Self::Done => "done, or nothing to do",
-            Self::Unexpected => "unexpected error",
+            Self::Unexpected => "unexpected error, or the result is unknown because the final read failed",
             Self::Usage => "invalid usage, or confirmation is required (no terminal and no --yes)",
             Self::RolledBack => "the run failed, and the rollback of every pod was verified",
             Self::RollbackIncomplete => {
@@ -91,9 +91,13 @@ impl Exit {
             Self::TimedOut => "--timeout expired; the run can be resumed",
             Self::LeaseHeld => "another kapr process holds the workload's lease",
             Self::Refused => "refused before anything was changed",
-            Self::PartiallyDone => "partly done: the listed pods were not resized, or the values were not persisted",
+            Self::PartiallyDone => {
+                "partly done: the listed pods were not resized or are not ready, or the values were not persisted"
+            }
             Self::Paused => "--pause manual: a step passed; run `resume` to approve the next one",
-            Self::ChangesPending => "plan --exit-code: there are changes to make",
+            Self::ChangesPending => {
+                "plan --exit-code: there are changes to make; status --exit-code: a workload needs attention"
+            }
             Self::Inconclusive => {
                 "the analysis was inconclusive and the run can be resumed, or the startup check was inconclusive and its changes were undone"
             }

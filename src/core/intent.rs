@@ -5,8 +5,10 @@ use super::adopt::preflight::{self, AdoptableValues};
 use super::control::{ControlAction, ControlError, ControlIntent};
 use super::journal::{Entry, Record, RunStarted};
 use super::model::workload::WorkloadRef;
+use super::outcome::{Goal, Outcome};
 use super::preflight::error::PreflightError;
 use super::preflight::first_entries;
+use super::run::outcome::RunResult;
 
 #[derive(Clone, Debug)]
 pub enum RunIntent {
@@ -29,6 +31,10 @@ pub enum Declined {
     Control(ControlAction, ControlError),
     /// Another command changed the values to adopt after the confirmation.
     ValuesChanged,
+    /// The same Job has already started this run, which was then rolled back, aborted or superseded.
+    JobOverruled {
+        run: u32,
+    },
     /// The lease has this holder, whom the user did not agree to stop.
     UnconfirmedHolder(String),
 }
@@ -44,7 +50,10 @@ impl RunIntent {
     /// requests the operation.
     pub fn first_entries(&self, record: &Record, workload: &WorkloadRef, by: &str) -> Result<Vec<Entry>, Declined> {
         match self {
-            Self::Start(start) => Ok(first_entries(record, workload, start)?),
+            Self::Start(start) => match overruled_run(record, start) {
+                Some(run) => Err(Declined::JobOverruled { run }),
+                None => Ok(first_entries(record, workload, start)?),
+            },
             Self::Control(intent) => {
                 intent.first_entries(record, by).map_err(|error| Declined::Control(intent.action, error))
             }
@@ -56,5 +65,69 @@ impl RunIntent {
                 Ok(options.entries(record, validated, *is_in_template))
             }
         }
+    }
+
+    /// Corrects the result of a `rollout` that resumed `run`, which had another goal. Returns a warning if it did.
+    pub(crate) fn apply_to(&self, result: &mut RunResult, run: &RunStarted) -> Option<String> {
+        let Self::Start(start) = self else { return None };
+        let (Outcome::Done(goal) | Outcome::Partial(goal)) = result.outcome else { return None };
+        let lacks_persistence = !start.policy.persist.is_none() && start.policy.persist != run.policy.persist;
+        let (outcome, found) = match goal {
+            Goal::Undone => (Outcome::Failed, "was being rolled back, so the values were not rolled out"),
+            Goal::Aborted => (Outcome::Partial(goal), "was being aborted, so the values were not rolled out"),
+            Goal::Validated if lacks_persistence => (Outcome::Partial(goal), "was started without this --persist mode"),
+            Goal::Validated | Goal::Persisted => return None,
+        };
+        result.outcome = outcome;
+        Some(format!("run {} {found}; run the command again to start a new run", run.run))
+    }
+}
+
+/// The run that an earlier pod of the same Job started, unless it is still the last one and has not been given up.
+/// Kubernetes retries a pod for many reasons, none of which may undo what an operator has done since.
+fn overruled_run(record: &Record, start: &RunStarted) -> Option<u32> {
+    let is_own = |run: &RunStarted| start.job.is_some() && run.job == start.job && run.revision == start.revision;
+    match &record.run {
+        Some(last) if is_own(&last.started) => {
+            last.outcome().is_some_and(|outcome| !outcome.is_validated()).then_some(last.started.run)
+        }
+        Some(_) | None => {
+            record.compacted.runs.iter().map(|run| &run.started).rfind(|run| is_own(run)).map(|run| run.run)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::control::tests::record;
+    use crate::core::run::cause::Cause;
+    use crate::core::run::outcome::RunOutcome;
+
+    fn undone() -> RunOutcome {
+        RunOutcome::RolledBack { cause: Cause::Requested { by: "ann@desk".into() } }
+    }
+
+    /// The recorded run was started by the Job `a`.
+    #[rstest]
+    #[case::rolled_back(Some(undone()), Some("a"), Some(1))]
+    #[case::aborted(Some(RunOutcome::Aborted { by: "ann@desk".into() }), Some("a"), Some(1))]
+    #[case::unfinished(None, Some("a"), None)]
+    #[case::validated(Some(RunOutcome::Persisted), Some("a"), None)]
+    #[case::new_job(Some(undone()), Some("b"), None)]
+    #[case::no_job(Some(undone()), None, None)]
+    fn a_retry_of_a_job_does_not_undo_a_rollback(
+        #[case] ending: Option<RunOutcome>,
+        #[case] job: Option<&str>,
+        #[case] expected: Option<u32>,
+    ) {
+        let end = |ending| Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() };
+        let mut record = record(Vec::from_iter(ending.map(end)));
+        let started = &mut record.run.as_mut().unwrap().started;
+        started.job = Some("a".into());
+        let retry = RunStarted { job: job.map(str::to_owned), ..started.clone() };
+        assert_eq!(overruled_run(&record, &retry), expected);
     }
 }

@@ -21,6 +21,7 @@ pub(crate) mod digest;
 pub mod eviction;
 pub mod evidence;
 pub mod exit;
+pub mod final_check;
 pub mod fleet;
 pub mod intent;
 pub mod journal;

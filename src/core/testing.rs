@@ -78,6 +78,7 @@ pub(crate) fn run_started() -> RunStarted {
         metrics: None,
         history: Vec::new(),
         has_pod_level_resources: false,
+        job: None,
         version: "0".into(),
     }
 }

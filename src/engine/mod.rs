@@ -4,6 +4,7 @@
 pub(crate) mod adopt;
 mod analysis;
 pub mod eviction;
+pub(crate) mod final_check;
 mod journal;
 mod lease;
 mod persist;

@@ -27,6 +27,11 @@ const MAX_RETRIES: usize = 6;
 /// The user and group ID of the image (release/image).
 const NON_ROOT_ID: u32 = 65532;
 
+pub(crate) const JOB_USER: &str = "job";
+
+/// Lets a retried pod recognize the run that an earlier pod of its Job started.
+pub(crate) const JOB_UID_VARIABLE: &str = "KAPR_JOB_UID";
+
 /// Exit codes after which a retry would be refused or a human must decide.
 const NON_RETRYABLE_EXITS: [Exit; 7] = [
     Exit::Usage,
@@ -75,6 +80,7 @@ impl FleetJob<'_> {
     }
 
     fn job(&self, config_map_names: &[Json]) -> Json {
+        let job_uid = json!({"fieldRef": {"fieldPath": "metadata.labels['batch.kubernetes.io/controller-uid']"}});
         let exit_code_matcher = |exits: &[Exit]| {
             let mut codes = exits.iter().map(|exit| exit.code()).collect::<Vec<_>>();
             codes.sort_unstable();
@@ -116,7 +122,7 @@ impl FleetJob<'_> {
                             "image": self.image,
                             "args": args,
                             // Records name their writer as USER@HOST, and the host is the pod's name.
-                            "env": [{"name": "USER", "value": "job"}],
+                            "env": [{"name": "USER", "value": JOB_USER}, {"name": JOB_UID_VARIABLE, "valueFrom": job_uid}],
                             "terminationMessagePolicy": "FallbackToLogsOnError",
                             "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}, "limits": {"memory": "256Mi"}},
                             "securityContext": {

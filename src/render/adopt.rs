@@ -58,6 +58,9 @@ impl Reporter for AdoptReporter {
                 if let Some(cause) = wording::cause(result) {
                     self.log(&cause);
                 }
+                for note in wording::final_notes(result) {
+                    self.log(&note);
+                }
                 self.log(&checks::lines(result.checks).join(", "));
                 if let Some(warning) = checks::startup_warning(result) {
                     self.log(&format!("Warning: {warning}"));
@@ -86,6 +89,9 @@ impl Reporter for AdoptReporter {
 }
 
 fn result_line(result: &RunResult) -> String {
+    if let Some(headline) = wording::final_check_headline(result) {
+        return format!("not confirmed: {headline}");
+    }
     match &result.conclusion {
         Conclusion::Ended(RunOutcome::Persisted) => "adopted: the template has the validated values".to_owned(),
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {

@@ -189,6 +189,9 @@ impl EventScript {
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,
             restored_persistence: ContainerResources::new(),
+            final_check: None,
+            contradiction: None,
+            holds_workload: false,
             preempted: Vec::new(),
             next: next.iter().map(ToString::to_string).collect(),
         })));

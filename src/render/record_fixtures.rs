@@ -125,6 +125,7 @@ impl RecordBuilder {
             metrics: None,
             history: Vec::new(),
             has_pod_level_resources: false,
+            job: None,
             version: "0.1.0".into(),
         }))]);
     }

@@ -60,6 +60,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         metrics: None,
         history: Vec::new(),
         has_pod_level_resources: false,
+        job: None,
         version: "0.1.0".into(),
     }))
 }

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::rollout::{DryRun, RolloutArgs};
+use super::environment;
 use super::pipeline::credentials::CredentialGuard;
 use super::pipeline::{
     Clusters, Coverage, Operation, Preflight, Prepared, Target, Warn, run_in_sequence, warn_skipped,
@@ -16,6 +17,7 @@ use super::ui::progress;
 use super::{fleet, plan};
 use crate::core::exit::Exit;
 use crate::core::intent::RunIntent;
+use crate::core::journal::RunStarted;
 use crate::core::persist::Persist;
 use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
@@ -25,6 +27,7 @@ use crate::core::status::command;
 use crate::engine::RunRequest;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};
+use crate::manifest::job::{JOB_UID_VARIABLE, JOB_USER};
 use crate::render::plan as plan_view;
 use crate::render::prompt::Prompt;
 use crate::source::is_url;
@@ -154,10 +157,18 @@ pub(crate) async fn preflight(
         workload: report.workload,
         read_at,
         cached_record: Some(StoredRecord { record: report.record, version: record_version }),
-        intent: RunIntent::Start(Box::new(start)),
+        intent: RunIntent::Start(Box::new(RunStarted { job: job_identity(session), ..start })),
         revision: spec.revision(),
     };
     Ok(Preflight::Ready(Box::new(Prepared { request, metrics, prompt, warnings })))
+}
+
+/// What all pods of one `kapr job` index have in common; `None` outside of such a Job. The manifests of 0.2.0 set only
+/// the user, and their pods share a host name.
+fn job_identity(session: &Session) -> Option<String> {
+    let variable = |name| environment::current().variable(name)?.into_string().ok().filter(|value| !value.is_empty());
+    let is_job = variable("USER").is_some_and(|user| user == JOB_USER);
+    variable(JOB_UID_VARIABLE).or_else(|| is_job.then(|| session.process.operator.clone()))
 }
 
 fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt {

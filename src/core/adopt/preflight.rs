@@ -87,6 +87,7 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         metrics: None,
         history: Vec::new(),
         has_pod_level_resources: false,
+        job: None,
         ..started.clone()
     };
     Ok(AdoptableValues {

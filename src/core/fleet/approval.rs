@@ -4,7 +4,7 @@
 use crate::core::journal::{Record, Run, Stage};
 use crate::core::model::pod::{PodPhase, PodView};
 use crate::core::model::recommendation::Recommendation;
-use crate::core::model::resources::ContainerResources;
+use crate::core::model::resize::reports_values;
 use crate::core::model::revision::Revision;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::run::policy::Pause;
@@ -39,7 +39,7 @@ fn matches_file(run: &Run, file: Option<&Recommendation>) -> bool {
 /// workload's recommendation, if it was selected with `-f`.
 pub(crate) fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &[PodView]) -> Option<Incomplete> {
     let live = pods.iter().filter(|pod| !pod.terminating && matches!(pod.phase, PodPhase::Running | PodPhase::Pending));
-    let count_without_values = |values| live.clone().filter(|pod| !has_values(pod, values)).count();
+    let count_without_values = |values| live.clone().filter(|pod| !reports_values(pod, values)).count();
     let Some(run) = record.run.as_ref().filter(|run| matches_file(run, file)) else {
         return match record.active() {
             Some(_) => Some(Incomplete::OtherValues),
@@ -63,14 +63,6 @@ pub(crate) fn incomplete(record: &Record, file: Option<&Recommendation>, pods: &
     let covered = policy.steps.shares().last().map_or(pod_count, |share| share.of(pod_count).min(pod_count));
     let without_values = count_without_values(&run.started.target);
     (without_values > pod_count - covered).then_some(Incomplete::PodsLackValues(without_values))
-}
-
-/// Whether the pod has the values according to its status, or to its spec for a container that has not started.
-fn has_values(pod: &PodView, values: &ContainerResources) -> bool {
-    values.iter().all(|(name, values)| {
-        let container = pod.containers.get(name.as_str());
-        container.is_some_and(|view| values.changes_from(&view.actual.unwrap_or(view.desired)).is_empty())
-    })
 }
 
 #[cfg(test)]

@@ -296,6 +296,10 @@ impl WorkloadOutcome {
                 StopReason::Refused { message } => message.clone(),
             },
         };
+        let findings = result.contradiction.iter().map(ToString::to_string).chain(result.final_notes());
+        let held = result.holds_workload.then(|| "the workload may still be held".to_owned());
+        let parts = std::iter::once(reason).filter(|reason| !reason.is_empty()).chain(findings).chain(held);
+        let reason = parts.collect::<Vec<_>>().join("; ");
         Self { outcome: result.outcome.clone(), reason, next: result.next.first().cloned() }
     }
 

@@ -179,6 +179,9 @@ pub struct RunStarted {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "wholePods")]
     pub has_pod_level_resources: bool,
+    /// Identifies the Job whose pod started the run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub job: Option<String>,
     /// Version of this program.
     #[serde(rename = "program")]
     pub version: String,

@@ -192,6 +192,10 @@ impl Run {
         matches!(self.stage, Stage::Ended { .. })
     }
 
+    pub(crate) const fn may_hold_workload(&self) -> bool {
+        !self.is_ended() && matches!(self.adoption, Some(AdoptionState::InProgress(_)))
+    }
+
     /// How the run ended, if it has.
     pub(crate) const fn outcome(&self) -> Option<&RunOutcome> {
         if let Stage::Ended { outcome, .. } = &self.stage { Some(outcome) } else { None }

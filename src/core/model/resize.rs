@@ -89,6 +89,16 @@ pub(crate) fn kubelet_reports(view: &PodView, target: &ContainerResources) -> bo
     classify_by_conditions(view) == ResizeState::Applied && target.iter().all(reports)
 }
 
+/// Whether the spec has these values, and so does the status of each container that reports any. `values` may be partial.
+pub(crate) fn reports_values(view: &PodView, values: &ContainerResources) -> bool {
+    values.iter().all(|(name, values)| {
+        view.containers.get(name.as_str()).is_some_and(|container| {
+            values.changes_from(&container.desired).is_empty()
+                && (container.actual.is_none() || actual_difference(name, container, values).is_none())
+        })
+    })
+}
+
 /// Whether `to` raises a memory limit that `from` has.
 pub(crate) fn raises_memory_limit(from: &Resources, to: &Resources) -> bool {
     let from = from.without_zero_limits().get(ResourceKey::LimitsMemory);

@@ -407,6 +407,7 @@ impl PreflightReport {
             metrics: self.analysis_check.as_ref().ok().copied().flatten(),
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
+            job: None,
             version: version.to_owned(),
         }
     }

@@ -101,6 +101,7 @@ impl FakeCluster {
             metrics: None,
             history: Vec::new(),
             has_pod_level_resources: false,
+            job: None,
             version: "test".into(),
         }))]);
     }

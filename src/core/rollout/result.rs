@@ -28,10 +28,17 @@ use crate::core::run::policy::OnDeferred;
 use crate::core::startup::{StartupCheck, preflight};
 use crate::core::status;
 
-/// The result of a process that must stop without writing to the record.
-pub(crate) fn stopped_result(rollout: &Rollout, stop: StopReason, observation: &Observation<'_>) -> RunResult {
+/// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
+/// which may lack the last entries of `rollout`.
+pub(crate) fn stopped_result(
+    rollout: &Rollout,
+    stop: StopReason,
+    may_be_held: bool,
+    observation: &Observation<'_>,
+) -> RunResult {
     let has_lost_lease = matches!(stop, StopReason::LostLease { .. });
     let mut result = result(rollout, &Conclusion::Stopped(stop), observation);
+    result.holds_workload = may_be_held && !has_lost_lease;
     if has_lost_lease {
         // The cached pod states predate the takeover.
         (result.pods, result.new_pod_values) = (Vec::new(), ContainerResources::new());
@@ -85,6 +92,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         revert_manifest_to: values_to_revert(rollout, conclusion, observation).unwrap_or_default(),
         restored_persistence: restored_policy.map(|policy| policy.request.target.clone()).unwrap_or_default(),
         preempted: rollout.run.preempted.clone(),
+        final_check: None,
+        contradiction: None,
+        holds_workload: matches!(conclusion, Conclusion::Stopped(_)) && rollout.run.may_hold_workload(),
     }
 }
 

@@ -11,6 +11,7 @@ use super::pods::state::{PodProgress, TrackedRunPod};
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::control::resized_pods;
+use crate::core::final_check::rollback::RunValues;
 use crate::core::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
 use crate::core::model::pod::PodUid;
 use crate::core::persist::Persist;
@@ -337,6 +338,9 @@ impl Rollout {
         if progress.blocks() {
             return progress;
         }
+        if !is_abort && matches!(cause, Cause::Requested { .. }) {
+            self.roll_back_unselected_pods(observation, out);
+        }
         if !is_policy_restored || self.counts.restoring > 0 {
             return Progress::Waiting;
         }
@@ -357,6 +361,23 @@ impl Rollout {
         };
         self.end_with_unrestored(ending, not_restored, out);
         Progress::Changed
+    }
+
+    /// Extends a requested rollback to the pods that got the run's values from a template, whoever wrote it.
+    fn roll_back_unselected_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let ObservedWorkload::Present(workload) = observation.workload else { return };
+        let unselected = self.pods.iter().filter(|(_, pod)| pod.disposition.is_none());
+        let mut unselected = unselected.filter_map(|(uid, _)| observation.pods.get(uid)).peekable();
+        // Finding the usual baseline is not free, and most rollbacks have no such pod.
+        if unselected.peek().is_none() {
+            return;
+        }
+        let pods = RunValues::of(&self.run).unselected_pods(workload, unselected);
+        if !pods.is_empty() {
+            let uids = pods.iter().map(|(pod, _)| pod.uid.clone()).collect();
+            self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), pods.into_iter()));
+            self.reconcile_pods(uids, observation, out);
+        }
     }
 
     /// Returns whether the wait for replacements of evicted pods is over. On timeout, marks the last evicted pod

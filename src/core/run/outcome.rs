@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::cause::Cause;
 use super::pod_state::PodState;
 use crate::core::evidence::Checks;
+use crate::core::final_check::{FinalCheck, Problem};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
@@ -136,6 +137,15 @@ pub struct RunResult {
     /// Pods that the scheduler preempted for this run, as `namespace/name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preempted: Vec<String>,
+    /// The workload and its pods as they were read after the run had ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub final_check: Option<FinalCheck>,
+    /// The first problem of the final check that the run itself had not seen.
+    #[serde(skip)]
+    pub contradiction: Option<Problem>,
+    /// The process stopped during an adoption, so the workload may still be held.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub holds_workload: bool,
     /// Suggested next commands, most likely first.
     pub next: Vec<String>,
 }

@@ -250,6 +250,7 @@ mod tests {
             metrics: None,
             history: Vec::new(),
             has_pod_level_resources: false,
+            job: None,
             version: "0".into(),
         };
         let record = Record::replay(CompactedHistory::default(), []).unwrap();
@@ -334,6 +335,9 @@ mod tests {
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,
             restored_persistence: ContainerResources::new(),
+            final_check: None,
+            contradiction: None,
+            holds_workload: false,
             preempted: Vec::new(),
             next: Vec::new(),
         };

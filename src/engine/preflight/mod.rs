@@ -202,14 +202,14 @@ impl PreflightRunner<'_> {
     }
 
     /// Checks node capacity for a rollback of the run.
-    pub async fn check_rollback(&self, workload: &WorkloadView, run: &Run) -> Result<RollbackCapacity, ClusterError> {
-        let changes = rollback_changes(run, &self.cluster.cached_pods(workload).await?, &workload.pod_level);
+    pub async fn check_rollback(&self, workload: &WorkloadView, run: &Run, pods: &[PodView]) -> RollbackCapacity {
+        let changes = rollback_changes(run, pods, &workload.pod_level);
         let detail = NodeDetail::of(&changes, self.version.is_at_least(RESIZE_PREEMPTION_SINCE));
         let names = changes.iter().filter_map(|pod| pod.node.clone()).collect::<BTreeSet<_>>();
         let names = names.into_iter().take(detail.max_nodes()).collect();
         let nodes =
             self.cluster.capacity.read(&self.connection.read, &workload.reference.namespace, names, detail).await;
-        Ok(RollbackCapacity::new(&workload.reference, &changes, &nodes, detail == NodeDetail::Preemption))
+        RollbackCapacity::new(&workload.reference, &changes, &nodes, detail == NodeDetail::Preemption)
     }
 
     /// Gets the workload. If its template has received the validated values, also marks the run as persisted.

@@ -40,6 +40,7 @@ impl Summary {
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
         let mut lines = vec![self.outcome_line(result)];
         let notes = wording::cause(result).into_iter().chain(denial_note(result)).chain(new_pods_note(result));
+        let notes = notes.chain(wording::final_notes(result));
         let notes = notes.chain(checks::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
         lines.extend(notes.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
         lines.push(Line::new());

@@ -9,6 +9,7 @@ use super::state_style::{self, StateStyle};
 use crate::core::model::resize_errors::shorten_capacity_error;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_values};
 use crate::core::model::steps::{Share, describe_uncovered};
+use crate::core::outcome::Outcome;
 use crate::core::run::cause::Cause;
 use crate::core::run::event::{IneligiblePod, PodState, Started};
 use crate::core::run::outcome::{Conclusion, OldValues, RunOutcome, RunResult, StopReason};
@@ -254,6 +255,9 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
     let success = |message: String| {
         if result.outcome.is_success() { (state_style::GOOD, TextStyle::Good, message) } else { warning(message) }
     };
+    if let Some(message) = final_check_headline(result) {
+        return if result.outcome.counts_as_failure() { failure(message) } else { warning(message) };
+    }
     match &result.conclusion {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => success(validated_summary(result, "")),
         Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
@@ -281,6 +285,31 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
         Conclusion::Ended(RunOutcome::Superseded { by_run }) => warning(format!("superseded by run {by_run}")),
         Conclusion::Stopped(stop) => warning(stopped(stop)),
     }
+}
+
+/// The headline of a result that the final check does not confirm.
+pub(crate) fn final_check_headline(result: &RunResult) -> Option<String> {
+    let Conclusion::Ended(outcome) = &result.conclusion else { return None };
+    let ended = match outcome {
+        _ if outcome.is_validated() => "every step passed",
+        RunOutcome::Aborted { .. } => "the run was aborted",
+        _ => "the rollback has ended",
+    };
+    let message = match (&result.outcome, &result.contradiction) {
+        (Outcome::Unknown, _) => format!("the result is unknown: {ended}, but the pods could not be checked"),
+        (_, Some(problem)) => format!("{ended}, but {problem}"),
+        (Outcome::Unconfirmed, None) => format!("{ended}, but the workload was deleted"),
+        (_, None) => return None,
+    };
+    Some(text::sanitize(&message).into_owned())
+}
+
+/// What the final check found besides, and a hold that may remain, as sentences.
+pub(crate) fn final_notes(result: &RunResult) -> Vec<String> {
+    let held = result
+        .holds_workload
+        .then(|| "the workload may still be held, until the run is resumed or rolled back".to_owned());
+    result.final_notes().into_iter().chain(held).map(|note| format!("Warning: {}.", text::sanitize(&note))).collect()
 }
 
 /// Maximum preempted pods listed. The rest are counted.

@@ -304,6 +304,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         supersedes: None,
         history: Vec::new(),
         has_pod_level_resources: false,
+        job: None,
         version: "test".to_owned(),
     }
 }

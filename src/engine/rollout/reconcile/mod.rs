@@ -28,6 +28,7 @@ use super::{ADOPTION_STOP_GRACE, STOP_GRACE, WRITE_GRACE};
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, PodListing, WatchEvent};
 use crate::core::adopt::AdoptionOutcome;
+use crate::core::journal::Run;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::PersistOutcome;
@@ -159,7 +160,8 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
         let keeps_lease = abandoned.is_some() && rollout.has_unanswered_patch();
         if let Some(stop) = state.stop.take().or(abandoned) {
             let stop = with_takeover_details(stop, runner.store, journal).await;
-            let result = stopped_result(&rollout, stop, &state.observation(Vec::new()));
+            let may_be_held = journal.record.active().is_some_and(Run::may_hold_workload);
+            let result = stopped_result(&rollout, stop, may_be_held, &state.observation(Vec::new()));
             return Ok((result, (!keeps_lease).then_some(state.lease)));
         }
         if !state.cache.listed {

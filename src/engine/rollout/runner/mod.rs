@@ -1,5 +1,5 @@
 //! The lifecycle of a run in one process: acquire the lease, read the record, write the first entries, reconcile,
-//! release.
+//! check the result, release.
 
 mod acquire;
 
@@ -12,7 +12,8 @@ use super::request::{RunRequest, Runner};
 use super::{STOP_GRACE, WRITE_GRACE};
 use crate::cluster::PodListing;
 use crate::cluster::persist::PolicyClient as _;
-use crate::core::intent::Declined;
+use crate::core::final_check::FinalCheck;
+use crate::core::intent::{Declined, RunIntent};
 use crate::core::journal::{Entry, Record, Run, Stage, StepRecord, most_frequent};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -23,6 +24,7 @@ use crate::core::rollout::Rollout;
 use crate::core::run::event::{Event, IneligiblePod, Level, ResumedStep, Started};
 use crate::core::run::outcome::{Conclusion, RunResult, StopReason};
 use crate::core::run::wait_reason::WaitingOn;
+use crate::engine::final_check;
 use crate::engine::journal::{AppendResult, Journal};
 use crate::engine::lease::{HeldLease, LeaseError, RenewResult, acquire};
 use crate::engine::persist::{read_policies, remove_pending_policy};
@@ -95,7 +97,7 @@ impl<S: Store + Sync> Runner<'_, S> {
     ) -> Result<(RunResult, Option<HeldLease>), RunError> {
         let prepare = self.shutdown.within(STOP_GRACE, Box::pin(self.prepare(&mut request, &mut lease, report)));
         let (mut journal, run, listing) = prepare.await.map_err(RunError::Stopped)??;
-        let eviction_targets = run.eviction_targets();
+        let (was_held, eviction_targets) = (run.may_hold_workload(), run.eviction_targets());
         let delete_orphaned_requests = || {
             if let Some(evictor) = self.evictor.filter(|_| !eviction_targets.is_empty()) {
                 evictor.delete_orphaned_requests(eviction_targets.clone());
@@ -107,12 +109,34 @@ impl<S: Store + Sync> Runner<'_, S> {
         }
         let rollout =
             Rollout::new(request.workload.reference.clone(), run, self.server_minor).with_history(&journal.record);
-        let (result, lease) = run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
+        let (mut result, lease) =
+            run_reconcile_loop(self, &request, listing, rollout, &mut journal, lease, report).await?;
         if matches!(result.conclusion, Conclusion::Ended(_)) {
             delete_orphaned_requests();
+            self.check_result(&mut result, &request.intent, &journal, was_held, report).await;
         }
         report(self.clock.now(), &Event::Result(Box::new(result.clone())));
         Ok((result, lease))
+    }
+
+    /// Reads the workload and its pods again, and corrects the result by what they show and by what was requested.
+    async fn check_result(
+        &self,
+        result: &mut RunResult,
+        intent: &RunIntent,
+        journal: &Journal,
+        was_held: bool,
+        report: RunEventSink<'_>,
+    ) {
+        let check = final_check::after_run(self.cluster, self.clock, &journal.owner, &journal.record, was_held);
+        let check = self.shutdown.within(WRITE_GRACE, check).await;
+        let check =
+            check.unwrap_or_else(|_| FinalCheck::Unknown { reason: "the command had to stop first".to_owned() });
+        let started = journal.record.run.as_ref().map(|run| &run.started);
+        result.apply_final_check(check, started.is_some_and(|started| started.policy.allow_unhealthy));
+        if let Some(message) = started.and_then(|started| intent.apply_to(result, started)) {
+            report(self.clock.now(), &Event::Notice { level: Level::Warning, message });
+        }
     }
 
     /// Records the request, reads the pods and reports the start.

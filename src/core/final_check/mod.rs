@@ -1,0 +1,222 @@
+//! The final check: compares a workload and its pods, as they are now, with what its last run was asked to do.
+//!
+//! A run's result, `status` and `report` all take the present from here, never from the record.
+
+mod problem;
+mod result;
+pub(crate) mod rollback;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+pub use self::problem::{NamedPod, Problem};
+use self::rollback::RunValues;
+use super::evidence::recheck::{self, UnhealthyPod};
+use super::journal::{PodDisposition, Record, Run, RunStarted, Stage, StepRecord};
+use super::model::pod::{ContainerView, PodView};
+use super::model::resize;
+use super::model::resources::contains_values;
+use super::model::workload::{WorkloadKind, WorkloadView};
+use super::preflight::eligibility::has_older_template;
+use super::run::cause::Cause;
+use super::run::outcome::RunOutcome;
+use super::time::elapsed;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(tag = "state", rename_all_fields = "camelCase")]
+pub enum FinalCheck {
+    /// The workload or its pods could not be read.
+    Unknown { reason: String },
+    /// The workload was deleted. Another one may have its name.
+    WorkloadGone,
+    Read {
+        /// The pods that have not ended and are not terminating.
+        pods: usize,
+        /// Those that have the run's values.
+        with_values: usize,
+        /// The most serious first.
+        problems: Vec<Problem>,
+    },
+}
+
+/// A workload and its pods at one time.
+struct Live<'a> {
+    workload: &'a WorkloadView,
+    pods: Vec<&'a PodView>,
+    now: Timestamp,
+}
+
+impl FinalCheck {
+    /// `pods` may include pods of other workloads.
+    pub fn of<'a>(
+        record: &Record,
+        workload: &'a WorkloadView,
+        pods: impl Iterator<Item = &'a PodView>,
+        now: Timestamp,
+    ) -> Self {
+        let pods = pods.filter(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none()).collect();
+        let live = Live { workload, pods, now };
+        let crashed = recheck::of_current_run(record, live.pods.iter().copied(), now);
+        let (with_values, mut problems) = match &record.run {
+            Some(run) => live.compare(record, run, &crashed),
+            None => (0, Vec::new()),
+        };
+        if !crashed.is_empty() {
+            problems.insert(0, Problem::Crashed { pods: crashed });
+        }
+        Self::Read { pods: live.pods.len(), with_values, problems }
+    }
+
+    /// Adds that the workload is still paused, for a command that found it held and had to release it.
+    #[must_use]
+    pub(crate) fn expecting_release(mut self, workload: &WorkloadView) -> Self {
+        if let Self::Read { problems, .. } = &mut self
+            && is_paused(workload)
+            && !problems.contains(&Problem::Held)
+        {
+            problems.push(Problem::Held);
+        }
+        self
+    }
+
+    pub fn problems(&self) -> &[Problem] {
+        if let Self::Read { problems, .. } = self { problems } else { &[] }
+    }
+
+    /// The most serious problem that a scheduled check should report.
+    pub(crate) fn alarm(&self) -> Option<&Problem> {
+        self.problems().iter().find(|problem| problem.needs_attention())
+    }
+
+    /// The pods that have crashed at validated values, by name.
+    pub(crate) fn crashed(&self) -> &[UnhealthyPod] {
+        if let [Problem::Crashed { pods }, ..] = self.problems() { pods } else { &[] }
+    }
+
+    /// Whether pods have the values of a run that was rolled back.
+    pub(crate) fn keeps_values(&self) -> bool {
+        self.problems().iter().any(|problem| matches!(problem, Problem::KeepsValues { .. }))
+    }
+}
+
+/// The other kinds have fields that users set for the same effect, so only the adoption itself can tell their hold.
+fn is_paused(workload: &WorkloadView) -> bool {
+    workload.reference.kind == WorkloadKind::Deployment && workload.is_paused
+}
+
+impl Live<'_> {
+    /// The number of pods with the run's values, and the problems.
+    fn compare(&self, record: &Record, run: &Run, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
+        let with_values = self.count_with_values(&run.started);
+        let Stage::Ended { outcome, .. } = &run.stage else { return (with_values, Vec::new()) };
+        let problems = match outcome {
+            RunOutcome::ValidatedWithoutPersistence
+            | RunOutcome::ValidatedAwaitingPersistence
+            | RunOutcome::Persisted => {
+                let is_held = *outcome == RunOutcome::Persisted && run.adoption.is_some() && is_paused(self.workload);
+                let problems = [
+                    self.unready(run, crashed),
+                    self.overwritten(&run.started, outcome),
+                    self.lacking(&run.started, &run.steps, with_values),
+                    is_held.then_some(Problem::Held),
+                ];
+                problems.into_iter().flatten().collect()
+            }
+            RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause } => {
+                return self.after_rollback(record, run, cause);
+            }
+            RunOutcome::Aborted { .. } => Vec::from_iter(self.pending_resizes(run)),
+            RunOutcome::Superseded { .. } => Vec::new(),
+        };
+        (with_values, problems)
+    }
+
+    fn count_with_values(&self, started: &RunStarted) -> usize {
+        self.pods.iter().filter(|pod| resize::reports_values(pod, &started.target)).count()
+    }
+
+    /// The pods that match; `None` if there are none.
+    fn named(&self, matches: impl Fn(&PodView) -> bool) -> Option<Vec<NamedPod>> {
+        let mut pods = self.pods.iter().filter(|pod| matches(pod)).map(|pod| NamedPod::of(pod)).collect::<Vec<_>>();
+        pods.sort_by(|a, b| a.name.cmp(&b.name));
+        (!pods.is_empty()).then_some(pods)
+    }
+
+    /// A pod that was created with the values gets the run's timeout to start, unless it has crashed.
+    fn unready(&self, run: &Run, crashed: &[UnhealthyPod]) -> Option<Problem> {
+        let is_starting = |pod: &PodView| {
+            !run.pods.contains_key(&pod.uid)
+                && pod.created_at.is_some_and(|at| elapsed(at, self.now) < run.started.policy.resize_timeout)
+                && !crashed.iter().any(|unhealthy| unhealthy.pod == pod.name)
+        };
+        let is_unready =
+            |pod: &PodView| !pod.is_ready() && resize::reports_values(pod, &run.started.target) && !is_starting(pod);
+        self.named(is_unready).map(|pods| Problem::Unready { pods })
+    }
+
+    /// Injected containers are in no template.
+    fn overwritten(&self, started: &RunStarted, outcome: &RunOutcome) -> Option<Problem> {
+        let mut values = started.target.clone();
+        values.retain(|name, _| self.workload.template.contains_key(name));
+        (*outcome == RunOutcome::Persisted && !contains_values(&self.workload.template, &values))
+            .then_some(Problem::TemplateLacksValues)
+    }
+
+    fn lacking(&self, started: &RunStarted, steps: &[StepRecord], with_values: usize) -> Option<Problem> {
+        let (policy, total) = (&started.policy, self.pods.len());
+        let last_share = policy.steps.shares().last()?;
+        // A last step that does not cover every pod leaves the others unchanged on purpose.
+        let validated = steps.last().map_or(total, |step| step.pods);
+        if last_share.of(total + 1) <= total && with_values >= validated.min(last_share.of(total)) {
+            return None;
+        }
+        let is_excluded =
+            |pod: &PodView| policy.only_current && has_older_template(pod, self.workload.template_hash.as_deref());
+        let pods = self.named(|pod| !resize::reports_values(pod, &started.target) && !is_excluded(pod))?;
+        Some(Problem::LacksValues { pods })
+    }
+
+    /// A resize that the kubelet has accepted completes by itself.
+    fn pending_resizes(&self, run: &Run) -> Option<Problem> {
+        let is_pending = |pod: &PodView| {
+            let is_unapplied = |container: &ContainerView| resize::applied_resources(container) != container.desired;
+            run.pods.get(&pod.uid).is_some_and(|recorded| recorded.disposition != PodDisposition::Foreign)
+                && !resize::is_accepted(pod)
+                && run.started.target.keys().filter_map(|name| pod.containers.get(name.as_str())).any(is_unapplied)
+        };
+        self.named(is_pending).map(|pods| Problem::ResizePending { pods })
+    }
+
+    fn after_rollback(&self, record: &Record, run: &Run, cause: &Cause) -> (usize, Vec<Problem>) {
+        let values = RunValues::of(run);
+        let kept = self.named(|pod| values.are_on(pod));
+        let from_before = self
+            .named(|pod| resize::reports_values(pod, &run.started.target) && !values.are_on(pod))
+            .filter(|_| matches!(cause, Cause::Requested { .. }));
+        let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
+        let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
+        let problems = [
+            kept.map(|pods| Problem::KeepsValues { pods }),
+            self.earlier_run_lost(record),
+            from_before.map(|pods| Problem::HadValuesBefore { pods, any_restored: self.pods.iter().any(is_restored) }),
+            values.are_in(&self.workload.template).then(|| Problem::TemplateKeepsValues {
+                source: self.workload.managed_by.map(|tool| tool.source().to_owned()),
+            }),
+        ];
+        (with_values, problems.into_iter().flatten().collect())
+    }
+
+    /// After rollbacks, the values that count are those of the validated run before them.
+    fn earlier_run_lost(&self, record: &Record) -> Option<Problem> {
+        let left_nothing =
+            |outcome: &RunOutcome| outcome.cause().is_some() || matches!(outcome, RunOutcome::Superseded { .. });
+        let run = record.compacted.runs.iter().rfind(|run| !left_nothing(&run.outcome))?;
+        let lacking = || self.lacking(&run.started, &run.steps, self.count_with_values(&run.started));
+        let is_lost =
+            run.outcome.is_validated() && self.overwritten(&run.started, &run.outcome).or_else(lacking).is_some();
+        is_lost.then_some(Problem::EarlierValuesLost { run: run.started.run })
+    }
+}
+
+#[cfg(test)]
+mod tests;

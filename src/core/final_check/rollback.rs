@@ -1,0 +1,114 @@
+//! Which pods have values because of a run, including pods that it never selected, and what a rollback restores on them.
+
+use std::sync::Arc;
+
+use crate::core::journal::{PodDisposition, RecordedPod, Run};
+use crate::core::model::pod::PodView;
+use crate::core::model::pod_health::restart_counts;
+use crate::core::model::resize;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::WorkloadView;
+
+/// The values that a run changed.
+pub(crate) struct RunValues<'a> {
+    run: &'a Run,
+    /// The most frequent baseline, which stands in for that of a pod created later.
+    usual_baseline: ContainerResources,
+}
+
+/// One changed request or limit: its container, its key, the run's value and the old one.
+type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
+
+impl<'a> RunValues<'a> {
+    pub(crate) fn of(run: &'a Run) -> Self {
+        let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
+        let usual = run.baselines().into_iter().min_by_key(|(old, pods)| (std::cmp::Reverse(*pods), !differs(old)));
+        Self { run, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
+    }
+
+    /// The values that the pod has or had in place of its own.
+    fn changes_of(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
+        // An older pod that the run never selected had its values before. Creation times are in whole seconds.
+        let is_newer = pod.created_at.is_none_or(|at| at.as_second() >= self.run.at.as_second());
+        let baseline = match self.run.pods.get(&pod.uid) {
+            Some(recorded) => Some(&*recorded.baseline),
+            None => (is_newer && pod.node.is_some()).then_some(&self.usual_baseline),
+        };
+        baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline))
+    }
+
+    /// Whether the run selected the pod and changed a value.
+    pub(super) fn were_changed_on(&self, pod: &PodView) -> bool {
+        self.run.pods.contains_key(&pod.uid) && self.changes_of(pod).next().is_some()
+    }
+
+    /// Whether the pod has any of the values. A later release may have changed the others.
+    pub(crate) fn are_on(&self, pod: &PodView) -> bool {
+        self.changes_of(pod).any(|change| has(pod, change))
+    }
+
+    pub(super) fn are_in(&self, template: &ContainerResources) -> bool {
+        changes(&self.run.started.target, &self.usual_baseline).any(|(name, key, value, _)| {
+            template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
+        })
+    }
+
+    /// The pods that have the values although the run never selected them, each with the values to restore.
+    pub(crate) fn unselected_pods<'p>(
+        &self,
+        workload: &WorkloadView,
+        pods: impl Iterator<Item = &'p PodView>,
+    ) -> Vec<(&'p PodView, ContainerResources)> {
+        let is_unselected = |pod: &&PodView| {
+            !self.run.pods.contains_key(&pod.uid) && workload.owns(pod) && resize::gone_reason(pod).is_none()
+        };
+        let with_baseline = |pod: &'p PodView| {
+            let mut baseline = pod.desired_of(self.run.started.target.keys());
+            for (name, key, _, old) in self.changes_of(pod).filter(|change| has(pod, *change)) {
+                baseline.entry(name.clone()).and_modify(|resources| resources.set(key, old));
+            }
+            (pod, baseline)
+        };
+        pods.filter(is_unselected).filter(|pod| self.are_on(pod)).map(with_baseline).collect()
+    }
+}
+
+fn changes<'a>(target: &'a ContainerResources, baseline: &'a ContainerResources) -> impl Iterator<Item = Change<'a>> {
+    let containers = target.iter().filter_map(|(name, values)| Some((name, values, baseline.get(name)?)));
+    let all = containers
+        .flat_map(|(name, values, old)| values.present().map(move |(key, value)| (name, key, value, old.get(key))));
+    all.filter(|(_, _, value, old)| *old != Some(*value))
+}
+
+fn has(pod: &PodView, (name, key, value, _): Change<'_>) -> bool {
+    pod.containers.get(name.as_str()).is_some_and(|container| {
+        [container.desired, resize::applied_resources(container)].iter().any(|values| values.get(key) == Some(value))
+    })
+}
+
+/// Whether a rollback would restore any of these pods.
+pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> bool {
+    let values = RunValues::of(run);
+    pods.iter().any(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none() && values.are_on(pod))
+}
+
+/// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its
+/// values, in place of those that are gone.
+pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
+    let (mut current, unselected) = (run.clone(), RunValues::of(run).unselected_pods(workload, pods.iter()));
+    if !unselected.is_empty() {
+        let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
+        current.pods = pods.iter().filter_map(recorded).collect();
+    }
+    current.pods.extend(unselected.into_iter().map(|(pod, baseline)| {
+        let recorded = RecordedPod {
+            name: pod.name.clone(),
+            baseline: Arc::new(baseline),
+            restarts: restart_counts(pod),
+            disposition: PodDisposition::Selected { step: run.last_step() },
+            ready_at_target: None,
+        };
+        (pod.uid.clone(), recorded)
+    }));
+    current
+}

@@ -1,0 +1,99 @@
+//! The final check of a run that resized two pods from 10m to 250m.
+
+use rstest::rstest;
+
+use super::*;
+use crate::core::control::tests::record;
+use crate::core::journal::Entry;
+use crate::core::model::pod::{PodUid, ResizeCondition};
+use crate::core::testing::{self, containers, parse_resources};
+
+const NEW: &str = "requests.cpu=250m";
+const OLD: &str = "requests.cpu=10m";
+
+fn ended(ending: RunOutcome) -> Record {
+    record(vec![Entry::Ended { ending, not_restored: Vec::new(), preempted: Vec::new() }])
+}
+
+fn undone() -> RunOutcome {
+    RunOutcome::RolledBack { cause: Cause::Requested { by: "ann@desk".into() } }
+}
+
+fn workload(template: &str) -> WorkloadView {
+    WorkloadView { pod_owners: ["owner".to_owned()].into(), ..testing::workload(template) }
+}
+
+/// The run selected pods 0 and 1. The others were created later.
+fn pod(index: usize, values: &str) -> PodView {
+    PodView {
+        uid: PodUid::new(&format!("uid-{index}")),
+        name: format!("web-{index}").into(),
+        owner_uid: Some("owner".into()),
+        node: Some("node".into()),
+        created_at: Some(Timestamp::UNIX_EPOCH),
+        ..testing::pod(&[("app", values)])
+    }
+}
+
+fn problems(outcome: RunOutcome, template: &str, pods: &[PodView]) -> Vec<String> {
+    let workload = workload(template);
+    let check = FinalCheck::of(&ended(outcome), &workload, pods.iter(), Timestamp::UNIX_EPOCH);
+    check.problems().iter().map(ToString::to_string).collect()
+}
+
+#[rstest]
+#[case::as_requested(RunOutcome::Persisted, NEW, [NEW, NEW, NEW], &[])]
+#[case::replaced_pod(RunOutcome::ValidatedWithoutPersistence, OLD, [NEW, NEW, OLD], &["1 pod does not have the values: web-2"])]
+#[case::overwritten(RunOutcome::Persisted, OLD, [NEW, NEW, NEW], &["the template now has other values"])]
+#[case::restored(undone(), OLD, [OLD, OLD, OLD], &[])]
+#[case::released(undone(), NEW, [OLD, OLD, NEW], &[
+    "1 pod still has the run's values: web-2",
+    "the template still has the run's values, so new pods get them again",
+])]
+fn pods_and_template_are_compared_with_the_request(
+    #[case] outcome: RunOutcome,
+    #[case] template: &str,
+    #[case] pods: [&str; 3],
+    #[case] expected: &[&str],
+) {
+    let pods = pods.iter().enumerate().map(|(index, values)| pod(index, values)).collect::<Vec<_>>();
+    assert_eq!(problems(outcome, template, &pods), expected);
+}
+
+#[test]
+fn a_spec_that_the_kubelet_does_not_report_is_not_enough() {
+    let mut unapplied = pod(0, NEW);
+    unapplied.containers.get_mut("app").unwrap().actual = Some(parse_resources(OLD));
+    assert_eq!(problems(RunOutcome::Persisted, NEW, &[unapplied]), ["1 pod does not have the values: web-0"]);
+}
+
+#[test]
+fn a_resized_pod_must_be_ready_and_a_new_one_may_be_starting() {
+    let pods = [0, 2].map(|index| PodView { ready_since: None, ..pod(index, NEW) });
+    assert_eq!(problems(RunOutcome::Persisted, NEW, &pods), ["1 pod is not ready with the values: web-0"]);
+}
+
+#[test]
+fn terminating_pods_and_those_of_other_workloads_do_not_count() {
+    let pods = [PodView { terminating: true, ..pod(2, OLD) }, PodView { owner_uid: None, ..pod(3, OLD) }];
+    assert_eq!(problems(RunOutcome::Persisted, NEW, &pods), [""; 0]);
+}
+
+#[test]
+fn an_abort_must_leave_no_resize_pending() {
+    let deferred =
+        ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };
+    let mut pod = PodView { resize_pending: Some(deferred), ..pod(0, OLD) };
+    pod.containers.get_mut("app").unwrap().desired = parse_resources(NEW);
+    let aborted = RunOutcome::Aborted { by: "ann@desk".into() };
+    assert_eq!(problems(aborted, OLD, &[pod]), ["1 pod still has a pending resize: web-0"]);
+}
+
+#[test]
+fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
+    let older = PodView { created_at: Some(Timestamp::MIN), ..pod(3, NEW) };
+    let pods = [pod(0, NEW), pod(2, "requests.cpu=250m,limits.memory=1Gi"), older, pod(4, "requests.cpu=300m")];
+    let run = ended(undone()).run.unwrap();
+    let found = RunValues::of(&run).unselected_pods(&workload(NEW), pods.iter());
+    assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
+}
