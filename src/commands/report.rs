@@ -12,15 +12,16 @@ use super::status::{list_records, none_recorded};
 use super::ui::printer::document;
 use super::ui::progress;
 use crate::clock::Clock as _;
-use crate::cluster::ClusterError;
 use crate::commands::environment::{self, Stream};
 use crate::core::analysis::decimal::Decimal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::report::{LiveWorkload, Prices, Report, ReportInputs, ReportScope, RunReport};
+use crate::engine::final_check;
 use crate::error::{CommandError, CommandResult};
 use crate::render::report;
+use crate::store::RecordOwner;
 
 /// Write a shareable HTML report of recorded runs
 ///
@@ -161,17 +162,13 @@ fn build_report(
 
 /// The live workload and its pods. A read error is noted in the report and does not fail it.
 async fn read_live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
-    let read = async {
-        let recorded_uid = record.run.as_ref().map(|run| &run.started.workload_uid);
-        let workload = session.cluster.workload(reference).await?;
-        // A workload recreated under the same name is a different one.
-        let Some(workload) = workload.filter(|live| recorded_uid.is_none_or(|uid| *uid == live.uid)) else {
-            return Ok(LiveWorkload::Gone);
-        };
-        let pods = session.cluster.pods(&workload).await?.pods.into_iter();
-        let pods = pods.filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
-        let (pod_level, managed_by) = (workload.pod_level, workload.managed_by);
-        Ok::<_, ClusterError>(LiveWorkload::Present { template: workload.template, pod_level, managed_by, pods })
-    };
-    read.await.unwrap_or_else(|error| LiveWorkload::Unreadable(error.to_string()))
+    let uid = record.run.as_ref().map(|run| run.started.workload_uid.clone()).unwrap_or_default();
+    match final_check::read_live(&session.cluster, &RecordOwner { workload: reference.clone(), uid }).await {
+        Ok(Some((workload, pods))) => {
+            let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
+            LiveWorkload::Present { workload: Box::new(workload), pods }
+        }
+        Ok(None) => LiveWorkload::Gone,
+        Err(error) => LiveWorkload::Unreadable(error.to_string()),
+    }
 }

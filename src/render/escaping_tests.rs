@@ -334,7 +334,9 @@ fn pages(
         workload: reference.clone(),
         record,
         holder: LeaseHolder::Unknown(payload.into()),
+        uid: String::new(),
         managed_by: None,
+        final_check: None,
     });
     let (all_namespaces, wide) = (true, true);
     let mut pages = vec![

@@ -16,7 +16,7 @@ pub(crate) async fn status(args: &StatusArgs, kube: &KubeFlags, output: &OutputF
     let clusters = open(&args.contexts_arg, kube, output, "status").await?;
     if args.workload.workload.is_empty() {
         let exit = super::list(args, &clusters.sessions).await?;
-        return Ok(if clusters.is_partial { Exit::PartiallyDone } else { exit });
+        return Ok(if clusters.is_partial { exit.max(Exit::PartiallyDone) } else { exit });
     }
     show_each(&clusters, async |session| super::run(args, session).await).await
 }
@@ -43,18 +43,20 @@ async fn open(
 }
 
 async fn show_each(clusters: &Clusters, show: impl AsyncFn(&Session) -> CommandResult) -> CommandResult {
-    let mut failed = Vec::new();
+    let (mut failed, mut worst) = (Vec::new(), if clusters.is_partial { Exit::PartiallyDone } else { Exit::Done });
     for (index, session) in clusters.sessions.iter().enumerate() {
         if index > 0 {
             print(if session.output.output.name() == "yaml" { "---\n" } else { "\n" })?;
         }
-        if let Err(error) = show(session).await {
-            warn_failed(session, &error);
-            failed.push(error);
+        match show(session).await {
+            Ok(exit) => worst = worst.max(exit),
+            Err(error) => {
+                warn_failed(session, &error);
+                failed.push(error);
+            }
         }
     }
-    let best_possible = if clusters.is_partial { Exit::PartiallyDone } else { Exit::Done };
-    Ok(combined_exit(failed, &clusters.sessions)?.max(best_possible))
+    Ok(combined_exit(failed, &clusters.sessions)?.max(worst))
 }
 
 pub(crate) fn warn_failed(session: &Session, error: &CommandError) {

@@ -13,24 +13,27 @@ use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::OutputFormat;
 use super::args::workload::{OptionalWorkloadArg, full_name};
-use super::session::{CONCURRENT_READS, Session, write_stderr};
+use super::session::{CONCURRENT_READS, Session, warn, write_stderr};
 use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::clock::Clock;
 use crate::core::exit::Exit;
+use crate::core::final_check::FinalCheck;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::status::{Status, next_subcommands};
+use crate::core::status::{Status, scheduled_check_exit};
+use crate::engine::final_check::read_live;
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::json;
 use crate::render::status::list::{self, StatusRow};
 use crate::render::status::workload::{self, StatusView};
-use crate::store::{KubeStore, Store, StoreError};
+use crate::render::term::text::plural;
+use crate::store::{KubeStore, RecordOwner, Store, StoreError};
 
 /// Show the status of a workload's run and the resources of its pods
 ///
 /// Lists each pod's state in the run and its template, spec, allocated and actual resources. Without a workload, lists
-/// every record in the namespace. Changes no pod.
+/// every record in the namespace, with the pods that have its values now. Changes no pod.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::STATUS)]
 pub struct StatusArgs {
@@ -39,6 +42,9 @@ pub struct StatusArgs {
     /// Watch for changes until the run ends
     #[arg(short, long)]
     pub watch: bool,
+    /// Exit with code 10 if a workload is unhealthy at its run's values, has lost them, or has an unfinished run
+    #[arg(long, conflicts_with = "watch")]
+    pub exit_code: bool,
     /// List records across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
@@ -62,13 +68,13 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     let Some(workload) = session.find_workload(&reference).await? else {
         let deleted = reader.get_deleted(&reference).await?;
         let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
-        return print_status(session, &status);
+        return print_status(args, session, &status);
     };
     let status = reader.get(&workload).await?;
     if args.watch && status.record.active().is_some() {
         return watch::watch_workload(session, workload).await;
     }
-    print_status(session, &status)
+    print_status(args, session, &status)
 }
 
 /// The read-only status client.
@@ -90,13 +96,14 @@ pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> Com
 }
 
 /// Prints the status in the requested format.
-fn print_status(session: &Session, status: &Status) -> CommandResult {
+fn print_status(args: &StatusArgs, session: &Session, status: &Status) -> CommandResult {
     let view = StatusView { context: session.connection.context.as_deref(), status, now: session.clock.now() };
     let text = |wide, columns| match session.output.output {
         OutputFormat::Name => name_line(&status.workload),
         _ => workload::table(&view, wide, columns),
     };
-    show(session, || json::json(&view), text)
+    show(session, || json::json(&view), text)?;
+    Ok(if args.exit_code { scheduled_check_exit(&status.record, &status.final_check) } else { Exit::Done })
 }
 
 fn name_line(workload: &WorkloadRef) -> String {
@@ -111,7 +118,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     let (mut all_rows, mut failed) = (Vec::new(), Vec::new());
     let reads = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
-        fill_managed_by(session, &mut rows).await;
+        read_present(session, &mut rows).await;
         CommandResult::Ok(rows)
     }));
     let results = progress::during(first.mode(), "reading records", None, reads).await;
@@ -126,7 +133,14 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
             Err(error) => return Err(error),
         }
     }
-    let exit = combined_exit(failed, sessions)?;
+    warn(&Vec::from_iter(record_only_warning(&all_rows)));
+    let row_exit = |row: &StatusRow| match (&row.record, &row.final_check) {
+        (Ok(record), Some(check)) => scheduled_check_exit(record, check),
+        (Ok(_), None) => Exit::Done,
+        (Err(_), _) => Exit::Unexpected,
+    };
+    let exit =
+        all_rows.iter().filter(|_| args.exit_code).map(row_exit).fold(combined_exit(failed, sessions)?, Exit::max);
     let text = |_, _| {
         if first.output.output == OutputFormat::Name {
             return all_rows.iter().map(|row| name_line(&row.workload)).collect();
@@ -166,22 +180,46 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
             Err(StoreError::Unreadable { reason, .. }) => Err(reason),
             Err(error) => Err(error.to_string()),
         };
-        StatusRow { context: None, workload: owner.workload, record, holder, managed_by: None }
+        StatusRow {
+            context: None,
+            workload: owner.workload,
+            uid: owner.uid,
+            record,
+            holder,
+            managed_by: None,
+            final_check: None,
+        }
     });
     let mut rows = join_all(rows).await;
     rows.sort_by(|a, b| a.workload.cmp(&b.workload));
     Ok(rows)
 }
 
-/// Sets `managed_by` in the rows that would suggest `adopt`, which is refused if another tool manages the manifest.
-async fn fill_managed_by(session: &Session, rows: &mut [StatusRow]) {
-    let suggests_adopt = |row: &&mut StatusRow| {
-        let run = row.record.as_ref().ok().and_then(|record| record.run.as_ref());
-        run.is_some_and(|run| next_subcommands(&row.workload, None, run, &row.holder).contains(&"adopt"))
-    };
-    let reads = iter(rows.iter_mut().filter(suggests_adopt)).for_each_concurrent(CONCURRENT_READS, |row| async move {
-        row.managed_by =
-            session.cluster.get_cached(&row.workload).await.ok().flatten().and_then(|view| view.managed_by);
+/// Reads the workload and pods of each row that has a run. Only the check is kept, so memory does not grow with the
+/// number of workloads.
+async fn read_present(session: &Session, rows: &mut [StatusRow]) {
+    let reads = iter(rows).for_each_concurrent(CONCURRENT_READS, |row| async move {
+        let Some(record) = row.record.as_ref().ok().filter(|record| record.run.is_some()) else { return };
+        let owner = RecordOwner { workload: row.workload.clone(), uid: row.uid.clone() };
+        row.final_check = Some(match read_live(&session.cluster, &owner).await {
+            Ok(Some((workload, pods))) => {
+                row.managed_by = workload.managed_by;
+                FinalCheck::of(record, &workload, pods.iter(), session.clock.now())
+            }
+            Ok(None) => FinalCheck::WorkloadGone,
+            Err(error) => FinalCheck::Unknown { reason: error.to_string() },
+        });
     });
     reads.await;
+}
+
+/// The warning for rows whose workload or pods could not be read.
+fn record_only_warning(rows: &[StatusRow]) -> Option<String> {
+    let mut reasons = rows.iter().filter_map(|row| match &row.final_check {
+        Some(FinalCheck::Unknown { reason }) => Some(reason),
+        _ => None,
+    });
+    let first = reasons.next()?;
+    let workloads = plural(1 + reasons.count(), "workload");
+    Some(format!("the list shows only the record for {workloads}, not the current pods: {first}"))
 }

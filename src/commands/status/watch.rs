@@ -8,10 +8,11 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
 
 use crate::commands::args::global::OutputFormat;
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, print, write_stderr};
+use crate::commands::session::{Session, print, warn, write_stderr};
 use crate::commands::ui::printer;
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
@@ -29,6 +30,9 @@ use crate::render::{Streams, reporter};
 
 /// How often the records are listed.
 const LIST_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How often the list reads the pods of a workload whose record has not changed.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Watches one workload until its run ends.
 pub(crate) async fn watch_workload(session: &Session, workload: WorkloadView) -> CommandResult {
@@ -134,16 +138,19 @@ pub(crate) async fn watch_records(session: &Session, all_namespaces: bool) -> Co
 
 /// Returns only on an error.
 async fn print_changed_records(session: &Session, all_namespaces: bool) -> CommandResult<()> {
-    let (mut printed, mut is_first_list) = (BTreeMap::new(), true);
+    let (mut recorded, mut printed, mut is_first_list) = (BTreeMap::new(), BTreeMap::new(), true);
+    let mut rechecked_at = Instant::now();
     loop {
+        if rechecked_at.elapsed() >= RECHECK_INTERVAL {
+            recorded.clear();
+            rechecked_at = Instant::now();
+        }
         let needs_header = printed.is_empty();
         let mut rows = super::list_records(session, all_namespaces).await?;
-        // Keep only the rows that differ from what was last printed.
-        rows.retain(|row| {
-            let value = list::item(row);
-            printed.insert(row.workload.clone(), value.clone()) != Some(value)
-        });
-        super::fill_managed_by(session, &mut rows).await;
+        retain_changed(&mut rows, &mut recorded);
+        super::read_present(session, &mut rows).await;
+        retain_changed(&mut rows, &mut printed);
+        warn(&Vec::from_iter(super::record_only_warning(&rows).filter(|_| needs_header)));
         if !rows.is_empty() {
             print(&format_rows(session, &rows, all_namespaces, needs_header)?)?;
         } else if is_first_list {
@@ -153,6 +160,14 @@ async fn print_changed_records(session: &Session, all_namespaces: bool) -> Comma
         is_first_list = false;
         tokio::time::sleep(LIST_INTERVAL).await;
     }
+}
+
+/// Keeps the rows that differ from those in `seen`, and updates it.
+fn retain_changed(rows: &mut Vec<list::StatusRow>, seen: &mut BTreeMap<WorkloadRef, Value>) {
+    rows.retain(|row| {
+        let value = list::item(row);
+        seen.insert(row.workload.clone(), value.clone()) != Some(value)
+    });
 }
 
 fn format_rows(

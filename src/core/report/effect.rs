@@ -40,6 +40,8 @@ pub(crate) enum UnknownEffect {
     NotRestored { pods: usize },
     /// Aborted while resizes were in flight.
     AbortedInFlight,
+    /// The workload was deleted. Its pods may have been orphaned with the values.
+    WorkloadGone,
     /// The workload or its pods could not be read.
     PodsNotRead,
     /// Only `at_target` of the `selected` pods with a baseline reached the target (others were deleted or skipped), and
@@ -57,8 +59,8 @@ impl RunEffect {
             effect @ (Self::Unchanged | Self::Lost | Self::Unknown(_)) => return effect,
         };
         let (pods, pod_level_template) = match live {
-            LiveWorkload::Present { pods, pod_level, .. } => (pods, pod_level),
-            LiveWorkload::Gone => return Self::Lost,
+            LiveWorkload::Present { pods, workload } => (pods, &workload.pod_level),
+            LiveWorkload::Gone => return Self::Unknown(UnknownEffect::WorkloadGone),
             LiveWorkload::Unreadable(_) => return Self::Unknown(UnknownEffect::PodsNotRead),
         };
         let (target, baselines) = (&history_entry.summary.started.target, &history_entry.summary.baselines);

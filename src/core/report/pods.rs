@@ -4,20 +4,15 @@ use std::collections::BTreeMap;
 
 use super::run::TargetValue;
 use crate::core::journal::{PodDisposition, RecordedPod, Run};
-use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::pod_health::{Restarts, restart_counts};
-use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::workload::WorkloadView;
 
 /// The live state of a workload at report time.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum LiveWorkload {
     Present {
-        template: ContainerResources,
-        /// The pod-level resources of the template.
-        pod_level: Resources,
-        /// The tool that manages its manifest.
-        managed_by: Option<ManagedBy>,
+        workload: Box<WorkloadView>,
         pods: BTreeMap<PodUid, PodView>,
     },
     /// The workload was deleted.
@@ -94,10 +89,4 @@ fn current_pod(pod: &PodView, restarts_at_selection: &Restarts, targets: &[Targe
 fn actual_values(pod: &PodView, targets: &[TargetValue]) -> Vec<Option<u64>> {
     let value = |target: &TargetValue| pod.containers.get(target.container.as_str())?.actual?.get(target.key);
     targets.iter().map(value).collect()
-}
-
-/// The number of current pods without the target values.
-pub(super) fn count_off_target(pods: &BTreeMap<PodUid, PodView>, targets: &[TargetValue]) -> usize {
-    let expected = targets.iter().map(|target| Some(target.value)).collect::<Vec<_>>();
-    pods.values().filter(|pod| actual_values(pod, targets) != expected).count()
 }

@@ -1,12 +1,13 @@
 //! The report data of one run: its outcome, changes, measurements and gaps in observation.
 
 use super::effect::RunEffect;
-use super::pods::{LiveWorkload, PodRow, ReportPods, count_off_target, pod_rows};
+use super::pods::{LiveWorkload, PodRow, ReportPods, pod_rows};
 use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::evidence::Checks;
-use crate::core::evidence::recheck::{self, UnhealthyPod};
+use crate::core::evidence::recheck::UnhealthyPod;
+use crate::core::final_check::FinalCheck;
 use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
 use crate::core::model::resources::{self, ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
@@ -32,6 +33,8 @@ pub(crate) struct RunReport {
     pub checks: Checks,
     /// Pods that have crashed at the run's values since it was validated.
     pub unhealthy: Vec<UnhealthyPod>,
+    /// Only for the last run.
+    pub final_check: Option<FinalCheck>,
     pub effect: RunEffect,
     pub targets: Vec<TargetValue>,
     /// The analysis measurements, by evaluator.
@@ -165,23 +168,29 @@ impl RunReport {
         };
         let series = measurements_by_evaluator(&history_entry.summary.steps);
         let mut gaps = analysis_gaps(&history_entry, &series);
-        gaps.extend(pod_gaps(&pods, status, &targets, inputs.live));
+        let final_check = detailed.map(|_| match inputs.live {
+            LiveWorkload::Present { workload, pods } => FinalCheck::of(inputs.record, workload, pods.values(), now),
+            LiveWorkload::Gone => FinalCheck::WorkloadGone,
+            LiveWorkload::Unreadable(reason) => FinalCheck::Unknown { reason: reason.clone() },
+        });
+        gaps.extend(pod_gaps(&pods, status, final_check.as_ref()));
         gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
         let validated = detailed.filter(|_| status == ReportStatus::Done);
-        let unhealthy = match inputs.live {
-            LiveWorkload::Present { pods, .. } if validated.is_some() => {
-                recheck::since_validation(inputs.record, pods.values(), now)
-            }
-            LiveWorkload::Present { .. } | LiveWorkload::Gone | LiveWorkload::Unreadable(_) => Vec::new(),
-        };
+        let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
+        let keeps_values = final_check.as_ref().is_some_and(FinalCheck::keeps_values);
         Ok(Self {
             checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
             unhealthy,
+            final_check,
             workload: inputs.workload.clone(),
             effect: RunEffect::current(&history_entry, detailed, inputs.live),
             gaps,
             new_pods: validated.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
-            undo: rollback_option(status, later, inputs),
+            undo: if keeps_values {
+                RollbackOption::Command(command("rollback", inputs.workload))
+            } else {
+                rollback_option(status, later, inputs)
+            },
             until: history_entry
                 .first_ended()
                 .or(detailed.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
@@ -261,24 +270,16 @@ fn analysis_gaps(history_entry: &HistoryEntry, series: &[EvaluatorMeasurements])
     gaps
 }
 
-fn pod_gaps(
-    pods: &ReportPods,
-    status: ReportStatus,
-    targets: &[TargetValue],
-    live: &LiveWorkload,
-) -> Vec<ObservationGap> {
+fn pod_gaps(pods: &ReportPods, status: ReportStatus, check: Option<&FinalCheck>) -> Vec<ObservationGap> {
     let ReportPods::Listed(rows) = pods else { return vec![ObservationGap::PodsNotRecorded] };
     let excluded = rows.iter().filter(|row| is_excluded(row)).map(|row| row.name.clone()).collect::<Vec<_>>();
     let excluded = (!excluded.is_empty()).then_some(ObservationGap::Excluded(excluded));
-    let live_gap = match live {
-        LiveWorkload::Present { pods, .. } if status == ReportStatus::Done => {
-            let off_target = count_off_target(pods, targets);
-            (off_target > 0).then_some(ObservationGap::WithoutValues { pods: off_target, of: pods.len() })
-        }
-        LiveWorkload::Present { .. } => None,
-        LiveWorkload::Gone => Some(ObservationGap::WorkloadGone),
-        LiveWorkload::Unreadable(error) => Some(ObservationGap::PodsNotRead(error.clone())),
-    };
+    let live_gap = check.and_then(|check| match check {
+        FinalCheck::Read { pods, with_values, .. } => (status == ReportStatus::Done && with_values < pods)
+            .then(|| ObservationGap::WithoutValues { pods: pods - with_values, of: *pods }),
+        FinalCheck::WorkloadGone => Some(ObservationGap::WorkloadGone),
+        FinalCheck::Unknown { reason } => Some(ObservationGap::PodsNotRead(reason.clone())),
+    });
     excluded.into_iter().chain(live_gap).collect()
 }
 
@@ -316,7 +317,7 @@ fn measurement_gaps(series: &EvaluatorMeasurements) -> Vec<ObservationGap> {
 /// Whether new pods get the values of a validated run.
 fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
     let (template, managed_by) = match inputs.live {
-        LiveWorkload::Present { template, managed_by, .. } => (template, *managed_by),
+        LiveWorkload::Present { workload, .. } => (&workload.template, workload.managed_by),
         LiveWorkload::Unreadable(_) => return NewPodValues::NotKnown,
         LiveWorkload::Gone => return NewPodValues::NotApplicable,
     };

@@ -81,11 +81,8 @@ fn live_workload(template: &str, pods: &[&str]) -> LiveWorkload {
         let uid = PodUid::new(&format!("uid-{n}"));
         (uid.clone(), PodView { uid, ..testing::pod(&[("app", resources)]) })
     };
-    let template = testing::containers(&[("app", template)]);
     LiveWorkload::Present {
-        template,
-        pod_level: Resources::default(),
-        managed_by: None,
+        workload: Box::new(testing::workload(template)),
         pods: pods.iter().enumerate().map(pod).collect(),
     }
 }

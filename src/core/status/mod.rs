@@ -17,7 +17,9 @@ pub use self::suggestions::command;
 pub(crate) use self::suggestions::{next_subcommands, persist_subcommand};
 use super::adopt::preflight;
 use super::evidence::Checks;
-use super::evidence::recheck::{self, UnhealthyPod};
+use super::evidence::recheck::UnhealthyPod;
+use super::exit::Exit;
+use super::final_check::{FinalCheck, Problem};
 use super::journal::{Record, Run, Stage, outcome_name};
 use super::lease::LeaseView;
 use super::model::managed_by::ManagedBy;
@@ -59,6 +61,7 @@ pub struct Status {
     /// Pods that have crashed at the values that were validated or await approval, replacements included. Sorted by
     /// name.
     pub unhealthy: Vec<UnhealthyPod>,
+    pub final_check: FinalCheck,
     /// See [`WorkloadView::required_collision_count`](super::model::workload::WorkloadView::required_collision_count).
     pub required_collision_count: Option<i64>,
     /// Why `adopt` would be refused, if that is known.
@@ -168,7 +171,7 @@ impl Status {
 
     /// Whether the last run was persisted, and a later manifest overwrote its values.
     pub(crate) fn is_overwritten(&self) -> bool {
-        self.outcome() == Some(&RunOutcome::Persisted) && !self.new_pod_values.is_empty()
+        self.final_check.problems().contains(&Problem::TemplateLacksValues)
     }
 
     /// Argo CD, Flux or Helm has deployed the validated values, so there is nothing left to commit.
@@ -206,7 +209,17 @@ pub fn status(
     ready_since: &BTreeMap<PodUid, Timestamp>,
 ) -> Status {
     let run = record.run.as_ref();
-    let inspection = run.map(|run| inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since));
+    let final_check = match observation.workload {
+        ObservedWorkload::Present(view) => FinalCheck::of(&record, view, observation.pods.values(), observation.now),
+        ObservedWorkload::Gone(_) => FinalCheck::WorkloadGone,
+    };
+    let inspection = run.map(|run| {
+        let mut inspection = inspect_run(workload.clone(), run, &record, server_minor, observation, ready_since);
+        if let Some(result) = &mut inspection.result {
+            result.apply_final_check(final_check.clone(), run.started.policy.allow_unhealthy);
+        }
+        inspection
+    });
     let (template, gone) = match observation.workload {
         ObservedWorkload::Present(view) => (view.template.clone(), None),
         ObservedWorkload::Gone(message) => (ContainerResources::new(), Some(message.clone())),
@@ -241,7 +254,8 @@ pub fn status(
     Status {
         adoption_blocker: adoption::pods_blocker(&record, observation, server_minor),
         required_collision_count: argo::required_collision_count(observation, &record),
-        unhealthy: recheck::of_current_run(&record, observation.pods.values(), observation.now),
+        unhealthy: final_check.crashed().to_vec(),
+        final_check,
         workload,
         gone,
         parent,
@@ -254,6 +268,16 @@ pub fn status(
         values: keys,
         pods,
         new_pod_values,
+    }
+}
+
+/// The exit code of `status --exit-code` for one workload.
+pub(crate) fn scheduled_check_exit(record: &Record, check: &FinalCheck) -> Exit {
+    match check {
+        FinalCheck::WorkloadGone => Exit::Done,
+        FinalCheck::Unknown { .. } => Exit::Unexpected,
+        FinalCheck::Read { .. } if record.active().is_some() || check.alarm().is_some() => Exit::ChangesPending,
+        FinalCheck::Read { .. } => Exit::Done,
     }
 }
 

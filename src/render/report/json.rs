@@ -64,6 +64,7 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
         "steps": run.steps,
         "checks": run_report.checks,
         "unhealthy": run_report.unhealthy,
+        "finalCheck": run_report.final_check,
         "pods": pods_json(run_report),
         "preempted": run.preempted,
         "notObserved": run_report.gaps.iter().map(|gap| Format::Plain.gap(gap, run_report)).collect::<Vec<_>>(),

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use super::chart::{Bar, Chart, bars, step_label};
 use super::figures::{Figure, cost_change, key_label};
 use super::wording::{Advice, Format, baseline_text, format_minute, no_change_reason, status_badge, undo_advice};
-use crate::core::evidence::recheck;
+use crate::core::final_check::FinalCheck;
 use crate::core::journal::PodDisposition;
 use crate::core::report::{
     CurrentPod, PodRow, Report, ReportPods, ReportScope, ReportStatus, RunEffect, RunReport, TargetValue,
@@ -28,7 +28,7 @@ pub(crate) struct Section {
     pub label: &'static str,
     pub class: &'static str,
     pub outcome: String,
-    /// The cause of the rollback, or else a description of the unhealthy pods.
+    /// The cause of the rollback, and what is wrong with the workload now.
     pub cause: Option<String>,
     pub pods: usize,
     pub figures: Vec<Figure>,
@@ -91,9 +91,10 @@ pub(crate) struct OtherRunRow {
 
 impl Section {
     pub(crate) fn new(id: usize, run_report: &RunReport, report: &Report, format: Format) -> Self {
-        let unhealthy = recheck::describe(&run_report.unhealthy).map(|unhealthy| format.quote(&unhealthy));
-        // Unhealthy pods get the "Needs attention" badge of an incomplete rollback.
-        let status = if unhealthy.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
+        let alarm = run_report.final_check.as_ref().and_then(FinalCheck::alarm);
+        let alarm = alarm.map(|problem| format.quote(&problem.to_string()));
+        // Any problem gets the "Needs attention" badge of an incomplete rollback.
+        let status = if alarm.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
         let (symbol, label, class) = status_badge(status);
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
@@ -105,7 +106,7 @@ impl Section {
             label,
             class,
             outcome: format.outcome(run_report),
-            cause: format.cause(run_report).or(unhealthy),
+            cause: format.cause(run_report).into_iter().chain(alarm).reduce(|cause, alarm| format!("{cause}; {alarm}")),
             pods: change.map_or_else(|| run_report.history_entry.pods(), |change| change.pods),
             figures: change.map(|change| vec![Figure::cpu(change), Figure::memory(change)]).unwrap_or_default(),
             cost_change: change.and_then(|change| cost_change(report.prices.as_ref(), change)),

@@ -11,7 +11,7 @@ use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::Entry;
 use crate::core::model::pod::PodUid;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::report::{LiveWorkload, Prices, ReportInputs, RunReport};
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::RunOutcome;
@@ -101,11 +101,10 @@ fn report(builder: &RecordBuilder, name: &str, scope: ReportScope) -> Report {
         record_fixtures::bring_to_target(pod, record_fixtures::CPU_AND_MEMORY_TARGET);
     }
     let pods = pods.into_iter().map(|pod| (pod.uid.clone(), pod)).collect();
-    let WorkloadView { template, pod_level, .. } = record_fixtures::workload();
     let live = if name == HOSTILE_TEXT {
         LiveWorkload::Unreadable(name.to_owned())
     } else {
-        LiveWorkload::Present { template, pod_level, managed_by: None, pods }
+        LiveWorkload::Present { workload: Box::new(record_fixtures::workload()), pods }
     };
     let inputs =
         ReportInputs { workload: &workload, record: &builder.record, holder: &LeaseHolder::Vacant, live: &live };

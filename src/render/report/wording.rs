@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 
 use super::figures::{Figure, evaluator_description, key_label};
+use crate::core::final_check::FinalCheck;
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::report::{
     NewPodValues, ObservationGap, Prices, Report, ReportScope, ReportStatus, RequestsChange, RollbackOption, RunEffect,
@@ -86,6 +87,8 @@ impl Format {
         };
         let is_rollback_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
         let progress = format!("{passed_steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
+        let keeps_values = run_report.final_check.as_ref().is_some_and(FinalCheck::keeps_values);
+        let restored = if keeps_values { "Some pods have its values now." } else { ALL_RESTORED };
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, RunEffect::Changed(change)) => {
                 let tried = if passed_steps > 1 {
@@ -105,10 +108,10 @@ impl Format {
                 } else {
                     ""
                 };
-                format!("The change of {name} {validated}was rolled back on request. {ALL_RESTORED}")
+                format!("The change of {name} {validated}was rolled back on request. {restored}")
             }
             (ReportStatus::RolledBack, _) => {
-                format!("The change of {name} did not pass and was rolled back. {ALL_RESTORED}")
+                format!("The change of {name} did not pass and was rolled back. {restored}")
             }
             (ReportStatus::RollbackIncomplete, _) => format!(
                 "The change of {name} failed, and {} could not be restored: check {}.",
@@ -280,6 +283,7 @@ pub(crate) fn no_change_reason(effect: &RunEffect) -> Option<String> {
         UnknownEffect::Superseded { by_run } => format!("run {by_run} took over"),
         UnknownEffect::NotRestored { pods } => format!("{} could not be restored", plural(pods, "pod")),
         UnknownEffect::AbortedInFlight => "aborted while pods were being resized".to_owned(),
+        UnknownEffect::WorkloadGone => "the workload was deleted".to_owned(),
         UnknownEffect::PodsNotRead => "the pods could not be read".to_owned(),
         UnknownEffect::MixedBaselines { at_target, selected } => {
             format!("{at_target} of {selected} pods were resized, and the baselines differ between pods")

@@ -22,6 +22,7 @@ pub(crate) fn json<'a>(view: &StatusView<'a>) -> Document<'a> {
         "run": status.record.run.as_ref().map(|run| run_json(status, run)),
         "persistence": persistence_json(status),
         "unhealthy": status.unhealthy,
+        "finalCheck": status.final_check,
         "lastFinished": last_finished(status).map(|run| json!({
             "run": run.started.run,
             "revision": run.started.revision,

@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
+use crate::core::final_check::{FinalCheck, Problem};
 use crate::core::journal::{PodDisposition, Record, Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::managed_by::ManagedBy;
@@ -21,8 +22,25 @@ pub(crate) struct StatusRow {
     pub workload: WorkloadRef,
     pub record: Result<Record, String>,
     pub holder: LeaseHolder,
-    /// The tool that manages the manifest. It is looked up only if the next command depends on it.
+    /// The UID of the workload that the record belongs to.
+    pub uid: String,
+    /// The tool that manages the manifest, once the workload has been read.
     pub managed_by: Option<ManagedBy>,
+    /// `None` until the workload and its pods have been read.
+    pub final_check: Option<FinalCheck>,
+}
+
+impl StatusRow {
+    /// The subcommands to suggest, most likely first.
+    fn next(&self, run: &Run) -> Vec<&'static str> {
+        match &self.final_check {
+            // No command acts on the record of a deleted workload.
+            Some(FinalCheck::WorkloadGone) => Vec::new(),
+            Some(check) if run.is_ended() && check.keeps_values() => vec!["rollback"],
+            Some(check) if run.is_ended() && check.alarm().is_some() => vec!["status"],
+            _ => next_subcommands(&self.workload, self.managed_by, run, &self.holder),
+        }
+    }
 }
 
 const COLUMNS: &[Column] = &[
@@ -103,17 +121,39 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
         workload,
         run.started.run.to_string(),
         run.started.revision.to_string(),
-        if wide { state } else { wording::short_state(state) }.to_owned(),
+        match status.final_check.as_ref().and_then(present_state) {
+            Some(present) if wide || !run.is_ended() => format!("{state},{present}"),
+            Some(present) => present.to_owned(),
+            None => if wide { state } else { wording::short_state(state) }.to_owned(),
+        },
         step.map_or_else(dash, ToString::to_string),
-        format!("{}/{}", changed_count(run), run.started.eligible),
+        match &status.final_check {
+            Some(FinalCheck::Read { pods, with_values, .. }) => format!("{with_values}/{pods}"),
+            Some(FinalCheck::WorkloadGone) => dash(),
+            // `?` marks counts that come from the record.
+            Some(FinalCheck::Unknown { .. }) | None => format!("{}/{}?", changed_count(run), run.started.eligible),
+        },
         holder,
         text::age_at(state_since(run, &status.holder), now),
-        next_subcommands(&status.workload, status.managed_by, run, &status.holder)
-            .first()
-            .copied()
-            .unwrap_or("-")
-            .to_owned(),
+        status.next(run).first().copied().unwrap_or("-").to_owned(),
     ]
+}
+
+/// One word for what the cluster shows now, if that differs from the record.
+fn present_state(check: &FinalCheck) -> Option<&'static str> {
+    if *check == FinalCheck::WorkloadGone {
+        return Some("Deleted");
+    }
+    Some(match check.alarm()? {
+        Problem::Crashed { pods } => pods.first()?.reason,
+        Problem::Unready { .. } => "Unready",
+        Problem::TemplateLacksValues => "Overwritten",
+        Problem::LacksValues { .. } if !matches!(check, FinalCheck::Read { with_values: 0, .. }) => "PartlyLost",
+        Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. } => "Lost",
+        Problem::KeepsValues { .. } => "NotRestored",
+        Problem::ResizePending { .. } => "ResizePending",
+        Problem::Held | Problem::HadValuesBefore { .. } | Problem::TemplateKeepsValues { .. } => return None,
+    })
 }
 
 /// The holder as `user@host`, without the process ID.
@@ -122,7 +162,7 @@ fn holder_name(identity: &str) -> String {
     readable.split(" (pid").next().unwrap_or_default().to_owned()
 }
 
-/// Pods that have the new values or are being resized. After a rollback, only those that were not restored.
+/// Pods that the record shows at the new values or being resized. After a rollback, only those that were not restored.
 fn changed_count(run: &Run) -> usize {
     match &run.stage {
         Stage::Ended {
@@ -148,6 +188,9 @@ pub(crate) fn item(status: &StatusRow) -> Value {
     if let Some(context) = &status.context {
         out["context"] = context.as_str().into();
     }
+    if let Some(check) = &status.final_check {
+        out["finalCheck"] = json!(check);
+    }
     out["holder"] = match &status.holder {
         LeaseHolder::Vacant => Value::Null,
         LeaseHolder::Unknown(reason) => json!({"unknown": reason}),
@@ -167,7 +210,7 @@ pub(crate) fn item(status: &StatusRow) -> Value {
                     "step": step_of(run),
                     "taken": selected_count(run),
                     "eligible": run.started.eligible,
-                    "next": next_subcommands(&status.workload, status.managed_by, run, &status.holder),
+                    "next": status.next(run),
                 })
             });
             out["lastFinished"] = record.compacted.runs.last().map_or(

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use jiff::Timestamp;
 
-use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck;
+use crate::core::final_check::Problem;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::model::resize_errors::shorten_capacity_error;
@@ -170,6 +170,14 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     }
     if let Some(result) = status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref()) {
         page.fields("cause", wording::cause(result).as_slice());
+        // The state line has the crashes.
+        let is_note = |problem: &&Problem| {
+            !matches!(problem, Problem::Crashed { .. } | Problem::LacksValues { .. } | Problem::TemplateLacksValues)
+                && result.contradiction.as_ref() != Some(problem)
+        };
+        for problem in status.final_check.problems().iter().filter(is_note) {
+            page.field("warning", &text::sanitize(&problem.to_string()));
+        }
     }
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
         page.field("note", &text::sanitize(&format!("cannot be adopted now: {refusal}")));
@@ -181,7 +189,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
 
 /// Whether the workload is still paused for an adoption.
 pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
-    !status.is_unpaused && !run.is_ended() && matches!(run.adoption, Some(AdoptionState::InProgress(_)))
+    !status.is_unpaused && run.may_hold_workload()
 }
 
 /// The suggested next verbs with their flags. An `adopt` that would be refused is replaced by a command that works.
@@ -200,6 +208,8 @@ fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
         vec!["history"]
     } else if run.is_ended() && !status.unhealthy.is_empty() {
         can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
+    } else if status.final_check.keeps_values() {
+        vec!["rollback", "history"]
     } else if status.is_overwritten() {
         vec!["export", "history"]
     } else if status.has_earlier_values() {

@@ -1,6 +1,9 @@
 //! Tests of the record list.
 
 use super::*;
+use crate::core::control::tests::record;
+use crate::core::evidence::recheck::UnhealthyPod;
+use crate::core::journal::Entry;
 use crate::render::record_fixtures::{self, RecordBuilder};
 
 fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -> StatusRow {
@@ -9,7 +12,9 @@ fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -
         workload: WorkloadRef { name: name.into(), ..record_fixtures::reference() },
         record,
         holder,
+        uid: String::new(),
         managed_by: None,
+        final_check: None,
     }
 }
 
@@ -34,4 +39,16 @@ fn every_record_has_a_row() {
     let json = json(&rows);
     assert_eq!(json["items"][0]["run"]["state"], "Stepping");
     assert_eq!(json["items"][2]["unreadable"], "invalid gzip header\u{1b}[2J");
+}
+
+#[rstest::rstest]
+#[case::healthy(3, None, "Persisted 10% 3/3")]
+#[case::overwritten(0, Some(Problem::TemplateLacksValues), "Overwritten 10% 0/3")]
+#[case::partly_lost(2, Some(Problem::LacksValues { pods: Vec::new() }), "PartlyLost 10% 2/3")]
+#[case::crashed(3, Some(Problem::Crashed { pods: vec![UnhealthyPod { pod: "web-0".into(), container: "app".into(), reason: "OOMKilled" }] }), "OOMKilled 10% 3/3")]
+fn a_row_shows_the_present(#[case] with_values: usize, #[case] problem: Option<Problem>, #[case] expected: &str) {
+    let ended = Entry::Ended { ending: RunOutcome::Persisted, not_restored: Vec::new(), preempted: Vec::new() };
+    let final_check = Some(FinalCheck::Read { pods: 3, with_values, problems: Vec::from_iter(problem) });
+    let status = StatusRow { final_check, ..status_row("web", Ok(record(vec![ended])), LeaseHolder::Vacant) };
+    assert_eq!(row(&status, false, false, Timestamp::UNIX_EPOCH)[3..6].join(" "), expected);
 }
