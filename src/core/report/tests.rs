@@ -12,7 +12,7 @@ use crate::core::journal::{
 };
 use crate::core::model::pod::{ContainerRole, PodPhase, PodUid, PodView};
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::model::resources::{ContainerResources, Resources};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::RunOutcome;
@@ -288,10 +288,10 @@ fn only_capacity_that_is_still_free_is_saved(#[case] change: fn(&mut PodView), #
 }
 
 #[test]
-fn added_replicas_add_no_savings_and_a_deleted_workload_has_none() {
+fn added_replicas_add_no_savings_and_a_deleted_workload_has_no_known_ones() {
     let scaled_up = report_of(&done(), &live_workload(OLD, &["requests.cpu=100m"; 5])).effect;
     assert_eq!(scaled_up.change().and_then(RequestsChange::cpu), Some(-600));
-    assert_eq!(report_of(&done(), &LiveWorkload::Gone).effect, RunEffect::Lost);
+    assert_eq!(report_of(&done(), &LiveWorkload::Gone).effect, RunEffect::Unknown(UnknownEffect::WorkloadGone));
 }
 
 #[rstest]

@@ -225,6 +225,12 @@ async fn waves_order_clusters_and_an_unreachable_one_is_skipped() {
     let output = rollout_in_both(&workdir, &["--contexts=one,two", "--parallel=4"]);
     assert_eq!((output.code, outcomes(&output)), (Some(8), counts(&[("unchanged", 2)])), "{output:?}");
     assert!(output.stderr.contains("Warning: skipped context two: "), "{output:?}");
+    let undo = ["rollback", "-n", "shop", "-f", "all.yaml", "--contexts=one", "--yes"];
+    assert_eq!(run_with_both_kubeconfigs(&workdir, &undo).code, Some(0));
+    for waves in ["--waves=two,one", "--waves=misspelled,one"] {
+        let output = rollout_in_both(&workdir, &[waves]);
+        assert_eq!((output.code, outcomes(&output)), (Some(8), counts(&[("refused", 2)])), "{output:?}");
+    }
     let status = run_with_both_kubeconfigs(&workdir, &["status", "-n", "shop", "--contexts=one,two"]);
     assert!(status.code == Some(8) && status.stdout.starts_with("CONTEXT"), "{status:?}");
 }

@@ -276,10 +276,9 @@ async fn an_abort_skips_deferred_pods() {
 #[tokio::test(start_paused = true)]
 async fn a_rollback_lists_restored_values_that_differ_from_the_template() {
     let harness = RunHarness::with_eleven_pods().await;
-    let rollout = || TestCommand::Rollout("app=requests.cpu=150m", policy());
-    let _ = harness.process("ann").execute(rollout()).await.unwrap();
-    // The pods already have these values, so they are also the second run's baseline.
-    assert_eq!(harness.process("ann").execute(rollout()).await.unwrap().run, 2);
+    for values in ["app=requests.cpu=150m", "app=requests.cpu=170m"] {
+        let _ = harness.process("ann").execute(TestCommand::Rollout(values, policy())).await.unwrap();
+    }
     let process = harness.process("ann");
     let rollback = process.execute(TestCommand::RollBack).await.unwrap();
     assert_eq!(process.events_json()[0]["undoes"], true);

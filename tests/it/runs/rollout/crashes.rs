@@ -108,7 +108,6 @@ pub async fn crash_at_every_write(
                     harness.cpus().iter().filter(|(desired, actual)| desired == "150m" && actual == "150m").count();
                 assert_eq!(resized, 3, "{crash_point:?}: an abort leaves the pods as they are");
             }
-            assert!(harness.lease_is_free(), "{crash_point:?}: the lease is still held");
             assert!(harness.record().await.active().is_none(), "{crash_point:?}: the run is still active");
             check_write_ahead(&harness, crash_point, expected.baseline_cpu).await;
             assert_eq!(
@@ -135,11 +134,12 @@ async fn finish(
     earlier_run: Option<u32>,
     retry: &dyn Fn() -> TestCommand<'static>,
 ) -> Result<Conclusion, String> {
-    // An ended run is not restarted. `resume` finds nothing to do and releases the lease.
+    // An ended run is not restarted. `resume` finds nothing to do, and leaves the lease to expire.
     let ended_already =
         harness.record().await.run.is_some_and(|run| run.is_ended() && Some(run.started.run) != earlier_run);
     let command = if ended_already { TestCommand::Resume } else { retry() };
     match harness.process("bob").execute(command).await {
+        Ok(_) if !harness.lease_is_free() => Err("the lease is still held".to_owned()),
         Ok(result) => Ok(result.conclusion),
         // The first process's last write ended the run, so take the outcome from the record.
         Err(kapr::engine::RunError::Declined(..) | kapr::engine::RunError::NoRun) => {

@@ -7,4 +7,5 @@ pub mod cluster_changes;
 pub mod crashes;
 pub mod faults;
 pub mod fencing;
+pub mod final_check;
 pub mod supersede;
