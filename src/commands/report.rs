@@ -131,6 +131,7 @@ async fn multi_workload_report(args: &ReportArgs, session: &Session) -> CommandR
             Err(reason) => unread.push((row.workload, reason)),
         }
     }
+    session.start_pod_informers(records.iter().map(|(workload, ..)| workload));
     let live_workloads = records.iter().map(|(workload, record, _)| read_live(session, workload, record));
     let live_workloads = stream::iter(live_workloads).buffered(READ_CONCURRENCY).collect::<Vec<_>>().await;
     for ((workload, record, holder), live) in records.iter().zip(&live_workloads) {
@@ -163,7 +164,7 @@ fn build_report(
 /// The live workload and its pods. A read error is noted in the report and does not fail it.
 async fn read_live(session: &Session, reference: &WorkloadRef, record: &Record) -> LiveWorkload {
     let uid = record.run.as_ref().map(|run| run.started.workload_uid.clone()).unwrap_or_default();
-    match final_check::read_live(&session.cluster, &RecordOwner { workload: reference.clone(), uid }).await {
+    match final_check::read_cached(&session.cluster, &RecordOwner { workload: reference.clone(), uid }).await {
         Ok(Some((workload, pods))) => {
             let pods = pods.into_iter().filter(|pod| workload.owns(pod)).map(|pod| (pod.uid.clone(), pod)).collect();
             LiveWorkload::Present { workload: Box::new(workload), pods }

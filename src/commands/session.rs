@@ -144,16 +144,22 @@ impl Session {
 
     /// Starts the node informer if there are many workloads, and shared informers in each namespace that has many.
     pub fn start_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
-        let mut counts = BTreeMap::<&str, usize>::new();
-        for workload in workloads {
-            *counts.entry(&workload.namespace).or_default() += 1;
-        }
+        let counts = count_by_namespace(workloads);
         let total = counts.values().sum();
         if total >= INFORMER_THRESHOLD {
             self.cluster.enable_node_informer(total);
         }
         for (namespace, _) in counts.into_iter().filter(|(_, count)| *count >= INFORMER_THRESHOLD) {
             self.store.start_informer(namespace);
+            self.cluster.start_informers(namespace);
+        }
+    }
+
+    /// Like [`Self::start_informers`], for a command that reads only the workloads and their pods.
+    pub(crate) fn start_pod_informers<'a>(&self, workloads: impl Iterator<Item = &'a WorkloadRef>) {
+        for (namespace, _) in
+            count_by_namespace(workloads).into_iter().filter(|(_, count)| *count >= INFORMER_THRESHOLD)
+        {
             self.cluster.start_informers(namespace);
         }
     }
@@ -247,6 +253,14 @@ impl Session {
             flags: self.connection_flags.clone(),
         }
     }
+}
+
+fn count_by_namespace<'a>(workloads: impl Iterator<Item = &'a WorkloadRef>) -> BTreeMap<&'a str, usize> {
+    let mut counts = BTreeMap::new();
+    for workload in workloads {
+        *counts.entry(workload.namespace.as_str()).or_default() += 1;
+    }
+    counts
 }
 
 /// Whether the variable is set to anything but `false` or an empty string.

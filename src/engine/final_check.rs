@@ -1,4 +1,4 @@
-//! The reads for the final check. They bypass every cache.
+//! The reads for the final check.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// The limit for all attempts together.
 const READ_TIMEOUT: Duration = Duration::from_mins(2);
 
-/// The workload and the pods that its selector matches. `None` if it was deleted, even if another one has its name.
-pub(crate) async fn read_live(
+/// The workload and the pods that its selector matches, from the server. `None` if it was deleted, even if another one has its name.
+async fn read_live(
     cluster: &KubeCluster,
     owner: &RecordOwner,
 ) -> Result<Option<(WorkloadView, Vec<PodView>)>, ClusterError> {
@@ -30,6 +30,18 @@ pub(crate) async fn read_live(
     // A ReplicaSet may have been created between the two reads.
     let workload = if pods.iter().all(|pod| workload.owns(pod)) { Some(workload) } else { read().await? };
     Ok(workload.map(|workload| (workload, pods)))
+}
+
+/// Like [`read_live`], but from the namespace's informers if they were started. For a command that changes nothing.
+pub(crate) async fn read_cached(
+    cluster: &KubeCluster,
+    owner: &RecordOwner,
+) -> Result<Option<(WorkloadView, Vec<PodView>)>, ClusterError> {
+    let Some(workload) = cluster.get_cached(&owner.workload).await?.filter(|workload| workload.uid == owner.uid) else {
+        return Ok(None);
+    };
+    let pods = cluster.cached_pods(&workload).await?;
+    Ok(Some((workload, pods)))
 }
 
 /// The final check of a run that has just ended. `was_held` is set if this process found its workload held.

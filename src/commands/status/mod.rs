@@ -21,7 +21,7 @@ use crate::core::exit::Exit;
 use crate::core::final_check::FinalCheck;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::{Status, scheduled_check_exit};
-use crate::engine::final_check::read_live;
+use crate::engine::final_check::read_cached;
 use crate::engine::{StatusReader, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::json;
@@ -195,13 +195,13 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
     Ok(rows)
 }
 
-/// Reads the workload and pods of each row that has a run. Only the check is kept, so memory does not grow with the
-/// number of workloads.
+/// Reads the workload and pods of each row that has a run.
 async fn read_present(session: &Session, rows: &mut [StatusRow]) {
+    session.start_pod_informers(rows.iter().map(|row| &row.workload));
     let reads = iter(rows).for_each_concurrent(CONCURRENT_READS, |row| async move {
         let Some(record) = row.record.as_ref().ok().filter(|record| record.run.is_some()) else { return };
         let owner = RecordOwner { workload: row.workload.clone(), uid: row.uid.clone() };
-        row.final_check = Some(match read_live(&session.cluster, &owner).await {
+        row.final_check = Some(match read_cached(&session.cluster, &owner).await {
             Ok(Some((workload, pods))) => {
                 row.managed_by = workload.managed_by;
                 FinalCheck::of(record, &workload, pods.iter(), session.clock.now())
