@@ -79,9 +79,9 @@ impl CommandError {
                 Self::refused(format!("another command has changed {workload} since the confirmation; run adopt again"))
             }
             Declined::JobOverruled { run } => {
-                Self::refused(format!("this Job started run {run} of {workload}, which was since undone or replaced"))
+                Self::refused(format!("this Job worked on run {run} of {workload}, which was since undone or replaced"))
                     .hint(format!("to see why: {}", command("history", workload)))
-                    .hint("to roll the values out again, create a new Job")
+                    .hint("to roll the values out again, create a Job with another --name")
             }
             Declined::UnconfirmedHolder(holder) => {
                 let message =

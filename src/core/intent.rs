@@ -3,7 +3,8 @@
 use super::adopt::options::AdoptOptions;
 use super::adopt::preflight::{self, AdoptableValues};
 use super::control::{ControlAction, ControlError, ControlIntent};
-use super::journal::{Entry, Record, RunStarted};
+use super::final_check::FinalCheck;
+use super::journal::{Entry, Record, RunStarted, Takeover};
 use super::model::workload::WorkloadRef;
 use super::outcome::{Goal, Outcome};
 use super::preflight::error::PreflightError;
@@ -31,7 +32,7 @@ pub enum Declined {
     Control(ControlAction, ControlError),
     /// Another command changed the values to adopt after the confirmation.
     ValuesChanged,
-    /// The same Job has already started this run, which was then rolled back, aborted or superseded.
+    /// The same Job has already worked on this run, which was then rolled back, aborted or superseded.
     JobOverruled {
         run: u32,
     },
@@ -50,7 +51,7 @@ impl RunIntent {
     /// requests the operation.
     pub fn first_entries(&self, record: &Record, workload: &WorkloadRef, by: &str) -> Result<Vec<Entry>, Declined> {
         match self {
-            Self::Start(start) => match overruled_run(record, start) {
+            Self::Start(start) => match overruled_run(record, start, by) {
                 Some(run) => Err(Declined::JobOverruled { run }),
                 None => Ok(first_entries(record, workload, start)?),
             },
@@ -72,10 +73,18 @@ impl RunIntent {
         let Self::Start(start) = self else { return None };
         let (Outcome::Done(goal) | Outcome::Partial(goal)) = result.outcome else { return None };
         let lacks_persistence = !start.policy.persist.is_none() && start.policy.persist != run.policy.persist;
+        let lacks_pods = match result.final_check {
+            Some(FinalCheck::Read { pods, with_values, .. }) => {
+                let covered = |run: &RunStarted| run.policy.steps.shares().last().map(|share| share.of(pods));
+                covered(start) > covered(run).max(Some(with_values))
+            }
+            Some(FinalCheck::Unknown { .. } | FinalCheck::WorkloadGone) | None => false,
+        };
         let (outcome, found) = match goal {
             Goal::Undone => (Outcome::Failed, "was being rolled back, so the values were not rolled out"),
             Goal::Aborted => (Outcome::Partial(goal), "was being aborted, so the values were not rolled out"),
             Goal::Validated if lacks_persistence => (Outcome::Partial(goal), "was started without this --persist mode"),
+            Goal::Validated if lacks_pods => (Outcome::Partial(goal), "was started with --steps that cover fewer pods"),
             Goal::Validated | Goal::Persisted => return None,
         };
         result.outcome = outcome;
@@ -83,16 +92,20 @@ impl RunIntent {
     }
 }
 
-/// The run that an earlier pod of the same Job started, unless it is still the last one and has not been given up.
+/// The run that an earlier pod of the same Job worked on, unless it is still the last one and has not been given up.
 /// Kubernetes retries a pod for many reasons, none of which may undo what an operator has done since.
-fn overruled_run(record: &Record, start: &RunStarted) -> Option<u32> {
-    let is_own = |run: &RunStarted| start.job.is_some() && run.job == start.job && run.revision == start.revision;
+fn overruled_run(record: &Record, start: &RunStarted, by: &str) -> Option<u32> {
+    start.job.as_ref()?;
+    // A pod that resumed another's run is recorded only as its operator, which all pods of the Job's index share.
+    let is_own = |run: &RunStarted, takeovers: &[Takeover]| {
+        run.revision == start.revision && (run.job == start.job || takeovers.iter().any(|takeover| takeover.by == by))
+    };
     match &record.run {
-        Some(last) if is_own(&last.started) => {
+        Some(last) if is_own(&last.started, &last.takeovers) => {
             last.outcome().is_some_and(|outcome| !outcome.is_validated()).then_some(last.started.run)
         }
         Some(_) | None => {
-            record.compacted.runs.iter().map(|run| &run.started).rfind(|run| is_own(run)).map(|run| run.run)
+            record.compacted.runs.iter().rfind(|run| is_own(&run.started, &run.takeovers)).map(|run| run.started.run)
         }
     }
 }
@@ -128,6 +141,16 @@ mod tests {
         let started = &mut record.run.as_mut().unwrap().started;
         started.job = Some("a".into());
         let retry = RunStarted { job: job.map(str::to_owned), ..started.clone() };
-        assert_eq!(overruled_run(&record, &retry), expected);
+        assert_eq!(overruled_run(&record, &retry, "job@resize-0"), expected);
+    }
+
+    #[test]
+    fn neither_does_the_retry_of_a_job_that_only_resumed_the_run() {
+        let mut record =
+            record(vec![Entry::Ended { ending: undone(), not_restored: Vec::new(), preempted: Vec::new() }]);
+        let run = record.run.as_mut().unwrap();
+        run.takeovers.push(Takeover { at: run.at, by: "job@resize-0".into() });
+        let retry = RunStarted { job: Some("a".into()), ..run.started.clone() };
+        assert_eq!(overruled_run(&record, &retry, "job@resize-0"), Some(1));
     }
 }

@@ -21,6 +21,8 @@ pub enum Outcome {
     Planned,
     /// Every eligible pod already has the values.
     Unchanged,
+    /// No pod needs a resize, but some are not ready with the values that a run gave them.
+    Unhealthy,
     /// There is no run to act on.
     NothingToDo,
     Done(Goal),
@@ -59,7 +61,7 @@ impl Outcome {
         match self {
             Self::Unchanged | Self::NothingToDo | Self::Done(_) => Exit::Done,
             Self::Planned => Exit::ChangesPending,
-            Self::Partial(_) | Self::Unchecked(_) | Self::Unconfirmed => Exit::PartiallyDone,
+            Self::Partial(_) | Self::Unchecked(_) | Self::Unconfirmed | Self::Unhealthy => Exit::PartiallyDone,
             Self::Unknown | Self::Error => Exit::Unexpected,
             Self::StartupInconclusive(_) => Exit::Inconclusive,
             Self::Failed => Exit::RolledBack,
@@ -83,6 +85,7 @@ impl Outcome {
         match self {
             Self::Planned => "planned",
             Self::Unchanged => "unchanged",
+            Self::Unhealthy => "unhealthy",
             Self::NothingToDo => "nothing to do",
             Self::Done(goal) | Self::Partial(goal) | Self::Unchecked(goal) | Self::StartupInconclusive(goal) => {
                 goal.label()

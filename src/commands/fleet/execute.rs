@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::Options;
-use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged};
+use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
 use crate::clock::Clock as _;
 use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::commands::pipeline::{Preflight, Prepared, Target};
@@ -183,6 +183,7 @@ async fn run_member(
         match preflight {
             Ok(Preflight::Ready(prepared)) => break *prepared,
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
+            Ok(Preflight::Unhealthy(problem)) => return Ok(unhealthy(&problem)),
             Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
             // Only an unexpected error, such as an API server outage, is retried.
             Err(error) if error.exit != Exit::Unexpected => return Err(error),

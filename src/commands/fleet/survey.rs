@@ -10,7 +10,9 @@ use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
+use crate::core::final_check::Problem;
 use crate::core::fleet::{FleetMember, RequestsDelta, WorkloadOutcome, approval};
+use crate::core::journal::Run;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::start_decision::StartDecision;
@@ -95,7 +97,10 @@ async fn survey_rollout(
     match report.errors(spec).into_iter().next() {
         Some(first) => Err(first.into()),
         None if report.has_work(spec) => Ok(SurveyResult::Pending),
-        None => Ok(SurveyResult::NothingToDo(unchanged())),
+        // A plan only tells whether there is something to change.
+        None => Ok(SurveyResult::NothingToDo(
+            report.safety.unready.as_ref().filter(|_| !session.is_read_only).map_or_else(unchanged, unhealthy),
+        )),
     }
 }
 
@@ -110,6 +115,8 @@ async fn survey_control(
     };
     let record = session.record(&workload).await?;
     member.uses_approval = approval::uses_approval(&record);
+    let is_unvalidated = record.run.as_ref().and_then(Run::outcome).is_some_and(|outcome| !outcome.is_validated());
+    member.doubt = is_unvalidated.then_some("its last run was not validated");
     // Preflight prints the warnings when the workload starts.
     let run = match request.select_run(session, &workload, &record, &|_| {}).await? {
         Ok(selected) => selected.run,
@@ -128,6 +135,10 @@ async fn survey_control(
 
 pub(super) fn unchanged() -> WorkloadOutcome {
     WorkloadOutcome::new(Outcome::Unchanged, "")
+}
+
+pub(super) fn unhealthy(problem: &Problem) -> WorkloadOutcome {
+    WorkloadOutcome::new(Outcome::Unhealthy, problem.to_string())
 }
 
 pub(super) fn nothing_to_do(reason: &CommandError) -> WorkloadOutcome {

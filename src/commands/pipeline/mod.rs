@@ -23,16 +23,19 @@ use super::ui::confirm::{can_prompt, confirm_takeover};
 use super::ui::{progress, signals};
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
+use crate::core::final_check::Problem;
 use crate::core::fleet::Waves;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::core::status::command;
 use crate::engine::RunRequest;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
+use crate::render::term::text::sanitize;
 
 const WAVES_HINT: &str = "--waves takes contexts such as staging,eu, or shares of the workloads such as 10%,100%";
 
@@ -160,6 +163,8 @@ pub enum Preflight {
     Ready(Box<Prepared>),
     /// Every eligible pod already has the values.
     Unchanged,
+    /// Like `Unchanged`, but pods are not ready with them.
+    Unhealthy(Problem),
     /// There is no run to act on: an error for a single workload, a success in a fleet.
     NothingToDo(CommandError),
 }
@@ -236,6 +241,12 @@ impl Target<'_> {
         let prepared = match progress::during(session.mode(), "planning", None, preflight).await?? {
             Preflight::Ready(prepared) => *prepared,
             Preflight::NothingToDo(reason) => return Err(reason),
+            Preflight::Unhealthy(problem) => {
+                let (name, status) = (full_name(self.workload()), command("status", self.workload()));
+                print_wrapped(&format!("{name} unchanged, but {}\n", sanitize(&problem.to_string())))?;
+                write_stderr(&format!("to inspect: {status}\n"));
+                return Ok(Some(Outcome::Unhealthy));
+            }
             Preflight::Unchanged => {
                 let name = full_name(self.workload());
                 print_wrapped(&format!("{name} unchanged: every eligible pod has these values\n"))?;
@@ -261,7 +272,7 @@ pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
         let outcome = Box::pin(target.run(None)).await?;
         worst = worst.max(outcome.exit());
         let may_continue = outcome.is_success()
-            || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_))
+            || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy)
             || outcome.awaits_approval() && !target.prompts_for_approval();
         if !may_continue {
             break;

@@ -139,7 +139,7 @@ pub(crate) async fn preflight(
                 "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
             )]);
         }
-        return Ok(Preflight::Unchanged);
+        return Ok(report.safety.unready.map_or(Preflight::Unchanged, Preflight::Unhealthy));
     }
     let reference = spec.recommendation.workload.clone();
     let metrics = args.credential_guard(session, spec, warn).metrics(&report.analysis(spec), &reference)?;

@@ -3,6 +3,7 @@
 use std::io::{BufRead as _, BufReader};
 
 use jiff::Timestamp;
+use tokio::task::JoinHandle;
 
 use super::signals;
 use crate::clock::Clock as _;
@@ -22,7 +23,15 @@ pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<boo
     if yes {
         return Ok(true);
     }
-    let prompt = prompt.into().with_flags(&command_line_flags());
+    // The read below blocks this task, which therefore cannot react to a signal.
+    let exit = signals::exit_at_first(" cancelled; this request changed nothing");
+    let answer = ask(prompt.into());
+    exit.inspect(JoinHandle::abort);
+    answer
+}
+
+fn ask(prompt: Prompt) -> CommandResult<bool> {
+    let prompt = prompt.with_flags(&command_line_flags());
     if !can_prompt() {
         return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {prompt}"))
             .hint("pass --yes to skip the confirmation"));
@@ -52,10 +61,10 @@ pub(crate) async fn confirm_takeover(
     Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
 }
 
-/// Prompts on another thread, because a signal does not end a blocking read once the command handles signals.
+/// Prompts on another thread, so that a signal returns an error and the caller can clean up.
 pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<bool> {
     let (signals, prompt) = (signals::current()?, prompt.into());
-    let answer = tokio::task::spawn_blocking(environment::inherit(|| confirm(prompt, false)));
+    let answer = tokio::task::spawn_blocking(environment::inherit(|| ask(prompt)));
     tokio::select! {
         biased;
         signal = signals.first() => {

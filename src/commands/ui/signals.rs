@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use futures::stream::StreamExt as _;
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::screen::Screen;
@@ -41,6 +42,12 @@ pub(crate) fn current() -> io::Result<Signals> {
         Some(signals) => Ok(signals.clone()),
         None => Ok(signals.insert(Signals::listen()?).clone()),
     }
+}
+
+/// Starts a task that exits at the first signal. `None` if signals still end the process by themselves.
+pub(crate) fn exit_at_first(message: &'static str) -> Option<JoinHandle<()>> {
+    let signals = Scope::current().signals.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+    Some(environment::spawn(async move { exit_with_signal(signals.first().await, message) }))
 }
 
 impl Signals {

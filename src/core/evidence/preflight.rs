@@ -2,6 +2,7 @@
 //! already have the values are still healthy.
 
 use super::recheck::{self, UnhealthyPod};
+use crate::core::final_check::Problem;
 use crate::core::journal::Record;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
@@ -19,6 +20,10 @@ pub struct SafetyChecks {
     pub startup_warning: Option<String>,
     /// Pods that have crashed while running with the recommended values.
     pub unhealthy: Vec<UnhealthyPod>,
+    /// Pods that are not ready with the recommended values, if those are the last run's.
+    pub unready: Option<Problem>,
+    /// The record has the requested persistence, but the cluster lacks its admission policy.
+    pub lacks_policy: bool,
 }
 
 impl SafetyChecks {

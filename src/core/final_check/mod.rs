@@ -12,7 +12,7 @@ use serde::Serialize;
 pub use self::problem::{NamedPod, Problem};
 use self::rollback::RunValues;
 use super::evidence::recheck::{self, UnhealthyPod};
-use super::journal::{PodDisposition, Record, Run, RunStarted, Stage, StepRecord};
+use super::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage, StepRecord};
 use super::model::pod::{ContainerView, PodView};
 use super::model::resize;
 use super::model::resources::contains_values;
@@ -93,6 +93,14 @@ impl FinalCheck {
         if let [Problem::Crashed { pods }, ..] = self.problems() { pods } else { &[] }
     }
 
+    pub(crate) fn has_unhealthy_pods(&self) -> bool {
+        !self.crashed().is_empty() || self.unready().is_some()
+    }
+
+    pub(crate) fn unready(&self) -> Option<&Problem> {
+        self.problems().iter().find(|problem| matches!(problem, Problem::Unready { .. }))
+    }
+
     /// Whether pods have the values of a run that was rolled back.
     pub(crate) fn keeps_values(&self) -> bool {
         self.problems().iter().any(|problem| matches!(problem, Problem::KeepsValues { .. }))
@@ -115,7 +123,7 @@ impl Live<'_> {
             | RunOutcome::Persisted => {
                 let is_held = *outcome == RunOutcome::Persisted && run.adoption.is_some() && is_paused(self.workload);
                 let problems = [
-                    self.unready(run, crashed),
+                    self.unready(&run.started, run, crashed),
                     self.overwritten(&run.started, outcome),
                     self.lacking(&run.started, &run.steps, with_values),
                     is_held.then_some(Problem::Held),
@@ -123,9 +131,11 @@ impl Live<'_> {
                 problems.into_iter().flatten().collect()
             }
             RunOutcome::RolledBack { cause } | RunOutcome::RollbackIncomplete { cause } => {
-                return self.after_rollback(record, run, cause);
+                return self.after_rollback(record, run, cause, crashed);
             }
-            RunOutcome::Aborted { .. } => Vec::from_iter(self.pending_resizes(run)),
+            RunOutcome::Aborted { .. } => {
+                self.unready(&run.started, run, crashed).into_iter().chain(self.pending_resizes(run)).collect()
+            }
             RunOutcome::Superseded { .. } => Vec::new(),
         };
         (with_values, problems)
@@ -142,15 +152,16 @@ impl Live<'_> {
         (!pods.is_empty()).then_some(pods)
     }
 
-    /// A pod that was created with the values gets the run's timeout to start, unless it has crashed.
-    fn unready(&self, run: &Run, crashed: &[UnhealthyPod]) -> Option<Problem> {
+    /// The unready pods with the values of `started`. One that the last run did not resize gets time to start, unless it
+    /// has crashed.
+    fn unready(&self, started: &RunStarted, run: &Run, crashed: &[UnhealthyPod]) -> Option<Problem> {
         let is_starting = |pod: &PodView| {
             !run.pods.contains_key(&pod.uid)
                 && pod.created_at.is_some_and(|at| elapsed(at, self.now) < run.started.policy.resize_timeout)
                 && !crashed.iter().any(|unhealthy| unhealthy.pod == pod.name)
         };
         let is_unready =
-            |pod: &PodView| !pod.is_ready() && resize::reports_values(pod, &run.started.target) && !is_starting(pod);
+            |pod: &PodView| !pod.is_ready() && resize::reports_values(pod, &started.target) && !is_starting(pod);
         self.named(is_unready).map(|pods| Problem::Unready { pods })
     }
 
@@ -187,7 +198,13 @@ impl Live<'_> {
         self.named(is_pending).map(|pods| Problem::ResizePending { pods })
     }
 
-    fn after_rollback(&self, record: &Record, run: &Run, cause: &Cause) -> (usize, Vec<Problem>) {
+    fn after_rollback(
+        &self,
+        record: &Record,
+        run: &Run,
+        cause: &Cause,
+        crashed: &[UnhealthyPod],
+    ) -> (usize, Vec<Problem>) {
         let values = RunValues::of(run);
         let kept = self.named(|pod| values.are_on(pod));
         let from_before = self
@@ -195,9 +212,11 @@ impl Live<'_> {
             .filter(|_| matches!(cause, Cause::Requested { .. }));
         let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
         let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
+        let earlier = earlier_validated_run(record);
         let problems = [
             kept.map(|pods| Problem::KeepsValues { pods }),
-            self.earlier_run_lost(record),
+            earlier.and_then(|earlier| self.unready(&earlier.started, run, crashed)),
+            earlier.and_then(|earlier| self.lost(earlier)),
             from_before.map(|pods| Problem::HadValuesBefore { pods, any_restored: self.pods.iter().any(is_restored) }),
             values.are_in(&self.workload.template).then(|| Problem::TemplateKeepsValues {
                 source: self.workload.managed_by.map(|tool| tool.source().to_owned()),
@@ -206,16 +225,18 @@ impl Live<'_> {
         (with_values, problems.into_iter().flatten().collect())
     }
 
-    /// After rollbacks, the values that count are those of the validated run before them.
-    fn earlier_run_lost(&self, record: &Record) -> Option<Problem> {
-        let left_nothing =
-            |outcome: &RunOutcome| outcome.cause().is_some() || matches!(outcome, RunOutcome::Superseded { .. });
-        let run = record.compacted.runs.iter().rfind(|run| !left_nothing(&run.outcome))?;
+    fn lost(&self, run: &RunSummary) -> Option<Problem> {
         let lacking = || self.lacking(&run.started, &run.steps, self.count_with_values(&run.started));
-        let is_lost =
-            run.outcome.is_validated() && self.overwritten(&run.started, &run.outcome).or_else(lacking).is_some();
-        is_lost.then_some(Problem::EarlierValuesLost { run: run.started.run })
+        let problem = self.overwritten(&run.started, &run.outcome).or_else(lacking);
+        problem.map(|_| Problem::EarlierValuesLost { run: run.started.run })
     }
+}
+
+/// After rollbacks, the values that count are those of the validated run before them.
+fn earlier_validated_run(record: &Record) -> Option<&RunSummary> {
+    let left_nothing =
+        |outcome: &RunOutcome| outcome.cause().is_some() || matches!(outcome, RunOutcome::Superseded { .. });
+    record.compacted.runs.iter().rfind(|run| !left_nothing(&run.outcome)).filter(|run| run.outcome.is_validated())
 }
 
 #[cfg(test)]

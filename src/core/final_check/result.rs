@@ -32,7 +32,9 @@ impl RunResult {
         let has_failed = matches!(self.outcome, Outcome::Failed | Outcome::StartupInconclusive(Goal::Undone));
         let is_news = match problem {
             Problem::Unready { pods } => {
-                !allow_unhealthy && self.mark(pods, PodState::Unhealthy, "has the values and is not ready")
+                self.conclusion.is_validated()
+                    && !allow_unhealthy
+                    && self.mark(pods, PodState::Unhealthy, "has the values and is not ready")
             }
             Problem::LacksValues { pods } => self.mark(pods, PodState::Skipped, "does not have the values"),
             // A failed run restores the pods that it changed, not those that a release gave the same values.

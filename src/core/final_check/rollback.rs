@@ -1,5 +1,6 @@
 //! Which pods have values because of a run, including pods that it never selected, and what a rollback restores on them.
 
+use std::convert::identity;
 use std::sync::Arc;
 
 use crate::core::journal::{PodDisposition, RecordedPod, Run};
@@ -8,6 +9,7 @@ use crate::core::model::pod_health::restart_counts;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadView;
+use crate::core::run::outcome::RunOutcome;
 
 /// The values that a run changed.
 pub(crate) struct RunValues<'a> {
@@ -42,15 +44,25 @@ impl<'a> RunValues<'a> {
         self.run.pods.contains_key(&pod.uid) && self.changes_of(pod).next().is_some()
     }
 
-    /// Whether the pod has any of the values. A later release may have changed the others.
     pub(crate) fn are_on(&self, pod: &PodView) -> bool {
-        self.changes_of(pod).any(|change| has(pod, change))
+        let mut found = self.changes_of(pod).map(|change| has(pod, change));
+        if self.run.pods.contains_key(&pod.uid) { found.any(identity) } else { self.counts_as_present(found) }
     }
 
     pub(super) fn are_in(&self, template: &ContainerResources) -> bool {
-        changes(&self.run.started.target, &self.usual_baseline).any(|(name, key, value, _)| {
+        self.counts_as_present(changes(&self.run.started.target, &self.usual_baseline).map(|(name, key, value, _)| {
             template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
-        })
+        }))
+    }
+
+    /// Whether a template or a pod made from it has the run's values, given which of them it has. One is enough until the
+    /// run is rolled back, because a release may have changed the others. After that, keeping some is a deliberate choice.
+    fn counts_as_present(&self, mut found: impl Iterator<Item = bool>) -> bool {
+        if matches!(self.run.outcome(), Some(RunOutcome::RolledBack { .. })) {
+            found.reduce(|all, next| all && next).unwrap_or(false)
+        } else {
+            found.any(identity)
+        }
     }
 
     /// The pods that have the values although the run never selected them, each with the values to restore.

@@ -97,3 +97,20 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
     let found = RunValues::of(&run).unselected_pods(&workload(NEW), pods.iter());
     assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
 }
+
+#[test]
+fn a_release_after_a_rollback_may_keep_some_of_the_values() {
+    let mut record = ended(undone());
+    record.run.as_mut().unwrap().started.target = containers(&[("app", "requests.cpu=250m,limits.memory=1Gi")]);
+    let keeps = |values: &str| {
+        FinalCheck::of(&record, &workload(values), [pod(2, values)].iter(), Timestamp::UNIX_EPOCH).keeps_values()
+    };
+    assert!(keeps("requests.cpu=250m,limits.memory=1Gi"));
+    assert!(!keeps("requests.cpu=10m,limits.memory=1Gi"));
+}
+
+#[test]
+fn pods_that_an_abort_left_unready_are_found() {
+    let (aborted, pod) = (RunOutcome::Aborted { by: "ann@desk".into() }, PodView { ready_since: None, ..pod(0, NEW) });
+    assert_eq!(problems(aborted, OLD, &[pod]), ["1 pod is not ready with the values: web-0"]);
+}

@@ -43,9 +43,9 @@ pub(crate) struct FleetMember {
     /// Its nodes have too little free capacity for the change.
     #[serde(skip)]
     pub lacks_capacity: bool,
-    /// Pods that already have the values have crashed with them.
+    /// Why having nothing to do does not let later waves start.
     #[serde(skip)]
-    pub has_crashed_pods: bool,
+    pub doubt: Option<&'static str>,
     /// The command ends or undoes its run, which no earlier wave may block.
     #[serde(skip)]
     pub restores: bool,
@@ -70,7 +70,7 @@ impl FleetMember {
             warning: None,
             startup_warning: None,
             lacks_capacity: false,
-            has_crashed_pods: false,
+            doubt: None,
             restores: false,
             has_unfinished_or_validated_run: false,
             uses_approval: false,
@@ -103,7 +103,7 @@ impl FleetMember {
             requests_delta,
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
-            has_crashed_pods: !preflight.safety.unhealthy.is_empty(),
+            doubt: (!preflight.safety.unhealthy.is_empty()).then_some("its pods have crashed at their values"),
             restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,

@@ -37,25 +37,16 @@ impl WaveGate<'_> {
             let mut counterparts =
                 namesakes.filter(|(member, _)| !has_same_namespace || member.workload == later.workload);
             counterparts.find_map(|(member, outcome)| match outcome? {
-                Outcome::Unchanged if member.has_crashed_pods => {
-                    Some(format!("its pods have crashed at their values in context {context}"))
+                Outcome::Unchanged | Outcome::NothingToDo => {
+                    member.doubt.map(|doubt| format!("{doubt} in context {context}"))
                 }
-                outcome if may_promote(outcome) => None,
+                Outcome::Done(Goal::Validated | Goal::Persisted)
+                | Outcome::Partial(Goal::Validated | Goal::Persisted) => None,
                 outcome => Some(format!("its values did not pass in context {context} ({})", outcome.label())),
             })
         });
         reason.map(|reason| WorkloadOutcome::new(Outcome::Refused, reason))
     }
-}
-
-const fn may_promote(outcome: &Outcome) -> bool {
-    matches!(
-        outcome,
-        Outcome::Unchanged
-            | Outcome::NothingToDo
-            | Outcome::Done(Goal::Validated | Goal::Persisted)
-            | Outcome::Partial(Goal::Validated | Goal::Persisted)
-    )
 }
 
 #[cfg(test)]
@@ -95,6 +86,7 @@ mod tests {
     #[case(Outcome::Planned, true)]
     #[case(Outcome::Unchecked(Goal::Validated), true)]
     #[case(Outcome::Unconfirmed, true)]
+    #[case(Outcome::Unhealthy, true)]
     #[case(Outcome::Unknown, true)]
     #[case(Outcome::StoppedWhilePersisting(StopReason::TimedOut), true)]
     #[case(Outcome::StartupInconclusive(Goal::Validated), true)]
@@ -125,9 +117,12 @@ mod tests {
         assert!(!is_blocked(BOTH, &[validated, (member("staging", "blog", "web"), Outcome::Failed)]));
     }
 
-    #[test]
-    fn unchanged_pods_that_crash_at_their_values_block() {
-        let crashing = FleetMember { has_crashed_pods: true, ..member("staging", "shop", "web") };
-        assert!(is_blocked(BOTH, &[(crashing, Outcome::Unchanged)]));
+    #[rstest]
+    fn having_nothing_to_do_blocks_after_crashes_or_a_rollback(
+        #[values(Outcome::Unchanged, Outcome::NothingToDo)] outcome: Outcome,
+    ) {
+        let doubtful =
+            FleetMember { doubt: Some("its last run was not validated"), ..member("staging", "shop", "web") };
+        assert!(is_blocked(BOTH, &[(doubtful, outcome)]));
     }
 }

@@ -21,6 +21,7 @@ pub use entry::{Append, Entry, RunStarted};
 pub(crate) use entry::{ExclusionReason, Generations, SelectedPod};
 pub(crate) use run::{Approval, RecordedPod, StepRecord, most_frequent};
 pub use run::{PodDisposition, Run, Stage};
+pub(crate) use takeover::Takeover;
 
 use self::snapshot::RunSnapshot;
 

@@ -167,7 +167,7 @@ impl PreflightReport {
             Persist::Adopt => self.workload.new_pods_have(spec.recommendation.containers()),
             Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => {
                 let persistence = self.record.compacted.persistence.as_ref();
-                persistence.is_some_and(|persisted| persisted.revision == spec.revision())
+                persistence.is_some_and(|persisted| persisted.revision == spec.revision()) && !self.safety.lacks_policy
             }
         };
         match self.start_decision(spec) {

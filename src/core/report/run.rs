@@ -177,6 +177,7 @@ impl RunReport {
         gaps.extend(history_entry.ended.map(|_| ObservationGap::AfterTheEnd));
         let validated = detailed.filter(|_| status == ReportStatus::Done);
         let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
+        let is_unhealthy = final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods);
         let keeps_values = final_check.as_ref().is_some_and(FinalCheck::keeps_values);
         Ok(Self {
             checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
@@ -185,7 +186,9 @@ impl RunReport {
             workload: inputs.workload.clone(),
             effect: RunEffect::current(&history_entry, detailed, inputs.live),
             gaps,
-            new_pods: validated.map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
+            new_pods: validated
+                .filter(|_| !is_unhealthy)
+                .map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
             undo: if keeps_values {
                 RollbackOption::Command(command("rollback", inputs.workload))
             } else {

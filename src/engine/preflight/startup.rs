@@ -1,17 +1,21 @@
 //! Preflight for the startup check (its permissions, and whether its mode is safe) and for the health recheck.
 
 use super::{PreflightFailure, PreflightRunner};
+use crate::cluster::ClusterError;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::permissions::permissions_to_evict;
+use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::eviction::mode::Mode;
 use crate::core::evidence::preflight::SafetyChecks;
 use crate::core::evidence::recheck::unhealthy_pods;
+use crate::core::final_check::FinalCheck;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;
+use crate::core::persist::{Persist, PolicyType};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
 use crate::core::startup::{StartupMode, preflight};
@@ -26,11 +30,39 @@ impl PreflightRunner<'_> {
     ) -> Result<SafetyChecks, PreflightFailure> {
         let (values, mode, now) = (spec.recommendation.containers(), spec.policy.verify_startup, self.clock.now());
         let owned = pods.iter().filter(|pod| workload.owns(pod));
+        let is_last_run = record.run.as_ref().is_some_and(|run| run.started.revision == spec.revision());
+        let check =
+            (is_last_run && !spec.policy.allow_unhealthy).then(|| FinalCheck::of(record, workload, pods.iter(), now));
         Ok(SafetyChecks {
+            unready: check.and_then(|check| check.unready().cloned()),
+            lacks_policy: self.lacks_policy(record, spec).await?,
             startup_refusal: self.startup_refusal(workload, values, mode).await?,
             startup_warning: preflight::warning(mode, workload, values, pods),
             unhealthy: unhealthy_pods(&record.summaries(now), values, owned, now),
         })
+    }
+
+    async fn lacks_policy(&self, record: &Record, spec: &RunSpec) -> Result<bool, PreflightFailure> {
+        let needed: &[PolicyType] = match spec.policy.persist {
+            Persist::None | Persist::Adopt => return Ok(false),
+            Persist::AdmissionOnNextPodTemplateChange => &[PolicyType::Template],
+            Persist::Pods => &[PolicyType::Template, PolicyType::Pods],
+        };
+        let revision = spec.revision();
+        if record.pending_persistence().is_none_or(|pending| pending.revision != revision) {
+            return Ok(false);
+        }
+        let installed = match self.cluster.installed(Some(&spec.recommendation.workload)).await {
+            // Then only the record can tell.
+            Err(ClusterError::Forbidden { .. }) => return Ok(false),
+            installed => installed?,
+        };
+        let is_installed = |needed: &PolicyType| {
+            installed
+                .iter()
+                .any(|policy| policy.policy_type == *needed && policy.bound && policy.revision == revision.short())
+        };
+        Ok(!needed.iter().all(is_installed))
     }
 
     pub(crate) async fn require_startup_permissions(

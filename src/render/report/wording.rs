@@ -90,6 +90,9 @@ impl Format {
         let keeps_values = run_report.final_check.as_ref().is_some_and(FinalCheck::keeps_values);
         let restored = if keeps_values { "Some pods have its values now." } else { ALL_RESTORED };
         match (run_report.status, &run_report.effect) {
+            (ReportStatus::Done, _) if run_report.final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods) => {
+                format!("The new values of {name} passed every step, but pods that have them are now unhealthy.")
+            }
             (ReportStatus::Done, RunEffect::Changed(change)) => {
                 let tried = if passed_steps > 1 {
                     format!("The change was tried on a few pods first, in {passed_steps} steps, and every step passed.")

@@ -206,7 +206,7 @@ pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<String> {
 fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
     if status.gone.is_some() {
         vec!["history"]
-    } else if run.is_ended() && !status.unhealthy.is_empty() {
+    } else if run.is_ended() && status.final_check.has_unhealthy_pods() {
         can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
     } else if status.final_check.keeps_values() {
         vec!["rollback", "history"]
