@@ -142,8 +142,9 @@ pub struct RequestsDelta {
 }
 
 impl RequestsDelta {
+    /// The change over the pods that the steps resize.
     pub fn of(plan: &Plan) -> Self {
-        let changes = plan.eligible().filter(|(_, eligible)| !eligible.at_target).map(|(pod, _)| pod.effective);
+        let changes = plan.pods.iter().filter(|pod| pod.to_resize().is_some()).map(|pod| pod.effective);
         changes.fold(Self::default(), |total, effective| {
             let delta = |key| amount(effective.after.get(key)).saturating_sub(amount(effective.before.get(key)));
             total.plus(Self { millicores: delta(ResourceKey::RequestsCpu), bytes: delta(ResourceKey::RequestsMemory) })

@@ -133,3 +133,10 @@ fn the_prompt_has_the_plans_warnings() {
     assert_eq!(preflight.plan.steps.iter().map(|step| step.pods).collect::<Vec<_>>(), [1, 3]);
     assert_eq!(preflight.run_started_entry(&spec, None, "test").policy.steps.to_string(), "1,50");
 }
+
+#[test]
+fn pods_that_no_step_selects_change_no_requests() {
+    let one_pod = |spec: &mut RunSpec| spec.policy.steps = "1".parse().unwrap();
+    let (preflight, _) = fixture(WorkloadKind::Deployment, "requests.cpu=100m", "requests.cpu=50m", one_pod);
+    assert_eq!(crate::core::fleet::RequestsDelta::of(&preflight.plan).millicores, -50);
+}
