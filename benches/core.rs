@@ -135,6 +135,7 @@ fn started_rollout(count: usize) -> Rollout {
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        template: ContainerResources::new(),
         version: "0".into(),
     };
     let entries = vec![Entry::RunStarted(Box::new(run))];

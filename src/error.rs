@@ -14,7 +14,7 @@ use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::persist::PersistRefusal;
-use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::error::{PreflightError, ValuesError};
 use crate::core::run::outcome::StopReason;
 use crate::core::status::command;
 use crate::engine::preflight::PreflightFailure;
@@ -187,6 +187,12 @@ impl From<PreflightError> for CommandError {
     }
 }
 
+impl From<ValuesError> for CommandError {
+    fn from(error: ValuesError) -> Self {
+        PreflightError::Values(error).into()
+    }
+}
+
 impl From<PreflightFailure> for CommandError {
     fn from(error: PreflightFailure) -> Self {
         match error {
@@ -200,10 +206,6 @@ impl From<PreflightFailure> for CommandError {
 impl From<PersistRefusal> for CommandError {
     fn from(refusal: PersistRefusal) -> Self {
         match refusal {
-            PersistRefusal::NoValidatedRun(workload) => {
-                Self::refused(format!("{workload} has no validated run to persist"))
-                    .hint(format!("{} --set …", command("rollout", &workload)))
-            }
             PersistRefusal::RunUnfinished { workload, run } => {
                 Self::refused(format!("run {run} of {workload} has not finished")).hint(command("abort", &workload))
             }

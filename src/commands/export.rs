@@ -140,7 +140,7 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
     }
     let workload = parse(&args.source.workload, &session.connection.namespace)?;
     let record = read_workload_record(session, &workload).await?.record;
-    let (recommendation, run) = validated_values(&workload, &record)?;
+    let (recommendation, run) = validated_values(session, &workload, &record).await?;
     warn_if_unhealthy(session, &workload, &record).await;
     let started_at = run.at.strftime("%Y-%m-%d %H:%M:%SZ");
     let (number, revision) = (run.started.run, &run.started.revision);

@@ -11,8 +11,9 @@ use super::manifest_input::{diagnostic, read_input};
 use super::offline_source_scope;
 use super::session::{Session, print, write_stderr};
 use super::ui::progress;
-use super::validated_values::{validated_values, warn_if_unhealthy};
+use super::validated_values::{values_for_template, warn_if_unhealthy};
 use crate::core::exit::Exit;
+use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::run::policy::PolicyPatch;
 use crate::error::{CommandError, CommandResult};
@@ -139,7 +140,8 @@ async fn validated_recommendations(
             if record.validated().is_none() {
                 continue;
             }
-            let (recommendation, run) = validated_values(&owner.workload, &record)?;
+            // These values override the manifest's by design, so the live template does not matter.
+            let (recommendation, run) = values_for_template(&owner.workload, &record, &ContainerResources::new())?;
             warn_if_unhealthy(session, &owner.workload, &record).await;
             let source = format!("run {} of {}", run.started.run, owner.workload);
             recommendations.push(LoadedRecommendation {

@@ -11,11 +11,12 @@ use super::session::{Session, print, write_stderr};
 use super::status::not_found;
 use super::ui::confirm::confirm;
 use super::ui::printer::show;
+use super::validated_values::{drop_injected_sidecars, values_for_template};
 use crate::clock::Clock;
 use crate::cluster::ClusterError;
 use crate::cluster::persist::{AdmissionRejection, PolicyClient};
 use crate::core::exit::Exit;
-use crate::core::journal::{Entry, Record, Validated};
+use crate::core::journal::{Entry, Record};
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{
@@ -206,14 +207,17 @@ async fn persist_request(
 ) -> CommandResult<PersistRequest> {
     let reference = &workload.reference;
     let record = session.journal(workload).await?.record;
-    let Validated { started, baselines, .. } = persist::run_to_persist(&record, reference)?;
+    let (mut recommendation, run) = values_for_template(reference, &record, &workload.template)?;
+    drop_injected_sidecars(session, &mut recommendation).await?;
     let pods = session.cluster.pods(workload).await?.pods;
     let owners = pods.iter().filter(|pod| workload.owns(pod)).filter_map(|pod| pod.owner_uid.as_deref());
     Ok(PersistRequest {
         mode: args.persist,
         warn: args.persist_warn,
         owners: owners.map(str::to_owned).collect(),
-        ..PersistRequest::of(reference, started, &session.process.operator, &baselines)
+        target: recommendation.containers().clone(),
+        validated: recommendation.containers().clone(),
+        ..PersistRequest::of(reference, run.started, &session.process.operator, &run.baselines)
     })
 }
 

@@ -1,5 +1,5 @@
-//! The values of a workload's last validated run, for `commit`, `export` and `inject`: reads them, adapts them to the
-//! manifest, and rechecks the health of the pods that have them.
+//! The values of a workload's last validated run, for `commit`, `export`, `inject` and `persist policy`: reads them,
+//! adapts them to the manifest, and rechecks the health of the pods that have them.
 
 use super::args::recommendation::injected;
 use super::session::{Session, warn, write_stderr};
@@ -7,32 +7,39 @@ use crate::clock::Clock as _;
 use crate::core::adopt::with_live_requests;
 use crate::core::evidence::recheck::{self, UnhealthyPod};
 use crate::core::exit::Exit;
-use crate::core::journal::{Record, Validated};
+use crate::core::journal::{Record, RunStarted, Validated};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::persist::values::{RunValues, drop_injected, values_to_keep};
 use crate::core::persist::with_earlier_values;
 use crate::core::status::command;
 use crate::error::{CommandError, CommandResult};
 
-/// The values as a recommendation, and the run that validated them.
-pub(crate) fn validated_values<'a>(
+/// The values as a recommendation, and the run that validated them. Refuses them if the live template has changed since.
+pub(crate) async fn validated_values<'a>(
+    session: &Session,
     workload: &WorkloadRef,
     record: &'a Record,
+) -> CommandResult<(Recommendation, Validated<'a>)> {
+    let template = session.find_workload(workload).await?.map(|live| live.template).unwrap_or_default();
+    values_for_template(workload, record, &template)
+}
+
+/// Like [`validated_values`], for a given template. No template change overtakes the run if `template` is empty.
+pub(crate) fn values_for_template<'a>(
+    workload: &WorkloadRef,
+    record: &'a Record,
+    template: &ContainerResources,
 ) -> CommandResult<(Recommendation, Validated<'a>)> {
     let Some(run) = record.validated() else {
         return Err(CommandError::refused(format!("{workload} has no validated run in its record"))
             .hint(command("history", workload)));
     };
-    if let Some(denial) = record.denial(&run.started.revision) {
-        return Err(CommandError::refused(format!(
-            "run {} of {workload} was validated, but run {} denied its values: {}",
-            run.started.run, denial.run, denial.cause
-        ))
-        .hint(command("denied", workload)));
-    }
-    let values = with_earlier_values(&run.started.target, &run.baselines, &record.values_left_on_pods());
-    Ok((recommendation_of(workload, values)?, run))
+    let RunStarted { revision, target, .. } = run.started;
+    let with_earlier = &with_earlier_values(target, &run.baselines, &record.values_left_on_pods());
+    let values = RunValues { run: run.started.run, revision, target, with_earlier };
+    Ok((recommendation_of(workload, values_to_keep(record, workload, values, template)?)?, run))
 }
 
 /// The values come from a valid recommendation, so an error is unexpected.
@@ -50,21 +57,10 @@ pub(crate) async fn drop_injected_sidecars(
     if values.keys().all(|name| view.template.contains_key(name)) {
         return Ok(Some(view));
     }
-    let sidecars = injected(session, &view).await?;
-    let names = values.keys().filter(|name| sidecars.contains_key(*name)).cloned().collect::<Vec<_>>();
-    if names.is_empty() {
-        return Ok(Some(view));
+    if let Some(note) = drop_injected(&view.reference, &mut values, &injected(session, &view).await?)? {
+        write_stderr(&format!("{note}\n"));
+        *recommendation = recommendation_of(&view.reference, values)?;
     }
-    let (workload, names) = (&view.reference, names.join(", "));
-    let message = format!(
-        "the template of {workload} does not contain injected containers, such as service mesh sidecars: {names}"
-    );
-    values.retain(|name, _| !sidecars.contains_key(name));
-    if values.is_empty() {
-        return Err(CommandError::refused(message).hint("set their resources in the injector's configuration"));
-    }
-    write_stderr(&format!("skipped: {message}; set their resources in the injector's configuration\n"));
-    *recommendation = recommendation_of(workload, values)?;
     Ok(Some(view))
 }
 

@@ -79,6 +79,7 @@ pub(crate) fn run_started() -> RunStarted {
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        template: ContainerResources::new(),
         version: "0".into(),
     }
 }

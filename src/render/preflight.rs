@@ -1,5 +1,7 @@
 //! The messages and hints of preflight errors, and the RBAC manifest that follows a permission error.
 
+mod values;
+
 use std::fmt;
 
 use crate::core::evidence::recheck;
@@ -75,6 +77,7 @@ fn message(error: &PreflightError) -> String {
             format!("--persist={} does not support Argo Rollouts such as {workload}", mode.name())
         }
         E::Adoption(error) => adoption_message(error),
+        E::Values(error) => values::message(error),
         E::EvictionFallback(error) => eviction_fallback_message(error),
         E::StartupCheck(error) => startup_check_message(error),
     }
@@ -141,6 +144,7 @@ pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
         | E::OperatorManaged { .. }
         | E::OperatorManagedType { .. } => Vec::new(),
         E::Adoption(error) => adoption_hints(error),
+        E::Values(error) => values::hints(error),
         E::EvictionFallback(error) => eviction_fallback_hints(error),
         E::StartupCheck(error) => startup_check_hints(error),
     }

@@ -126,6 +126,7 @@ impl RecordBuilder {
             history: Vec::new(),
             has_pod_level_resources: false,
             job: None,
+            template: ContainerResources::new(),
             version: "0.1.0".into(),
         }))]);
     }

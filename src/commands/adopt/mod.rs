@@ -1,6 +1,7 @@
 //! `kubectl kapr adopt`: writes validated values into pod templates without replacing pods.
 
 pub(crate) mod deploy_command;
+mod selection;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,12 +13,12 @@ use jiff::{SignedDuration, Timestamp};
 use tokio::sync::Semaphore;
 
 use self::deploy_command::{DeployCommand, Unchanged};
+use self::selection::{select, skipped_label};
 use super::args::fleet::ContextsArg;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::policy::startup_mode;
-use super::args::recommendation::SourceArgs;
-use super::args::workload::{full_name, parse_all};
+use super::args::workload::full_name;
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
 use super::session::{Session, print_wrapped, stderr_columns, warn};
@@ -36,6 +37,7 @@ use crate::core::preflight::consent::ConsentDecision;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
 use crate::core::status::{LeaseHolder, command};
+use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::AdoptReporter;
@@ -149,11 +151,12 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     }
     let selected = select(args, &sessions).await?;
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
-    let (targets, unchanged) = progress::during(mode, "checking workloads", total, check_all(args, selected)).await?;
+    let Checked { targets, unchanged, has_skipped } =
+        progress::during(mode, "checking workloads", total, check_all(args, selected)).await?;
     // The command runs even if no workload has to be held.
     let proceeds =
         if targets.is_empty() { !args.command.is_empty() } else { confirm(prompt(args, &targets), args.yes)? };
-    let min_exit = if is_partial { Exit::PartiallyDone } else { Exit::Done };
+    let min_exit = if is_partial || has_skipped { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
         return Ok(min_exit);
     }
@@ -180,29 +183,47 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     Ok(worst.max(deploy_exit?).max(min_exit))
 }
 
-/// Checks every selected workload before any is changed. Returns those to adopt, and those whose template already has
-/// the values.
-async fn check_all<'a>(
-    args: &AdoptArgs,
-    selected: Vec<(&'a Session, WorkloadRef)>,
-) -> CommandResult<(Vec<AdoptTarget<'a>>, Vec<Unchanged<'a>>)> {
+/// The selected workloads after their preflight.
+#[derive(Default)]
+struct Checked<'a> {
+    targets: Vec<AdoptTarget<'a>>,
+    /// Their templates already have the values.
+    unchanged: Vec<Unchanged<'a>>,
+    /// A labelled workload with validated values cannot be adopted.
+    has_skipped: bool,
+}
+
+/// Checks every selected workload before any is changed.
+async fn check_all<'a>(args: &AdoptArgs, selected: Vec<(&'a Session, WorkloadRef)>) -> CommandResult<Checked<'a>> {
     let check = |(session, reference): (&'a Session, WorkloadRef)| async move {
         let result = session.preflight().check_adoption(&reference, args.options(session.clock.now())).await;
         if result.is_err() {
             fail_if_locked(session, &reference).await?;
         }
         let label = label(args, session, &reference);
+        // Many Rollouts have a strategy that can never be held. One of them must not stop the other workloads.
+        if let Err(PreflightFailure::Refused(error)) = &result
+            && args.selector.is_some()
+            && reference.kind.is_argo_rollout()
+        {
+            warn(&[format!("{} ({error}): {label}", skipped_label(args))]);
+            return Ok(None);
+        }
         let adoptable = result.map_err(|error| match CommandError::from(error) {
             error if args.contexts_arg.is_set() => error.hint(format!("the affected workload is {label}")),
             error => error,
         })?;
-        Ok::<_, CommandError>(AdoptTarget { session, label, adoptable })
+        Ok::<_, CommandError>(Some(AdoptTarget { session, label, adoptable }))
     };
     let mut checks = iter(selected).map(check).buffered(PREFLIGHT_CONCURRENCY);
-    let (mut targets, mut unchanged) = (Vec::new(), Vec::new());
+    let mut checked = Checked::default();
     while let Some(target) = checks.next().await.transpose()? {
         progress::advance();
-        let Adoptable { workload, validated, warnings, .. } = &target.adoptable;
+        let Some(target) = target else {
+            checked.has_skipped = true;
+            continue;
+        };
+        let Adoptable { workload, values, warnings, .. } = &target.adoptable;
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
         target.session.warn(&warnings.collect::<Vec<_>>());
         target.session.warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
@@ -213,12 +234,12 @@ async fn check_all<'a>(
             let mut printed = Ok(());
             progress::suspend(|| printed = print_wrapped(&line));
             printed?;
-            unchanged.push((target.session, workload.reference.clone(), validated.target.clone()));
+            checked.unchanged.push((target.session, workload.reference.clone(), values.clone()));
         } else {
-            targets.push(target);
+            checked.targets.push(target);
         }
     }
-    Ok((targets, unchanged))
+    Ok(checked)
 }
 
 fn context_name(session: &Session) -> &str {
@@ -247,79 +268,10 @@ async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandRe
         )))
 }
 
-/// The workloads to adopt, in every cluster. Workloads that are named for a single cluster are selected even without a
-/// run, so that preflight reports the error. In other selections, workloads without a run are skipped.
-async fn select<'a>(args: &AdoptArgs, sessions: &'a [Session]) -> CommandResult<Vec<(&'a Session, WorkloadRef)>> {
-    let mut selected = Vec::new();
-    for session in sessions {
-        let workloads = match &args.selector {
-            Some(selector) => by_selector(session, selector).await?,
-            None if args.workload.is_empty() && args.filename.is_empty() => {
-                return Err(CommandError::usage("name a workload, or several with -l SELECTOR or -f FILE"));
-            }
-            None if args.filename.is_empty() && sessions.len() == 1 => {
-                parse_all(&args.workload, &session.connection.namespace)?
-            }
-            None => workloads_with_a_run(args, session).await?,
-        };
-        selected.extend(workloads.into_iter().map(|workload| (session, workload)));
-    }
-    if !selected.is_empty() {
-        return Ok(selected);
-    }
-    let Some(session) = sessions.first() else { return Ok(selected) };
-    let Some(selector) = &args.selector else {
-        return Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"));
-    };
-    let namespace = &session.connection.namespace;
-    let message = format!("no workload in namespace {namespace:?} matches {selector} and has a validated run");
-    Err(CommandError::refused(message).hint(format!("kubectl kapr status -n {namespace}")))
-}
-
-async fn by_selector(session: &Session, selector: &str) -> CommandResult<Vec<WorkloadRef>> {
-    let labelled = session.cluster.list_workloads(Some(&session.connection.namespace), selector).await?;
-    let all_namespaces = false;
-    let records = super::status::list_records(session, all_namespaces).await?;
-    let validated = records.into_iter().filter(|row| row.record.as_ref().is_ok_and(preflight::has_validated_run));
-    Ok(validated.map(|row| row.workload).filter(|workload| labelled.contains(workload)).collect())
-}
-
-/// The named workloads that have a run in this cluster. A fleet rollout may have skipped a workload, or the workload
-/// may not exist in this cluster.
-async fn workloads_with_a_run(args: &AdoptArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
-    let named = if args.filename.is_empty() {
-        parse_all(&args.workload, &session.connection.namespace)?
-    } else {
-        let (workload, filename) = (args.workload.clone(), args.filename.clone());
-        let source = SourceArgs {
-            workload,
-            filename,
-            recursive: args.recursive,
-            validates_containers: true,
-            ..SourceArgs::default()
-        };
-        let loaded = source.read(&session.source_scope(), None).await?;
-        loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
-    };
-    let has_run = |reference: WorkloadRef| async move {
-        let Some(workload) = session.find_workload(&reference).await? else { return Ok((reference, false)) };
-        Ok::<_, CommandError>((reference, session.store.read(&RecordOwner::of(&workload)).await?.record.run.is_some()))
-    };
-    let (mut checks, mut workloads) = (iter(named).map(has_run).buffered(PREFLIGHT_CONCURRENCY), Vec::new());
-    while let Some((reference, has_run)) = checks.next().await.transpose()? {
-        if has_run {
-            workloads.push(reference);
-        } else {
-            warn(&[format!("{} has no run and is skipped", label(args, session, &reference))]);
-        }
-    }
-    Ok(workloads)
-}
-
 fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {
     let describe = |target: &AdoptTarget<'_>| {
-        let Adoptable { workload, validated, new_pods, .. } = &target.adoptable;
-        let changes = changes(&validated.target, std::slice::from_ref(&workload.template), "→").join("; ");
+        let Adoptable { workload, values, new_pods, .. } = &target.adoptable;
+        let changes = changes(values, std::slice::from_ref(&workload.template), "→").join("; ");
         let resizes = format!("; first resizes {} created since the run", plural(*new_pods, "pod"));
         format!("{}: {changes}{}", target.label, if *new_pods == 0 { "" } else { &resizes })
     };

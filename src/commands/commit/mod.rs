@@ -199,7 +199,7 @@ async fn load_item(
     workload: &WorkloadRef,
     record: &Record,
 ) -> CommandResult<CommitItem> {
-    let (mut recommendation, run) = validated_values(workload, record)?;
+    let (mut recommendation, run) = validated_values(session, workload, record).await?;
     let unhealthy = match recheck_pods(session, workload, record).await {
         Err(_) if args.allow_unhealthy => Vec::new(),
         pods => pods.map_err(|error| error.hint("--allow-unhealthy commits without the health recheck"))?,

@@ -10,6 +10,7 @@ use crate::core::evidence::preflight::{has_passed_startup, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
@@ -19,7 +20,10 @@ use crate::core::startup::{StartupMode, preflight as startup};
 /// A workload whose pods allow an adoption.
 pub struct Adoptable {
     pub workload: WorkloadView,
+    /// The values according to the record.
     pub validated: AdoptableValues,
+    /// The part of them that the template gets.
+    pub values: ContainerResources,
     /// The number of pods that were created since the run and must be resized before the adoption.
     pub new_pods: usize,
     pub warnings: Vec<String>,
@@ -36,8 +40,10 @@ impl Adoptable {
         server_minor: u32,
         now: Timestamp,
     ) -> Result<Self, PreflightError> {
-        let (reference, target) = (&workload.reference, &validated.target);
         let owned = pods.iter().filter(|pod| workload.owns(pod) && !pod.terminating);
+        let (kept, sidecar_note) =
+            validated.for_template(record, &workload, owned.clone()).map_err(PreflightError::Values)?;
+        let (reference, target) = (&workload.reference, &kept.target);
         let unhealthy = recheck::unhealthy_pods(&record.summaries(now), target, owned.clone(), now);
         if let Some(refusal) = unhealthy_refusal(reference, record, &unhealthy).filter(|_| !options.allow_unhealthy) {
             return Err(refusal);
@@ -47,21 +53,22 @@ impl Adoptable {
         let plan = plan(&workload, healthy.clone(), target, &Policy::default(), server_minor);
         let created_since_run = healthy.filter(|pod| is_created_since(record, pod));
         let new_uids = created_since_run.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
-        let new_pods = count_pods_to_resize(&plan, reference, &validated, |uid| new_uids.contains(uid))?;
+        let new_pods = count_pods_to_resize(&plan, reference, &kept, |uid| new_uids.contains(uid))?;
         let was_verified_by_run = options.verify_startup.is_none() && has_passed_startup(record, &validated.revision);
         let startup_warning =
             startup::warning(options.verify_startup, &workload, target, pods).filter(|_| !was_verified_by_run);
-        let mut warnings = startup_warning.into_iter().chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
+        let mut warnings =
+            sidecar_note.into_iter().chain(startup_warning).chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
         let waits_for_external_apply = options.manifest_deadline.is_some();
         if waits_for_external_apply {
-            warnings.extend(hold_warnings(&workload, &validated.target_with_earlier_values, pods));
+            warnings.extend(hold_warnings(&workload, &kept.target_with_earlier_values, pods));
         }
-        Ok(Self { workload, validated, new_pods, warnings })
+        Ok(Self { workload, validated, values: kept.target, new_pods, warnings })
     }
 
     /// Whether the template has the values, and no pod has to be resized first.
     pub(crate) fn is_in_template(&self) -> bool {
-        self.workload.new_pods_have(&self.validated.target) && self.new_pods == 0
+        self.workload.new_pods_have(&self.values) && self.new_pods == 0
     }
 
     /// Whether there is nothing to write, record or verify.
@@ -69,5 +76,31 @@ impl Adoptable {
         // After a rollback (`new_run`), restored values that the template already has need no entry either.
         let needs_no_entry = self.validated.ended_as_persisted || self.validated.new_run.is_some();
         self.is_in_template() && needs_no_entry && verify_startup.is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::adopt::preflight::adoptable_values;
+    use crate::core::journal::{Append, CompactedHistory, Entry, RunStarted, SCHEMA};
+    use crate::core::run::outcome::RunOutcome;
+    use crate::core::testing::{containers, pod, run_started, workload};
+
+    /// A pod of the adopted template has the injector's values for the sidecar, and needs no resize.
+    #[test]
+    fn an_injected_sidecar_is_left_out() {
+        let target = containers(&[("app", "requests.cpu=50m"), ("mesh", "requests.cpu=20m")]);
+        let started = Entry::RunStarted(Box::new(RunStarted { target, ..run_started() }));
+        let ended = Entry::Ended { ending: RunOutcome::Persisted, not_restored: Vec::new(), preempted: Vec::new() };
+        let (at, web) = (Timestamp::UNIX_EPOCH, workload("requests.cpu=50m"));
+        let append = Append { schema: SCHEMA, at, by: "ana@laptop".into(), entries: vec![started, ended] };
+        let record = Record::replay(CompactedHistory::default(), [append]).unwrap();
+        let validated = adoptable_values(&record, &web.reference).unwrap();
+        let pods = [pod(&[("app", "requests.cpu=50m"), ("mesh", "requests.cpu=100m")])];
+        let adoptable = Adoptable::check(web, &record, validated, &pods, AdoptOptions::default(), 37, at).unwrap();
+        assert_eq!(adoptable.values, containers(&[("app", "requests.cpu=50m")]));
+        assert!(adoptable.warnings[0].contains("sidecars: mesh"), "{:?}", adoptable.warnings);
+        assert!(adoptable.is_already_adopted(None));
     }
 }

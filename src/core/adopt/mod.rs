@@ -12,6 +12,7 @@ pub mod options;
 mod ownership;
 mod plan;
 pub mod preflight;
+pub(crate) mod selection;
 mod snapshot;
 mod step;
 mod task;

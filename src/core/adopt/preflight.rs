@@ -11,11 +11,13 @@ use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::{HoldMethod, WorkloadRef, WorkloadView};
+use crate::core::persist::values::{RunValues, drop_injected, values_to_keep};
 use crate::core::persist::with_earlier_values;
 use crate::core::preflight::eligibility::Eligible;
-use crate::core::preflight::error::{AdoptionError, PreflightError};
+use crate::core::preflight::error::{AdoptionError, PreflightError, ValuesError};
 use crate::core::preflight::operator::owner_error;
 use crate::core::preflight::plan::{Plan, PodPlan};
+use crate::core::preflight::recommender::injected;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::run::policy::Policy;
 
@@ -35,9 +37,27 @@ pub struct AdoptableValues {
     pub new_run: Option<Box<RunStarted>>,
 }
 
-/// Whether no run is active and a retained run was validated. A label selector selects only such workloads.
-pub(crate) fn has_validated_run(record: &Record) -> bool {
-    record.run.as_ref().is_some_and(Run::is_ended) && record.validated().is_some()
+impl AdoptableValues {
+    /// Refuses values that are denied or overtaken, and drops those of earlier runs that are overtaken.
+    pub(crate) fn still_current(&self, record: &Record, workload: &WorkloadView) -> Result<Self, ValuesError> {
+        let (revision, target, with_earlier) = (&self.revision, &self.target, &self.target_with_earlier_values);
+        let values = RunValues { run: self.run, revision, target, with_earlier };
+        let target_with_earlier_values = values_to_keep(record, &workload.reference, values, &workload.template)?;
+        Ok(Self { target_with_earlier_values, ..self.clone() })
+    }
+
+    /// The part of the values that the template gets, and a note if injected containers are left out.
+    pub(crate) fn for_template<'a>(
+        &self,
+        record: &Record,
+        workload: &WorkloadView,
+        pods: impl Iterator<Item = &'a PodView>,
+    ) -> Result<(Self, Option<String>), ValuesError> {
+        let mut kept = self.still_current(record, workload)?;
+        let note = drop_injected(&workload.reference, &mut kept.target, &injected(&workload.template, pods))?;
+        kept.target_with_earlier_values.retain(|name, _| kept.target.contains_key(name));
+        Ok((kept, note))
+    }
 }
 
 /// The values that may be adopted now.

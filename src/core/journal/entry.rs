@@ -157,6 +157,9 @@ pub struct RunStarted {
     pub workload_uid: String,
     /// The recommendation's values.
     pub target: ContainerResources,
+    /// The template's values for the containers of `target`, to detect later changes. Empty in older records.
+    #[serde(default, skip_serializing_if = "ContainerResources::is_empty")]
+    pub template: ContainerResources,
     #[serde(flatten, with = "super::settings")]
     pub policy: Policy,
     /// The number of eligible pods at the start.
@@ -185,6 +188,15 @@ pub struct RunStarted {
     /// Version of this program.
     #[serde(rename = "program")]
     pub version: String,
+}
+
+impl RunStarted {
+    /// The part of `target` that a template can have: all but the containers that are injected at admission.
+    pub(crate) fn template_target(&self) -> ContainerResources {
+        let mut target = self.target.clone();
+        target.retain(|name, _| self.template.is_empty() || self.template.contains_key(name));
+        target
+    }
 }
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]

@@ -143,6 +143,11 @@ impl Record {
         self.compacted.runs.iter().cloned().chain(last).collect()
     }
 
+    /// Like [`Self::summaries`], for callers that do not need the end of an unfinished run.
+    pub(crate) fn all_runs(&self) -> Vec<RunSummary> {
+        self.summaries(self.run.as_ref().map_or(Timestamp::UNIX_EPOCH, |run| run.last_entry_at))
+    }
+
     /// Whether any run has or requests a startup check, or any revision was denied by one.
     fn has_startup_check(&self) -> bool {
         self.policies().any(|policy| policy.verify_startup.is_some())

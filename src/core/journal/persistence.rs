@@ -33,7 +33,7 @@ impl Record {
             return None;
         }
         let (started, outcome) = self.finished().find(|(run, _)| run.revision.short() == annotated_revision)?;
-        (may_be_persisted(outcome) && contains_values(&workload.template, &started.target))
+        (may_be_persisted(outcome) && contains_values(&workload.template, &started.template_target()))
             .then(|| Entry::Persisted { revision: started.revision.clone() })
     }
 

@@ -17,11 +17,12 @@ mod probe;
 mod request;
 mod role;
 mod template;
+pub(crate) mod values;
 
 pub use self::manifest::PolicyManifest;
 pub(crate) use self::manifest::{InstalledPolicy, PolicyType, policy_name};
 pub(crate) use self::policy_blocks::PolicyBlocks;
-pub(crate) use self::preconditions::{PersistRefusal, check_can_clear, run_to_persist};
+pub(crate) use self::preconditions::{PersistRefusal, check_can_clear};
 pub use self::request::{PersistDecision, PersistRequest, decide};
 pub(crate) use self::request::{earlier_revision_policy, unsupported_reason, with_earlier_values};
 pub(crate) use block::{ResourceBlock, ResourceBlocks};

@@ -77,12 +77,25 @@ pub enum PreflightError {
     /// The `--persist` mode uses admission policies, which match only built-in kinds.
     ArgoPersistUnsupported { workload: WorkloadRef, mode: Persist },
 
+    /// From the commands that make validated values permanent.
+    Values(ValuesError),
     /// From `adopt` or `--persist=adopt`.
     Adoption(AdoptionError),
     /// From `--on-deferred=evict` or `--on-infeasible=evict`.
     EvictionFallback(EvictionFallbackError),
     /// From `--verify-startup`.
     StartupCheck(StartupCheckError),
+}
+
+/// Why the values of validated run number `run` may not be made permanent.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ValuesError {
+    /// Another run with the same values failed.
+    Denied { workload: WorkloadRef, run: u32, denial: Box<Denial> },
+    /// Since the run, the template was changed to the values in `template`.
+    Overtaken { workload: WorkloadRef, run: u32, target: ContainerResources, template: ContainerResources },
+    /// The run changed only containers that are injected at admission, which `message` names.
+    OnlyInjected { message: String },
 }
 
 /// Why the values cannot be adopted into the pod template.

@@ -394,11 +394,14 @@ impl PreflightReport {
 
     /// The run's first entry. [`first_entries`] sets `run` and `supersedes`, which are only known under the lease.
     pub fn run_started_entry(&self, spec: &RunSpec, reason: Option<String>, version: &str) -> RunStarted {
+        let mut template = self.workload.template.clone();
+        template.retain(|name, _| spec.recommendation.containers().contains_key(name));
         RunStarted {
             run: 0,
             revision: spec.revision(),
             workload_uid: self.workload.uid.clone(),
             target: spec.recommendation.containers().clone(),
+            template,
             policy: self.policy(spec).for_record(),
             eligible: self.plan.eligible().count(),
             reason,

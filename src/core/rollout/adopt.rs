@@ -14,6 +14,7 @@ use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::persist::values::{later_changes, without_changes};
 use crate::core::persist::{ResourceBlock, with_earlier_values};
 use crate::core::run::event::PodState;
 use crate::core::run::observation::{Observation, ObservedWorkload};
@@ -336,8 +337,43 @@ impl Rollout {
             workload: self.workload.clone(),
             uid: started.workload_uid.clone(),
             task,
-            values: with_live_requests(values, &current_template(self, observation), observation.pods.values()),
+            values: self.values_for_template(values, observation),
         }
+    }
+
+    /// What the template gets of `values`: no injected containers, and no values of earlier runs that it has overtaken.
+    pub(super) fn values_for_template(
+        &self,
+        values: ContainerResources,
+        observation: &Observation<'_>,
+    ) -> ContainerResources {
+        let changes = without_changes(self.later_template_changes(&values, observation), &self.run.started.target);
+        let values = self.without_injected(without_changes(values, &changes), observation);
+        with_live_requests(values, &current_template(self, observation), observation.pods.values())
+    }
+
+    /// The run's target for the containers of the template.
+    pub(super) fn template_target(&self, observation: &Observation<'_>) -> ContainerResources {
+        self.without_injected(self.run.started.target.clone(), observation)
+    }
+
+    fn without_injected(&self, mut values: ContainerResources, observation: &Observation<'_>) -> ContainerResources {
+        let template = current_template(self, observation);
+        // A workload that is gone has no template to compare with.
+        if !template.is_empty() {
+            let is_injected = |name: &str| {
+                !template.contains_key(name) && observation.pods.values().any(|pod| pod.containers.get(name).is_some())
+            };
+            values.retain(|name, _| !is_injected(name));
+        }
+        values
+    }
+
+    /// The template's values for the keys of `values` that another client has changed since the run.
+    fn later_template_changes(&self, values: &ContainerResources, observation: &Observation<'_>) -> ContainerResources {
+        let number = self.run.started.run;
+        let runs = [&self.history[..], &[self.run.summary(number, observation.now)]].concat();
+        later_changes(&runs, number, values, &current_template(self, observation))
     }
 
     /// Restores pods that were created from the adopted template, which the run has not tracked so far. `undo` is the

@@ -102,6 +102,7 @@ impl FakeCluster {
             history: Vec::new(),
             has_pod_level_resources: false,
             job: None,
+            template: ContainerResources::new(),
             version: "test".into(),
         }))]);
     }

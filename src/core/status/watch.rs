@@ -251,6 +251,7 @@ mod tests {
             history: Vec::new(),
             has_pod_level_resources: false,
             job: None,
+            template: ContainerResources::new(),
             version: "0".into(),
         };
         let record = Record::replay(CompactedHistory::default(), []).unwrap();

@@ -29,7 +29,7 @@ impl PreflightRunner<'_> {
         let adoptable =
             Adoptable::check(workload, &record, validated, &pods, options, self.version.minor, self.clock.now())
                 .map_err(PreflightFailure::Refused)?;
-        let target = &adoptable.validated.target;
+        let target = &adoptable.values;
         let refusal = self.adoption_refusal(reference, target, options.manifest_deadline).await?;
         match refusal.or(self.startup_refusal(&adoptable.workload, target, options.verify_startup).await?) {
             Some(error) => Err(PreflightFailure::Refused(error)),

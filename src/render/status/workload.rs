@@ -210,6 +210,8 @@ fn candidate_verbs(status: &Status, run: &Run) -> Vec<&'static str> {
         can_roll_back(run).then_some("rollback").into_iter().chain(["history"]).collect()
     } else if status.final_check.keeps_values() {
         vec!["rollback", "history"]
+    } else if status.is_overtaken() {
+        vec!["history"]
     } else if status.is_overwritten() {
         vec!["export", "history"]
     } else if status.has_earlier_values() {

@@ -4,6 +4,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use super::process::{Cluster, CommandOutput, TestDir};
+use crate::runs::harness::WEB;
 use crate::support::eventually::eventually;
 
 /// The deploy command: creates the file `started`, then waits for the file `go`.
@@ -95,4 +96,33 @@ async fn pods_created_since_the_run_are_resized_first() {
     }
     let result = adopt.deploy("150m").await;
     assert_eq!((result.code, pod_uids(&cluster)), (Some(0), original_uids), "{result:?}");
+}
+
+/// A release has set other values since the run.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_command_keeps_the_values_of_an_overtaken_run() {
+    let workdir = TestDir::new();
+    let labelled = |manifest: &str| manifest.replace("{name: web, ", "{name: web, labels: {team: shop}, ");
+    let cluster = Cluster::with_manifest(&workdir, labelled).await;
+    let output =
+        workdir.run(&[&["rollout", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m"], &QUICK[..]].concat());
+    assert_eq!(output.code, Some(0), "{output:?}");
+    let release = labelled(WEB).replace("replicas: 11", "replicas: 3").replace("cpu: 100m", "cpu: 300m");
+    cluster.sandbox.apply_yaml(&release).await.unwrap();
+    cluster
+        .sandbox
+        .apply_yaml(&labelled(WEB).replace("replicas: 11", "replicas: 0").replace("web", "api"))
+        .await
+        .unwrap();
+
+    for command in [&["adopt", "--yes"][..], &["persist", "policy"], &["export"]] {
+        let output = workdir.run(&[command, &["deploy/web", "-n", "shop"]].concat());
+        output.assert_error(7, &["has changed since run 1", "requests.cpu 300m"]);
+    }
+    let output = workdir.run(&["adopt", "-l", "team=shop", "-n", "shop", "--yes", "--", "touch", "deployed"]);
+    assert_eq!(output.code, Some(0), "{output:?}");
+    assert!(workdir.dir.path().join("deployed").exists());
+    let warnings = output.stderr.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(warnings.contains("(no validated run): deployment.apps/api"), "{warnings}");
+    assert!(warnings.contains("(the template has changed since the run): deployment.apps/web"), "{warnings}");
 }

@@ -305,6 +305,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        template: [].into(),
         version: "test".to_owned(),
     }
 }

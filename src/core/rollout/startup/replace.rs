@@ -65,7 +65,7 @@ impl Rollout {
         let timed_out = self.startup.timed_out(policy.deferred_timeout.max(policy.resize_timeout), observation, out);
         let original = observation.pods.get(&replacement.uid).filter(|pod| resize::gone_reason(pod).is_none());
         let verdict = match (new_pods(replacement, observation).first(), original) {
-            (Some(pod), _) => match values_mismatch(pod, &self.run.started.target) {
+            (Some(pod), _) => match values_mismatch(pod, &self.template_target(observation)) {
                 Some(message) => Some(StartupVerdict::Blocked(message)),
                 None => self.startup.monitor(pod, now).observe(pod, &policy, now, &mut out.deadlines),
             },
@@ -131,7 +131,7 @@ impl Rollout {
     }
 
     fn has_new_values(&self, pod: &PodView) -> bool {
-        values_mismatch(pod, &self.run.started.target).is_none()
+        values_mismatch(pod, &self.run.started.template_target()).is_none()
     }
 
     /// Extends the rollback to pods that were created with the new values. Under GitOps, the template keeps creating
@@ -170,7 +170,8 @@ impl Rollout {
         let action = Action::DeleteReplacement(eviction_target(pod));
         if !self.startup.phase.has_acted {
             let had_new_values = self.run.pods.contains_key(&pod.uid) || self.has_new_values(pod);
-            let is_template_restored = !contains_values(&current_template(self, observation), &self.run.started.target);
+            let is_template_restored =
+                !contains_values(&current_template(self, observation), &self.template_target(observation));
             if !had_new_values || pod.is_ready() || !is_template_restored {
                 return false;
             }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{notice, values_mismatch};
-use crate::core::adopt::{AdoptionState, with_live_requests};
+use crate::core::adopt::AdoptionState;
 use crate::core::journal::{Entry, Stage};
 use crate::core::model::resources::{ContainerResources, contains_values};
 use crate::core::persist::with_earlier_values;
@@ -70,7 +70,8 @@ impl Rollout {
         let blocked = |message| Some(StartupVerdict::Blocked(message));
         match self.startup.response.take() {
             Some(Response::Found { pod, unschedulable }) => {
-                if let Some(message) = values_mismatch(&pod, &self.run.started.target).filter(|_| !is_control) {
+                if let Some(message) = values_mismatch(&pod, &self.template_target(observation)).filter(|_| !is_control)
+                {
                     return blocked(message);
                 }
                 let monitor = self.startup.monitor(&pod, observation.connected_now);
@@ -117,23 +118,19 @@ impl Rollout {
 
     /// What a new pod would get after `adopt`: the recommendation, and what earlier runs left on the same containers.
     fn trial_values(&self, observation: &Observation<'_>) -> ContainerResources {
-        let (target, template) = (&self.run.started.target, current_template(self, observation));
+        let target = &self.run.started.target;
         let pod_specs = observation
             .pods
             .values()
             .filter(|pod| !pod.terminating)
             .map(|pod| pod.desired_of(target.keys()))
             .collect::<Vec<_>>();
-        with_live_requests(
-            with_earlier_values(target, &pod_specs, &self.earlier_values),
-            &template,
-            observation.pods.values(),
-        )
+        self.values_for_template(with_earlier_values(target, &pod_specs, &self.earlier_values), observation)
     }
 
     /// The control pod's overrides: none, or the pods' baseline if the template already has the new values.
     fn control_values(&self, observation: &Observation<'_>) -> ContainerResources {
-        let is_in_template = contains_values(&current_template(self, observation), &self.run.started.target);
+        let is_in_template = contains_values(&current_template(self, observation), &self.template_target(observation));
         self.run.distinct_baselines().into_iter().next().filter(|_| is_in_template).unwrap_or_default()
     }
 
