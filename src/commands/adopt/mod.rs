@@ -163,9 +163,16 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command);
     let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
+    // Steps take minutes and may fail. The other workloads are held only afterwards, so that their holds do not time out.
+    let has_steps = |target: &AdoptTarget<'_>| args.waits_for_manifest() && target.adoptable.new_pods > 0;
+    let first = targets.iter().zip(&gates).filter(|(target, _)| has_steps(target));
+    let first = first.map(|(_, gate)| gate).collect::<Vec<_>>();
     let adoptions = targets.into_iter().zip(&gates).map(|(target, gate)| {
-        let (slots, shutdown) = (&slots, &deploy.shutdown);
+        let (slots, first, shutdown) = (&slots, &first, &deploy.shutdown);
         async move {
+            if !has_steps(&target) {
+                join_all(first.iter().map(|gate| gate.ready())).await;
+            }
             let slot = slots.acquire().await;
             // A held workload frees its slot, because the command runs only when all are held.
             let free_slot = async {

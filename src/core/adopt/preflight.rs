@@ -4,7 +4,7 @@ use jiff::Timestamp;
 
 use super::snapshot::WorkloadSnapshot;
 use super::{AdoptionPlan, plan_adoption, with_live_requests};
-use crate::core::journal::{Record, Run, RunStarted, Stage, outcome_name};
+use crate::core::journal::{Record, RecordedPod, Run, RunStarted, Stage, outcome_name};
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::recommendation::Recommendation;
@@ -129,10 +129,11 @@ fn restored_values(run: &Run, record: &Record) -> Option<ContainerResources> {
         .then(|| with_earlier_values(&restored, &baselines, &record.values_left_on_pods()))
 }
 
-/// Whether the pod was created after the last run started, and was not part of it.
+/// Whether the pod was created after the last run started, and was not part of its steps.
 pub(crate) fn is_created_since(record: &Record, pod: &PodView) -> bool {
     record.run.as_ref().is_some_and(|run| {
-        !run.pods.contains_key(&pod.uid) && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
+        run.pods.get(&pod.uid).is_none_or(RecordedPod::was_restored_by_adoption)
+            && pod.created_at.is_some_and(|at| at.as_second() >= run.at.as_second())
     })
 }
 

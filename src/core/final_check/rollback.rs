@@ -114,6 +114,7 @@ pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodV
     }
     current.pods.extend(unselected.into_iter().map(|(pod, baseline)| {
         let recorded = RecordedPod {
+            is_from_adoption: false,
             name: pod.name.clone(),
             baseline: Arc::new(baseline),
             restarts: restart_counts(pod),

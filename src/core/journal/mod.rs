@@ -6,6 +6,7 @@
 mod compacted;
 mod entry;
 mod persistence;
+mod pod;
 mod run;
 mod settings;
 mod snapshot;
@@ -19,8 +20,10 @@ pub use self::compacted::{CompactedHistory, Denial, Persistence};
 pub(crate) use self::compacted::{RunSummary, outcome_name};
 pub use entry::{Append, Entry, RunStarted};
 pub(crate) use entry::{ExclusionReason, Generations, SelectedPod};
-pub(crate) use run::{Approval, RecordedPod, StepRecord, most_frequent};
-pub use run::{PodDisposition, Run, Stage};
+pub use pod::PodDisposition;
+pub(crate) use pod::RecordedPod;
+pub(crate) use run::{Approval, StepRecord, most_frequent};
+pub use run::{Run, Stage};
 pub(crate) use takeover::Takeover;
 
 use self::snapshot::RunSnapshot;
@@ -266,7 +269,7 @@ impl Record {
                 pods.clone_from(&old.pods);
                 pods.retain(|_, recorded| recorded.disposition != PodDisposition::Foreign);
                 for recorded in pods.values_mut() {
-                    recorded.disposition = PodDisposition::Superseded;
+                    (recorded.disposition, recorded.is_from_adoption) = (PodDisposition::Superseded, false);
                 }
             }
             self.compacted.runs.push(old.summary(started.run, at));

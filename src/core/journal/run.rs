@@ -11,54 +11,17 @@ use serde::{Deserialize, Serialize};
 use super::JournalError;
 use super::compacted::RunSummary;
 use super::entry::{Entry, ExclusionReason, Generations, RunStarted, SelectedPod};
+use super::pod::{PodDisposition, RecordedPod};
 use super::takeover::Takeover;
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::state::AnalysisState;
 use crate::core::model::pod::PodUid;
-use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
 use crate::core::run::cause::Cause;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::startup::StartupCheck;
-
-/// The recorded state of a pod that the run has selected.
-#[derive(Clone, PartialEq, Debug)]
-pub struct RecordedPod {
-    pub name: Box<str>,
-    /// Shared: thousands of pods have few distinct baselines.
-    pub baseline: Arc<ContainerResources>,
-    pub restarts: Restarts,
-    pub disposition: PodDisposition,
-    /// When the pod was last recorded as at target and ready, and its generation at that time.
-    pub ready_at_target: Option<(Timestamp, i64)>,
-}
-
-/// A pod's role in the run.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum PodDisposition {
-    /// Selected by this step.
-    #[serde(rename = "taken")]
-    Selected { step: usize },
-    /// Touched by a superseded run and not selected by this one so far. It returns to its baseline unless it is
-    /// selected.
-    #[serde(rename = "released")]
-    Superseded,
-    /// It stayed Deferred, and `--on-deferred=skip` excluded it.
-    Skipped,
-    /// Restored to its baseline and evicted. Its replacement takes its slot.
-    Evicted,
-    /// Excluded because another client changed its resources.
-    Foreign,
-}
-
-impl PodDisposition {
-    pub(crate) const fn is_selected(self) -> bool {
-        matches!(self, Self::Selected { .. })
-    }
-}
 
 /// The recorded state of a run.
 #[derive(Clone, PartialEq, Debug)]
@@ -331,9 +294,11 @@ impl Run {
     }
 
     fn request_adoption(&mut self, until: Option<Timestamp>, allow_unhealthy: bool, at: Timestamp) {
-        if self.is_ended() {
-            // A new `adopt` command does not inherit the unfinished check of an earlier one.
+        if let Stage::Ended { not_restored, .. } = &self.stage {
+            // A new `adopt` command inherits neither the unfinished check of an earlier one, nor the pods that it restored.
             self.startup.take_if(|check| *check != StartupCheck::Passed);
+            self.pods.retain(|_, pod| !pod.was_restored_by_adoption() || not_restored.contains(&pod.name));
+            self.pods.values_mut().for_each(|pod| pod.is_from_adoption = false);
         }
         self.enter(Stage::Persisting { since: at });
         self.adoption = Some(AdoptionState::Requested { until });
@@ -468,7 +433,8 @@ impl Run {
         self.stopped = None;
         self.analysis = None;
         // Pods can also be selected during persistence or a rollback, which does not change the stage.
-        if !self.is_rolling_back() && !matches!(self.stage, Stage::Persisting { .. }) {
+        let is_from_adoption = matches!(self.stage, Stage::Persisting { .. });
+        if !self.is_rolling_back() && !is_from_adoption {
             self.stage = Stage::Stepping { step };
         }
         let record = self.step_record(step, at);
@@ -484,9 +450,10 @@ impl Run {
                 state: format!("with no baseline for pod {}", pod.name),
             })?;
             let disposition = PodDisposition::Selected { step };
+            let SelectedPod { uid, name, restarts, .. } = pod;
             let recorded =
-                RecordedPod { name: pod.name, baseline, restarts: pod.restarts, disposition, ready_at_target: None };
-            self.pods.insert(pod.uid, recorded);
+                RecordedPod { name, baseline, restarts, disposition, ready_at_target: None, is_from_adoption };
+            self.pods.insert(uid, recorded);
         }
         Ok(())
     }

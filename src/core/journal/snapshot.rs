@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::JournalError;
 use super::entry::RunStarted;
-use super::run::{PodDisposition, RecordedPod, Run, Stage, StepRecord};
+use super::pod::{PodDisposition, RecordedPod};
+use super::run::{Run, Stage, StepRecord};
 use super::takeover::Takeover;
 use crate::core::adopt::AdoptionState;
 use crate::core::analysis::state::AnalysisState;
@@ -69,6 +70,8 @@ struct PodSnapshot {
     disposition: PodDisposition,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     settled: Option<(Timestamp, i64)>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_from_adoption: bool,
 }
 
 impl RunSnapshot {
@@ -82,6 +85,7 @@ impl RunSnapshot {
             restarts: recorded.restarts.clone(),
             disposition: recorded.disposition,
             settled: recorded.ready_at_target,
+            is_from_adoption: recorded.is_from_adoption,
         });
         let pods = pods.collect();
         Self {
@@ -115,8 +119,11 @@ impl RunSnapshot {
                 entry: "run snapshot",
                 state: format!("with no baseline for pod {}", pod.name),
             })?;
-            let PodSnapshot { uid, name, restarts, disposition, settled, .. } = pod;
-            pods.insert(uid, RecordedPod { name, baseline, restarts, disposition, ready_at_target: settled });
+            let PodSnapshot { uid, name, restarts, disposition, settled, is_from_adoption, .. } = pod;
+            pods.insert(
+                uid,
+                RecordedPod { name, baseline, restarts, disposition, ready_at_target: settled, is_from_adoption },
+            );
         }
         Ok(Run {
             started: self.started,

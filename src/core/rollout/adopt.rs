@@ -1,22 +1,23 @@
 //! A run's adoption stage: `--persist=adopt` writes the validated values into the template, and a rollback or abort
 //! removes them. One task is in flight at a time, and its plan is recorded before any write.
 
+mod new_pods;
+
 use std::collections::BTreeMap;
 
+pub(super) use self::new_pods::NewPods;
 use super::pods::selection;
-use super::pods::state::{PodGoal, PodProgress, SpecMatches, TrackedRunPod};
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use super::result::current_template;
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, AdoptionState, AdoptionTask, with_live_requests};
-use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Stage};
-use crate::core::model::pod::{PodUid, PodView};
+use crate::core::journal::{Entry, ExclusionReason, Stage};
+use crate::core::model::pod::PodView;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, contains_values};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::values::{later_changes, without_changes};
 use crate::core::persist::{ResourceBlock, with_earlier_values};
-use crate::core::run::event::PodState;
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::time::ConnectedInstant;
@@ -30,8 +31,7 @@ pub(super) struct AdoptionProgress {
     pub deferred_stop: Option<StopReason>,
     /// When the template got the values.
     pub adopted_at: Option<ConnectedInstant>,
-    /// Resizes that must finish before the workload is held: when they started, and their pods (none once finished).
-    resizing: Option<(ConnectedInstant, Vec<PodUid>)>,
+    pub new_pods: NewPods,
     /// Some pods were created during the adoption and lack the values.
     pub has_outdated_pods: bool,
     /// The template has its old values again.
@@ -43,6 +43,9 @@ pub(super) struct AdoptionProgress {
 impl Rollout {
     /// Advances the adoption after the last step.
     pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        if self.adopting.new_pods == NewPods::Restoring {
+            return self.finish_giving_up(out);
+        }
         if let Some(since) = self.adopting.adopted_at {
             return self.resize_pods_created_during_hold(since, observation, out);
         }
@@ -56,7 +59,7 @@ impl Rollout {
             matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if adoption.is_undo);
         let is_undoing = self.adopting.has_failed;
         let Some(response) = self.poll_adoption_task(is_undoing, observation, out) else { return Progress::Waiting };
-        let outcome = match response {
+        match response {
             AdoptionOutcome::Planned(adoption) => {
                 self.record(out, Entry::Adopting(adoption));
                 return Progress::Changed;
@@ -70,18 +73,10 @@ impl Rollout {
                 self.adopting.deferred_stop.get_or_insert(StopReason::TimedOut);
                 return self.fail_adoption("no manifest with these values was applied", out);
             }
-            AdoptionOutcome::Refused(message) => {
-                out.warn(not_persisted_warning(&message));
-                RunOutcome::ValidatedWithoutPersistence
-            }
-            AdoptionOutcome::Released { why, .. } => {
-                out.warn(forced_release_warning(&self.workload, &why));
-                RunOutcome::ValidatedWithoutPersistence
-            }
-            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { .. } if is_undoing => {
-                RunOutcome::ValidatedWithoutPersistence
-            }
-            AdoptionOutcome::NothingToUndo => RunOutcome::ValidatedWithoutPersistence,
+            AdoptionOutcome::Refused(message) => out.warn(not_persisted_warning(&message)),
+            AdoptionOutcome::Released { why, .. } => out.warn(forced_release_warning(&self.workload, &why)),
+            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { .. } if is_undoing => {}
+            AdoptionOutcome::NothingToUndo => {}
             AdoptionOutcome::Done => {
                 self.track_written_values();
                 self.report_adoption_caveats(out);
@@ -90,88 +85,13 @@ impl Rollout {
             }
             AdoptionOutcome::NormalRollout { why, has_desired_values } => {
                 out.warn(format!("{why}: a normal rollout replaces the pods"));
-                if has_desired_values { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }
+                if has_desired_values {
+                    self.end(RunOutcome::Persisted, out);
+                    return Progress::Changed;
+                }
             }
-        };
-        self.end(outcome, out);
-        Progress::Changed
-    }
-
-    /// Before the template is changed, resizes the pods that were created after the last step.
-    fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
-        let resizing = self.adopting.resizing.clone();
-        let (since, uids) = resizing.unwrap_or_else(|| {
-            self.select_outdated_pods(observation, out);
-            // This includes pods that an earlier process selected before it was killed.
-            let selected = self.pods.iter().filter(|(_, pod)| pod.goal == PodGoal::Target && awaits_resize(pod));
-            (observation.connected_now, selected.map(|(uid, _)| uid.clone()).collect())
-        });
-        if uids.is_empty() {
-            return Progress::Continue;
         }
-        self.skip_stuck_pods(since, observation, out);
-        let mut pods = uids.iter().filter_map(|uid| Some((uid, self.pods.get(uid)?)));
-        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
-        if self.has_resizes_in_flight() || (!timed_out && pods.clone().any(|(_, pod)| awaits_resize(pod))) {
-            self.adopting.resizing = Some((since, uids));
-            return Progress::Waiting;
-        }
-        let is_skipped = |pod: &TrackedRunPod| pod.disposition == Some(PodDisposition::Skipped) && !pod.is_gone();
-        if let Some((uid, _)) = pods.find(|(_, pod)| lacks_values(pod) || is_skipped(pod)) {
-            let name = &self.run.pods[uid].name;
-            out.warn(not_persisted_warning(&format!("pod {name} was created since the run and could not be resized")));
-            self.end(RunOutcome::ValidatedWithoutPersistence, out);
-        } else {
-            // Pods that are created from now on are resized after the adoption.
-            self.adopting.resizing = Some((since, Vec::new()));
-            self.restart_hold_timeout(observation, out);
-        }
-        Progress::Changed
-    }
-
-    /// Skips the pods whose resize failed but is still outstanding, or that are not patched `--resize-timeout` after
-    /// `since`. Skipping cancels their resizes, which a kubelet could otherwise apply much later.
-    pub(super) fn skip_stuck_pods(
-        &mut self,
-        since: ConnectedInstant,
-        observation: &Observation<'_>,
-        out: &mut PendingOutput,
-    ) {
-        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
-        let is_stuck = |pod: &TrackedRunPod| {
-            let is_patch_overdue = timed_out && matches!(pod.progress, PodProgress::NeedsPatch { .. });
-            is_patch_overdue || (has_failed_resize(pod) && pod.observed.resize_outstanding)
-        };
-        let stuck = self.pods.iter().filter(|(_, pod)| pod.is_selected_and_present() && is_stuck(pod));
-        let pods = stuck.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
-        if !pods.is_empty() {
-            self.record(out, Entry::PodsExcluded { why: ExclusionReason::Skipped, pods: pods.clone() });
-            self.reconcile_pods(pods.into_iter().collect(), observation, out);
-        }
-    }
-
-    /// Whether any resize or restore is in flight. Each one has its own timeout.
-    pub(super) fn has_resizes_in_flight(&self) -> bool {
-        self.counts.restoring > 0
-            || self
-                .pods
-                .values()
-                .any(|pod| matches!(pod.progress, PodProgress::PatchSent { .. } | PodProgress::Resizing(_)))
-    }
-
-    /// Adds the eligible pods that lack the values to the last step.
-    fn select_outdated_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
-        let outdated = self
-            .pods
-            .iter()
-            .filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.observed.spec != SpecMatches::Target);
-        let uids = outdated.map(|(uid, _)| uid.clone()).collect::<Vec<_>>();
-        if !uids.is_empty() {
-            let entry =
-                selection::selection_entry(&self.run, self.run.last_step(), uids.len(), &uids, observation.pods);
-            self.record(out, entry);
-            self.reconcile_pods(uids.into_iter().collect(), observation, out);
-        }
+        self.give_up_adoption(observation, out)
     }
 
     /// Reports how an adoption differs from a normal template change.
@@ -196,29 +116,6 @@ impl Rollout {
         for message in no_revision.into_iter().chain(conflict).chain(added).filter(|_| changes_template) {
             out.info(message.to_owned());
         }
-    }
-
-    /// Resizes the pods that the old template created during the hold, and warns about any that still lack the values.
-    fn resize_pods_created_during_hold(
-        &mut self,
-        since: ConnectedInstant,
-        observation: &Observation<'_>,
-        out: &mut PendingOutput,
-    ) -> Progress {
-        self.select_outdated_pods(observation, out);
-        self.skip_stuck_pods(since, observation, out);
-        let timed_out = out.deadlines.has_elapsed(since, self.run.started.policy.resize_timeout);
-        if self.has_resizes_in_flight() || (!timed_out && self.pods.values().any(awaits_resize)) {
-            return Progress::Waiting;
-        }
-        let outdated = self.pods.iter().filter(|(_, pod)| lacks_values(pod));
-        let outdated = outdated.filter_map(|(uid, _)| observation.pods.get(uid)).collect::<Vec<_>>();
-        for pod in &outdated {
-            out.warn(format!("pod {} was created during the adoption and does not have the values", pod.name));
-        }
-        self.adopting.has_outdated_pods = !outdated.is_empty();
-        self.finish_adoption(observation, out);
-        Progress::Changed
     }
 
     fn fail_adoption(&mut self, message: &str, out: &mut PendingOutput) -> Progress {
@@ -415,24 +312,6 @@ impl Rollout {
 /// The parsed values of a template's `resources` blocks.
 pub(super) fn block_values(blocks: &BTreeMap<String, ResourceBlock>) -> ContainerResources {
     blocks.iter().map(|(name, block)| (name.clone(), block.values())).collect()
-}
-
-/// Whether the pod's resize is in flight, or can start as soon as the pod runs.
-fn awaits_resize(pod: &TrackedRunPod) -> bool {
-    matches!(pod.progress, PodProgress::NeedsPatch { .. } | PodProgress::PatchSent { .. } | PodProgress::Resizing(_))
-        || pod.progress == PodProgress::Ineligible { temporary: true } && pod.observed.spec != SpecMatches::Target
-}
-
-/// Whether the pod lacks the values, unless the result already lists it as foreign, skipped or gone.
-fn lacks_values(pod: &TrackedRunPod) -> bool {
-    let is_reported =
-        matches!(pod.disposition, Some(PodDisposition::Foreign | PodDisposition::Skipped)) || pod.is_gone();
-    !is_reported && (pod.observed.spec != SpecMatches::Target || awaits_resize(pod) || has_failed_resize(pod))
-}
-
-/// Whether the pod failed for another reason than its health. A pod that only restarted still has the values.
-fn has_failed_resize(pod: &TrackedRunPod) -> bool {
-    matches!(pod.progress, PodProgress::Failed(state, _) if state != PodState::Unhealthy)
 }
 
 /// The values that the pod would have if its template had never been adopted. `undo` is the reversed adoption.

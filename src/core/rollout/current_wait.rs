@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 
+use super::adopt::NewPods;
 use super::analysis;
 use super::persist::RemovedPolicy;
 use super::pods::evictions;
@@ -58,7 +59,15 @@ pub(super) fn current_wait(
         Stage::Persisting { since } if rollout.adopting.adopted_at.is_some() => {
             pod_wait().or(Some(WaitingOn { reason: WaitReason::Template, since: *since, until: None }))
         }
-        Stage::Persisting { since } if rollout.run.adoption.is_some() => Some(template_wait(rollout, *since)),
+        Stage::Persisting { since } if rollout.run.adoption.is_some() => match rollout.adopting.new_pods {
+            NewPods::Step { pause_since: Some(since), .. } => {
+                Some(observation.waiting_on(WaitReason::Pause, since, Some(since + policy.pause.duration())))
+            }
+            NewPods::Step { .. } | NewPods::Restoring => {
+                pod_wait().or_else(|| lost_patch_wait(rollout, observation)).or(Some(template_wait(rollout, *since)))
+            }
+            NewPods::Unchecked | NewPods::Passed => Some(template_wait(rollout, *since)),
+        },
         Stage::Persisting { since } => Some(WaitingOn { reason: WaitReason::Persistence, since: *since, until: None }),
         Stage::RollingBack { since, .. } => {
             let restores_admission_policy = rollout.removed_policy.as_ref().is_some_and(RemovedPolicy::needs_restore);

@@ -229,6 +229,7 @@ mod tests {
         let baseline = Arc::new(testing::containers(&[("app", "requests.cpu=20m")]));
         let started = RunStarted { target, ..testing::run_started() };
         let recorded = RecordedPod {
+            is_from_adoption: false,
             name: "web-0".into(),
             baseline,
             restarts: BTreeMap::new(),

@@ -344,8 +344,13 @@ pub(super) fn pod_result(rollout: &Rollout, uid: &PodUid, recorded: &RecordedPod
             // An adoption also skips pods, for other reasons.
             let is_deferred =
                 rollout.run.started.policy.on_deferred == OnDeferred::Skip && rollout.run.adoption.is_none();
-            let message =
-                if is_deferred { "stayed Deferred past --deferred-timeout" } else { "could not be resized in time" };
+            let message = if recorded.is_from_adoption {
+                "was created since the run, and is back at its old values"
+            } else if is_deferred {
+                "stayed Deferred past --deferred-timeout"
+            } else {
+                "could not be resized in time"
+            };
             (PodState::Skipped, message.to_owned())
         }
         PodDisposition::Selected { .. }

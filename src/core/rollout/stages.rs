@@ -396,7 +396,12 @@ impl Rollout {
         self.end_with_unrestored(ending, Vec::new(), out);
     }
 
-    fn end_with_unrestored(&mut self, ending: RunOutcome, not_restored: Vec<Box<str>>, out: &mut PendingOutput) {
+    pub(super) fn end_with_unrestored(
+        &mut self,
+        ending: RunOutcome,
+        not_restored: Vec<Box<str>>,
+        out: &mut PendingOutput,
+    ) {
         self.record(out, Entry::Ended { ending: ending.clone(), not_restored, preempted: Vec::new() });
         self.process = ProcessState::Finished(Conclusion::Ended(ending));
     }

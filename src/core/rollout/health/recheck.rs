@@ -5,11 +5,12 @@ use super::recovery;
 use crate::core::adopt::AdoptionState;
 use crate::core::evidence::recheck::{describe, unhealthy_pods};
 use crate::core::model::pod::PodView;
+use crate::core::rollout::adopt::NewPods;
 use crate::core::rollout::pods::state::PodProgress;
 use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::run::observation::Observation;
-use crate::core::run::outcome::{RunOutcome, StopReason};
+use crate::core::run::outcome::StopReason;
 
 impl Rollout {
     /// Ends or stops the run if pods have crashed at its values. A template change that has begun is always completed.
@@ -17,28 +18,28 @@ impl Rollout {
         let started = &self.run.started;
         let is_persisting_or_stopping = self.process != ProcessState::Running;
         let is_changing_template = matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
-        if is_persisting_or_stopping || is_changing_template || started.policy.allow_unhealthy {
+        let has_given_up = self.adopting.new_pods == NewPods::Restoring;
+        if is_persisting_or_stopping || is_changing_template || has_given_up || started.policy.allow_unhealthy {
             return Progress::Continue;
         }
         let mut runs = self.history.clone();
         runs.push(self.run.summary(started.run, observation.now));
-        let pods = observation.pods.values().filter(|pod| !self.crashed_only_at_baseline(pod));
+        // The steps of an adoption check its new pods themselves.
+        let is_in_step = |pod: &PodView| {
+            self.adopting.new_pods != NewPods::Passed
+                && self.run.pods.get(&pod.uid).is_some_and(|pod| pod.is_from_adoption)
+        };
+        let pods = observation.pods.values().filter(|pod| !is_in_step(pod) && !self.crashed_only_at_baseline(pod));
         let Some(message) = describe(&unhealthy_pods(&runs, &started.target, pods, observation.now)) else {
             return Progress::Continue;
         };
         if self.run.adoption.is_some() {
-            // Before the run ends, cancel stuck resizes and wait for those in flight.
-            self.skip_stuck_pods(observation.connected_now, observation, out);
-            if self.has_resizes_in_flight() {
-                return Progress::Waiting;
-            }
             out.warn(format!("not adopted: {message}; `adopt --allow-unhealthy` overrides this"));
             self.adopting.deferred_stop = Some(StopReason::Refused { message });
-            self.end(RunOutcome::ValidatedWithoutPersistence, out);
-        } else {
-            // An interrupted process may have installed a policy, so the run stays open for `rollback` or `abort`.
-            self.stop(StopReason::Refused { message }, observation);
+            return self.give_up_adoption(observation, out);
         }
+        // An interrupted process may have installed a policy, so the run stays open for `rollback` or `abort`.
+        self.stop(StopReason::Refused { message }, observation);
         Progress::Changed
     }
 

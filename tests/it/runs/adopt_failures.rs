@@ -1,0 +1,120 @@
+//! A failed adoption leaves the pods, the template and the admission policies as it found them.
+
+use std::time::Duration;
+
+use kapr::core::adopt::options::AdoptOptions;
+use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::core::run::policy::Policy;
+use kapr::sandbox::{Behavior, ClusterSnapshot};
+use rstest::rstest;
+use serde_json::{Value, json};
+
+use super::harness::{NAMESPACE, RunHarness, TestCommand, policy};
+use super::rollout::crashes::{CrashPoint, ends_before_crash};
+
+const DEPLOYMENT: &str = "/apis/apps/v1/namespaces/shop/deployments/web";
+const NOT_ADOPTED: Conclusion = Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence);
+
+async fn roll_out(harness: &RunHarness, cpu: &str, policy: Policy) {
+    let values = format!("app=requests.cpu={cpu}");
+    let result = harness.process("ann").execute(TestCommand::Rollout(&values, policy)).await.unwrap();
+    assert_eq!(result.exit_code(), 0, "{result:?}");
+}
+
+fn adopt() -> TestCommand<'static> {
+    TestCommand::Adopt(AdoptOptions::default())
+}
+
+fn hold(harness: &RunHarness) -> TestCommand<'static> {
+    let manifest_deadline = Some(harness.clock_now() + Duration::from_mins(10));
+    TestCommand::Adopt(AdoptOptions { manifest_deadline, ..AdoptOptions::default() })
+}
+
+/// Holds the workload, and cancels the hold as a failed deploy command does.
+async fn fail_deploy(harness: &RunHarness) -> RunResult {
+    let ann = harness.process("ann");
+    let cancel = async {
+        assert!(ann.deploy_gate.ready().await);
+        ann.deploy_gate.cancel();
+    };
+    tokio::join!(ann.execute(hold(harness)), cancel).0.unwrap()
+}
+
+/// Patches the Deployment, and returns it.
+async fn patch(harness: &RunHarness, query: &str, patch: Value) -> Value {
+    let (path, strategic) = (format!("{DEPLOYMENT}{query}"), "application/strategic-merge-patch+json");
+    harness.sandbox.request("PATCH", &path, strategic, patch.to_string().into()).await.unwrap()
+}
+
+fn template_cpu(workload: &Value) -> &Value {
+    &workload["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"]
+}
+
+fn new_image() -> Value {
+    let container = json!({"name": "app", "image": "kapr.test/busybox:2", "resources": {"requests": {"cpu": "100m"}}});
+    json!({"spec": {"template": {"spec": {"containers": [container]}}}})
+}
+
+/// Deploys a new image from the manifest with 100m, and waits until it has replaced every pod.
+async fn release(harness: &RunHarness) {
+    patch(harness, "", new_image()).await;
+    let is_released = |view: &ClusterSnapshot| {
+        let pods = view.list("pods", NAMESPACE);
+        let is_new = |pod: &&Value| pod["spec"]["containers"][0]["image"] == "kapr.test/busybox:2";
+        pods.len() == 11 && pods.iter().all(is_new) && view.ready_pods(NAMESPACE, "web") == 11
+    };
+    harness.sandbox.wait_until(Duration::from_mins(5), is_released).await.unwrap();
+}
+
+/// A run has validated 150m, and a release has since replaced the pods.
+async fn released_after_a_run() -> RunHarness {
+    let harness = RunHarness::with_eleven_pods().await;
+    roll_out(&harness, "150m", policy()).await;
+    release(&harness).await;
+    harness.sandbox.clear_requests();
+    harness
+}
+
+#[rstest]
+#[case::unready(|behavior: &mut Behavior| behavior.unready_after_resize = true)]
+#[case::crash_during_the_pause(|behavior: &mut Behavior| behavior.crash_after_resize = Some(Duration::from_secs(4)))]
+#[case::oom_kill(|behavior: &mut Behavior| behavior.oom_after_resize = Some(Duration::from_secs(1)))]
+#[tokio::test(start_paused = true)]
+async fn new_pods_fail_in_the_first_step_and_are_restored(#[case] harm: fn(&mut Behavior)) {
+    let harness = released_after_a_run().await;
+    harness.sandbox.behave(NAMESPACE, "web", harm);
+    let result = harness.process("ann").execute(adopt()).await.unwrap();
+    assert_eq!((&result.conclusion, result.exit_code()), (&NOT_ADOPTED, 8), "{result:?}");
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
+    let resizes = harness.sandbox.requests().into_iter().filter(|request| request.path.ends_with("/resize"));
+    let resized = resizes.map(|request| request.path).collect::<std::collections::BTreeSet<_>>();
+    assert_eq!(resized.len(), 2, "10% of 11 pods");
+    assert_eq!(template_cpu(harness.sandbox.view().get("deployments", NAMESPACE, "web").unwrap()), "100m");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_deploy_restores_the_new_pods_and_can_be_retried() {
+    let harness = released_after_a_run().await;
+    assert_eq!(fail_deploy(&harness).await.conclusion, NOT_ADOPTED);
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
+    let result = harness.process("ann").execute(adopt()).await.unwrap();
+    assert_eq!((&result.conclusion, result.exit_code()), (&Conclusion::Ended(RunOutcome::Persisted), 0), "{result:?}");
+    assert!(harness.all_have("150m"), "{:?}", harness.cpus());
+}
+
+#[tokio::test(start_paused = true)]
+async fn killed_at_every_write_while_new_pods_fail() {
+    for write in 1.. {
+        let harness = released_after_a_run().await;
+        harness.sandbox.behave(NAMESPACE, "web", |behavior| behavior.unready_after_resize = true);
+        if ends_before_crash(&harness, &harness.process("ann"), adopt(), CrashPoint::After(write)).await {
+            assert!(write > 6, "only {write} writes");
+            break;
+        }
+        if harness.record().await.active().is_some() {
+            let result = harness.process("bob").execute(TestCommand::Resume).await.unwrap();
+            assert_eq!((result.conclusion.clone(), result.exit_code()), (NOT_ADOPTED, 8), "write {write}");
+        }
+        assert!(harness.all_have("100m"), "write {write}: {:?}", harness.cpus());
+    }
+}
