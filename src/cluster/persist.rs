@@ -14,7 +14,9 @@ use super::json_api::{
 };
 use super::{ClusterError, KubeCluster, errors};
 use crate::core::model::workload::WorkloadRef;
-use crate::core::persist::{InstalledPolicy, PolicyManifest, PolicyType, Probe, TemplateResources, policy_name};
+use crate::core::persist::{
+    InstalledPolicy, PolicyManifest, PolicyType, Probe, TemplateResources, binding_manifest, policy_name,
+};
 
 /// A permanent rejection by the API server or an admission plugin.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,6 +59,12 @@ pub(crate) trait PolicyClient: Send + Sync {
 
     /// Creates or updates a policy and its binding.
     fn put<'a>(&'a self, manifest: &'a PolicyManifest) -> AdmissionFuture<'a, ()>;
+
+    /// Creates the binding of a workload's policy.
+    fn bind<'a>(&'a self, policy_type: PolicyType, workload: &'a WorkloadRef) -> AdmissionFuture<'a, ()>;
+
+    /// Deletes a binding, which leaves its policy without effect. A missing one is ignored.
+    fn unbind<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
 
     /// Deletes a binding, then its policy. Missing objects are ignored.
     fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>>;
@@ -167,20 +175,11 @@ impl PolicyClient for KubeCluster {
 
     fn put<'a>(&'a self, manifest: &'a PolicyManifest) -> AdmissionFuture<'a, ()> {
         async move {
-            let params = PatchParams {
-                force: true,
-                field_manager: Some(self.field_manager.clone()),
-                field_validation: Some(ValidationDirective::Strict),
-                ..PatchParams::default()
-            };
             // The first document is the policy, the second its binding.
-            for (index, document) in manifest.text.split("\n---\n").enumerate() {
-                let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
-                let resource = if index == 0 { POLICIES } else { BINDINGS };
-                let requests = policy_requests(manifest.policy_type, resource);
-                let request = requests.patch(&manifest.name, &params, &Patch::Apply(object));
-                let operation = format!("cannot write {} {}", manifest.policy_type.kind(), manifest.name);
-                if let Err(rejection) = split_rejection(&operation, send_json(&self.write, request).await)? {
+            for (resource, document) in [POLICIES, BINDINGS].into_iter().zip(manifest.text.split("\n---\n")) {
+                if let Err(rejection) =
+                    self.apply_policy(manifest.policy_type, resource, &manifest.name, document).await?
+                {
                     return Ok(Err(rejection));
                 }
             }
@@ -189,16 +188,50 @@ impl PolicyClient for KubeCluster {
         .boxed()
     }
 
+    fn bind<'a>(&'a self, policy_type: PolicyType, workload: &'a WorkloadRef) -> AdmissionFuture<'a, ()> {
+        let (name, document) = (policy_name(policy_type, workload), binding_manifest(policy_type, workload));
+        async move { self.apply_policy(policy_type, BINDINGS, &name, &document).await }.boxed()
+    }
+
+    fn unbind<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+        self.delete_policy(policy_type, BINDINGS, name).boxed()
+    }
+
     fn remove<'a>(&'a self, policy_type: PolicyType, name: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         async move {
-            for resource in [BINDINGS, POLICIES] {
-                let request = policy_requests(policy_type, resource).delete(name, &DeleteParams::default());
-                let removed = send_json_opt(&self.write, request).await;
-                removed.map_err(|e| ClusterError::of(format!("cannot remove {} {name}", policy_type.kind()), &e))?;
-            }
-            Ok(())
+            self.delete_policy(policy_type, BINDINGS, name).await?;
+            self.delete_policy(policy_type, POLICIES, name).await
         }
         .boxed()
+    }
+}
+
+impl KubeCluster {
+    /// Applies one of the [`POLICIES`] or [`BINDINGS`].
+    async fn apply_policy(
+        &self,
+        policy_type: PolicyType,
+        resource: &str,
+        name: &str,
+        document: &str,
+    ) -> Result<Result<(), AdmissionRejection>, ClusterError> {
+        let params = PatchParams {
+            force: true,
+            field_manager: Some(self.field_manager.clone()),
+            field_validation: Some(ValidationDirective::Strict),
+            ..PatchParams::default()
+        };
+        let object = serde_saphyr::from_str::<Value>(document).expect("policy templates are valid YAML");
+        let request = policy_requests(policy_type, resource).patch(name, &params, &Patch::Apply(object));
+        let operation = format!("cannot write {} {name}", policy_type.kind());
+        split_rejection(&operation, send_json(&self.write, request).await.map(drop))
+    }
+
+    /// Deletes one of the [`POLICIES`] or [`BINDINGS`].
+    async fn delete_policy(&self, policy_type: PolicyType, resource: &str, name: &str) -> Result<(), ClusterError> {
+        let request = policy_requests(policy_type, resource).delete(name, &DeleteParams::default());
+        let removed = send_json_opt(&self.write, request).await.map(drop);
+        removed.map_err(|error| ClusterError::of(format!("cannot remove {} {name}", policy_type.kind()), &error))
     }
 }
 

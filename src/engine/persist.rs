@@ -30,15 +30,26 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Installs the policies for a persistence request.
 pub(crate) async fn install_policies(client: &dyn PolicyClient, request: &PersistRequest) -> PersistOutcome {
+    match retry(|| try_install(client, request)).await {
+        Ok(outcome) => outcome,
+        Err(error) => fail(client, request, error.to_string()).await,
+    }
+}
+
+/// Repeats an operation on policies while its outcome is unknown, for a limited time.
+pub(crate) async fn retry<T, F>(operation: impl Fn() -> F) -> Result<T, ClusterError>
+where
+    F: Future<Output = Result<T, ClusterError>>,
+{
     let mut first_failure = None;
     loop {
-        let error = match try_install(client, request).await {
-            Ok(outcome) => return outcome,
+        let error = match operation().await {
+            Ok(outcome) => return Ok(outcome),
             Err(error) => error,
         };
         let failing_for = first_failure.get_or_insert_with(Instant::now).elapsed();
         if !matches!(error, ClusterError::Unknown { .. }) || failing_for >= RETRY_TIMEOUT {
-            return fail(client, request, error.to_string()).await;
+            return Err(error);
         }
         // Retrying is safe, because every write is idempotent.
         tokio::time::sleep(RETRY_DELAY).await;
@@ -250,6 +261,55 @@ pub(crate) async fn remove_policies(
     for policy in &installed {
         client.remove(policy.policy_type, &policy.name).await?;
     }
+    verify_inactive(client, workload, &installed).await?;
+    Ok(installed)
+}
+
+/// Deletes the bindings of a workload's policies, and verifies with a dry run that none is active. The policies stay in
+/// the cluster, so that any process can resume them.
+pub(crate) async fn suspend_policies(
+    client: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    types: &[PolicyType],
+) -> Result<(), ClusterError> {
+    let mut installed = client.installed(Some(workload)).await?;
+    installed.retain(|policy| policy.bound && types.contains(&policy.policy_type));
+    for policy in &installed {
+        client.unbind(policy.policy_type, &policy.name).await?;
+    }
+    verify_inactive(client, workload, &installed).await
+}
+
+/// Binds suspended policies again, and verifies with a dry run that they are active. A removed policy stays removed.
+pub(crate) async fn resume_policies(
+    client: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    types: &[PolicyType],
+) -> Result<Result<(), AdmissionRejection>, ClusterError> {
+    let (template, mut installed) = futures::try_join!(client.template(workload), client.installed(Some(workload)))?;
+    let Some(template) = template else { return Ok(Ok(())) };
+    installed.retain(|policy| types.contains(&policy.policy_type));
+    if installed.len() < types.len() {
+        return Ok(Err(AdmissionRejection("it was removed during the adoption".to_owned())));
+    }
+    for policy in installed.iter().filter(|policy| !policy.bound) {
+        if let Err(rejection) = client.bind(policy.policy_type, workload).await? {
+            return Ok(Err(rejection));
+        }
+    }
+    let enforced = installed.iter().find(|policy| policy.policy_type == PolicyType::Template && !template.opted_out);
+    let Some(blocks) = enforced.and_then(|policy| policy.blocks.as_ref()) else { return Ok(Ok(())) };
+    // The probe sends the original blocks, which only an active policy replaces.
+    let originals = blocks.originals();
+    probe_until(|| probe(client, workload, blocks), |response| !response.has_blocks(&originals)).await
+}
+
+/// Waits until dry runs no longer show the effect of `installed`, which were just removed or unbound.
+async fn verify_inactive(
+    client: &dyn PolicyClient,
+    workload: &WorkloadRef,
+    installed: &[InstalledPolicy],
+) -> Result<(), ClusterError> {
     let enforced = installed.iter().find(|policy| policy.policy_type == PolicyType::Template && policy.bound);
     if let Some(blocks) = enforced.and_then(|policy| policy.blocks.as_ref())
         && client.template(workload).await?.is_some()
@@ -264,7 +324,7 @@ pub(crate) async fn remove_policies(
             return Err(ClusterError::Unknown { operation, reason });
         }
     }
-    Ok(installed)
+    Ok(())
 }
 
 #[cfg(test)]

@@ -97,6 +97,9 @@ fn result_line(result: &RunResult) -> String {
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
             "not adopted; the workload is released".to_owned()
         }
+        Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence) => {
+            "not adopted; the workload is released, and its admission policy is pending".to_owned()
+        }
         _ => {
             let (_, _, message) = wording::outcome(result);
             message

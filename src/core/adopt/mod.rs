@@ -22,7 +22,7 @@ pub(crate) use self::plan::{AdoptionPlan, plan_adoption, plan_undo};
 pub use self::snapshot::ReplicaSet;
 pub(crate) use self::snapshot::WorkloadSnapshot;
 pub(crate) use self::step::{AdoptionStep, AdoptionWait, AdoptionWrite, dry_run_writes, end_hold, next_step};
-pub(crate) use self::task::{AdoptionOutcome, AdoptionRequest, AdoptionTask};
+pub(crate) use self::task::{AdoptionOutcome, AdoptionRequest, AdoptionResponse, AdoptionTask, PolicyAction};
 pub(crate) use canonical::quote_quantities;
 pub(crate) use defaulting::with_live_requests;
 pub(crate) use ownership::disown_strategy;
@@ -32,7 +32,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::model::workload::WorkloadKind;
-use super::persist::{ResourceBlocks, TemplateResources};
+use super::persist::{PolicyType, ResourceBlocks, TemplateResources};
 
 /// The planned template change. Recorded before the first write.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -63,6 +63,10 @@ pub struct Adoption {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "undoes")]
     pub is_undo: bool,
+    /// The workload's admission policies, which would mutate the template. They are unbound during the adoption, bound
+    /// again if it fails, and removed if it succeeds.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub policies: Vec<PolicyType>,
 }
 
 /// The state of a run's adoption.

@@ -88,6 +88,7 @@ fn plan_change(
         previous,
         manifest_deadline,
         is_undo: false,
+        policies: Vec::new(),
     };
     match argo::template_mismatch(snapshot, &adoption).or_else(|| stalled_partition(snapshot)) {
         Some(reason) => AdoptionPlan::Refused(reason),

@@ -100,7 +100,7 @@ impl WorkloadSnapshot {
     }
 
     /// Whether this adoption holds the workload. `OnDelete` may be the user's own strategy.
-    pub(super) fn is_held_for(&self, adoption: &Adoption) -> bool {
+    pub(crate) fn is_held_for(&self, adoption: &Adoption) -> bool {
         match self.kind.hold_method() {
             Some(HoldMethod::Pause) => self.is_held(),
             Some(HoldMethod::Partition) => self.partition() == Some(HOLD_PARTITION),

@@ -15,6 +15,47 @@ pub struct AdoptionRequest {
     pub task: AdoptionTask,
     /// The validated values.
     pub values: ContainerResources,
+    /// The run is being rolled back, aborted or superseded.
+    pub is_withdrawn: bool,
+    /// The startup check may still undo the adoption.
+    pub is_provisional: bool,
+}
+
+/// What becomes of the policies that an adoption has suspended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum PolicyAction {
+    /// The adoption is not over.
+    KeepSuspended,
+    Remove,
+    Resume,
+}
+
+impl AdoptionRequest {
+    /// What to do with the suspended policies once carrying out `adoption` has ended with `outcome`.
+    pub(crate) const fn policy_action(&self, adoption: &Adoption, outcome: &AdoptionOutcome) -> PolicyAction {
+        match outcome {
+            AdoptionOutcome::Planned(_) | AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied => {
+                PolicyAction::KeepSuspended
+            }
+            _ if adoption.is_undo => PolicyAction::Resume,
+            AdoptionOutcome::Done if self.is_provisional => PolicyAction::KeepSuspended,
+            AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { has_desired_values: true, .. } => {
+                PolicyAction::Remove
+            }
+            AdoptionOutcome::NormalRollout { .. }
+            | AdoptionOutcome::NothingToUndo
+            | AdoptionOutcome::Released { .. }
+            | AdoptionOutcome::Refused(_) => PolicyAction::Resume,
+        }
+    }
+}
+
+/// The result of an [`AdoptionRequest`].
+#[derive(Clone, PartialEq, Debug)]
+pub struct AdoptionResponse {
+    pub outcome: AdoptionOutcome,
+    /// Why the suspended policies could not be resumed or removed. They have no effect then.
+    pub policy_error: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Debug)]

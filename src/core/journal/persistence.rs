@@ -123,8 +123,8 @@ impl Record {
     pub(crate) fn must_clear_policies(&self) -> bool {
         let (Some(run), Some(persistence)) = (self.active(), self.pending_persistence()) else { return false };
         match run.stage {
-            // A policy would modify the template during an adoption.
-            Stage::Persisting { .. } => run.adoption.is_some(),
+            // A policy would modify the template. An adoption only suspends the run's own policy.
+            Stage::Persisting { .. } => run.adoption.is_some() && self.is_of_earlier_run(persistence),
             // A rollback keeps the policy of an earlier validated run.
             Stage::RollingBack { .. } => !self.is_of_earlier_run(persistence),
             Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } => true,

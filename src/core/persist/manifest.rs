@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::cel;
@@ -14,7 +15,8 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 
 /// The types of policy for a workload. Each has a binding of the same name.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum PolicyType {
     /// Mutates the template on its next update.
     Template,
@@ -70,6 +72,13 @@ pub(crate) fn policy_name(policy_type: PolicyType, workload: &WorkloadRef) -> St
     // Namespaces contain no dots, so names cannot collide.
     let WorkloadRef { kind, namespace, name } = workload;
     fit_object_name(format!("{}-{namespace}.{}.{name}", policy_type.prefix(), kind.plural()))
+}
+
+/// The YAML of a policy's binding, which depends only on the workload.
+pub(crate) fn binding_manifest(policy_type: PolicyType, workload: &WorkloadRef) -> String {
+    let (_, binding) = policy_type.manifest_template().split_once("\n---\n").expect("a policy template has a binding");
+    let substitutions = [("name", policy_name(policy_type, workload)), ("namespace", workload.namespace.clone())];
+    fill(binding, &BTreeMap::from(substitutions))
 }
 
 impl PolicyManifest {

@@ -20,7 +20,7 @@ mod template;
 pub(crate) mod values;
 
 pub use self::manifest::PolicyManifest;
-pub(crate) use self::manifest::{InstalledPolicy, PolicyType, policy_name};
+pub(crate) use self::manifest::{InstalledPolicy, PolicyType, binding_manifest, policy_name};
 pub(crate) use self::policy_blocks::PolicyBlocks;
 pub(crate) use self::preconditions::{PersistRefusal, check_can_clear};
 pub use self::request::{PersistDecision, PersistRequest, decide};

@@ -20,10 +20,12 @@ use crate::core::persist::values::{later_changes, without_changes};
 use crate::core::persist::{ResourceBlock, with_earlier_values};
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
+use crate::core::startup::{StartupCheck, StartupMode};
 use crate::core::time::ConnectedInstant;
 
 /// Adoption state that is kept in memory only.
 #[derive(Clone, PartialEq, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts for the result")]
 pub(super) struct AdoptionProgress {
     /// The adoption has failed, and the template is being restored.
     pub has_failed: bool,
@@ -34,6 +36,8 @@ pub(super) struct AdoptionProgress {
     pub new_pods: NewPods,
     /// Some pods were created during the adoption and lack the values.
     pub has_outdated_pods: bool,
+    /// The run has a pending admission policy, which applies again if the adoption fails.
+    pub has_pending_policy: bool,
     /// The template has its old values again.
     pub is_restored: bool,
     /// The resources that this process has written to the template.
@@ -44,7 +48,7 @@ impl Rollout {
     /// Advances the adoption after the last step.
     pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         if self.adopting.new_pods == NewPods::Restoring {
-            return self.finish_giving_up(out);
+            return self.finish_giving_up(observation, out);
         }
         if let Some(since) = self.adopting.adopted_at {
             return self.resize_pods_created_during_hold(since, observation, out);
@@ -78,14 +82,18 @@ impl Rollout {
             AdoptionOutcome::Done | AdoptionOutcome::NormalRollout { .. } if is_undoing => {}
             AdoptionOutcome::NothingToUndo => {}
             AdoptionOutcome::Done => {
+                if self.adopting.written.is_empty() {
+                    self.report_adoption_caveats(out);
+                }
                 self.track_written_values();
-                self.report_adoption_caveats(out);
+                self.clear_pending_policy(out);
                 self.adopting.adopted_at = Some(observation.connected_now);
                 return Progress::Changed;
             }
             AdoptionOutcome::NormalRollout { why, has_desired_values } => {
                 out.warn(format!("{why}: a normal rollout replaces the pods"));
                 if has_desired_values {
+                    self.clear_pending_policy(out);
                     self.end(RunOutcome::Persisted, out);
                     return Progress::Changed;
                 }
@@ -115,6 +123,23 @@ impl Rollout {
         let changes_template = adoption.desired != adoption.previous;
         for message in no_revision.into_iter().chain(conflict).chain(added).filter(|_| changes_template) {
             out.info(message.to_owned());
+        }
+    }
+
+    /// Records that the run's pending policy no longer applies.
+    fn clear_pending_policy(&mut self, out: &mut PendingOutput) {
+        if std::mem::take(&mut self.adopting.has_pending_policy) {
+            out.entries.push(Entry::PersistenceCleared);
+        }
+    }
+
+    /// Ends the run after its replacement pod has started. An adoption that has kept policies suspended for the check is
+    /// carried out once more, which only removes them.
+    pub(super) fn confirm_adoption(&mut self, out: &mut PendingOutput) {
+        if matches!(&self.run.adoption, Some(AdoptionState::InProgress(adoption)) if !adoption.policies.is_empty()) {
+            self.adopting.adopted_at = None;
+        } else {
+            self.end(RunOutcome::Persisted, out);
         }
     }
 
@@ -208,7 +233,11 @@ impl Rollout {
         // A response is handled once. Another request of the same reconcile must wait for its own.
         if let Some(response) = observation.adoption.as_ref().filter(|_| !out.has_handled_adoption) {
             (self.process, out.has_handled_adoption) = (ProcessState::Running, true);
-            return Some(response.clone());
+            if let Some(message) = &response.policy_error {
+                out.warn(message.clone());
+                self.clear_pending_policy(out);
+            }
+            return Some(response.outcome.clone());
         }
         if self.process == ProcessState::Running {
             self.process = ProcessState::AwaitingPersistence;
@@ -235,6 +264,8 @@ impl Rollout {
             uid: started.workload_uid.clone(),
             task,
             values: self.values_for_template(values, observation),
+            is_withdrawn: !matches!(self.run.stage, Stage::Persisting { .. }),
+            is_provisional: self.run.startup == Some(StartupCheck::Pending { mode: StartupMode::Replace }),
         }
     }
 

@@ -202,6 +202,8 @@ impl Rollout {
     pub(crate) fn with_history(mut self, record: &Record) -> Self {
         self.earlier_values = record.values_left_on_pods();
         self.history.clone_from(&record.compacted.runs);
+        self.adopting.has_pending_policy =
+            record.pending_persistence().is_some_and(|pending| pending.run == self.run.started.run);
         self.removed_policy = record
             .earlier_persist_request(&self.workload)
             .map(|request| RemovedPolicy { request, state: RestoreState::Removed });

@@ -121,7 +121,8 @@ fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Ou
     };
     let adopts = rollout.run.adoption.is_some() || rollout.adopting.has_failed;
     let wants_persistence = adopts || !rollout.run.started.policy.persist.is_none();
-    let persist_failed = wants_persistence && *ending == RunOutcome::ValidatedWithoutPersistence;
+    let persist_failed =
+        wants_persistence && *ending == RunOutcome::ValidatedWithoutPersistence || adopts && goal != Goal::Persisted;
     // Skipped pods make only a validated run partial: after a rollback, they are at their baseline like all others.
     let lacks_values = has_pod(&[PodState::Skipped, PodState::NotRestored]);
     match (&rollout.adopting.deferred_stop, &rollout.run.startup) {

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 
 use super::outcome::StopReason;
 use super::wait_reason::{WaitReason, WaitingOn};
-use crate::core::adopt::AdoptionOutcome;
+use crate::core::adopt::AdoptionResponse;
 use crate::core::analysis::evaluator::QuerySet;
 use crate::core::analysis::series::QueryResult;
 use crate::core::model::managed_by::ManagedBy;
@@ -38,7 +38,7 @@ pub struct Observation<'a> {
     /// The result of a persistence request.
     pub persist_outcome: Option<PersistOutcome>,
     /// The result of an adoption request.
-    pub adoption: Option<AdoptionOutcome>,
+    pub adoption: Option<AdoptionResponse>,
     /// The response to the startup check's request.
     pub startup: Option<trial::Response>,
     /// Set while the API server is unreachable: when the outage began, and the error. No timeout expires meanwhile.

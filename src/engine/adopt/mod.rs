@@ -1,6 +1,7 @@
 //! The adoption loop (read the state, get the next write from the core, perform it), and the gate that tells the deploy
 //! command when it may run.
 
+mod policies;
 pub(crate) mod preflight;
 
 use std::time::Duration;
@@ -11,13 +12,13 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::persist::remove_policies;
 use crate::clock::Clock;
 use crate::cluster::adopt::WriteOutcome;
 use crate::cluster::{ClusterError, KubeCluster};
 use crate::core::adopt::{
-    Adoption, AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionStep, AdoptionTask, AdoptionWait, AdoptionWrite,
-    WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption, plan_undo,
+    Adoption, AdoptionOutcome, AdoptionPlan, AdoptionRequest, AdoptionResponse, AdoptionStep, AdoptionTask,
+    AdoptionWait, AdoptionWrite, WorkloadSnapshot, disown_strategy, dry_run_writes, end_hold, next_step, plan_adoption,
+    plan_undo,
 };
 use crate::core::time::elapsed;
 
@@ -86,38 +87,53 @@ pub(super) struct AdoptionExecutor<'a> {
 }
 
 impl AdoptionExecutor<'_> {
-    pub(crate) async fn execute(&self, request: &AdoptionRequest) -> AdoptionOutcome {
-        match &request.task {
+    pub(crate) async fn execute(&self, request: &AdoptionRequest) -> AdoptionResponse {
+        let outcome = match &request.task {
             AdoptionTask::Plan { manifest_deadline } => self.plan(request, *manifest_deadline).await,
             AdoptionTask::PlanUndo(adoption) => {
                 self.plan_when_observed(request, |snapshot| plan_undo(adoption, snapshot)).await
             }
             AdoptionTask::Perform(adoption) => {
-                let outcome = match self.perform(request, adoption).await {
-                    AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(request, adoption, why).await,
-                    outcome => outcome,
+                let outcome = match self.suspend_policies(request, adoption).await {
+                    Ok(()) => self.perform_and_release(request, adoption).await,
+                    Err(outcome) => outcome,
                 };
-                let changes_strategy = !adoption.strategy.is_null();
-                let may_still_be_held =
-                    matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied);
-                if changes_strategy && !may_still_be_held {
-                    // Best effort: if this write fails, a later apply reports a field conflict whose message says how
-                    // to resolve it.
-                    let manager = &self.cluster.workload_manager;
-                    let _ = self.write_until_done(request, |snapshot| disown_strategy(snapshot, manager)).await;
-                }
-                outcome
+                let policy_error = self.settle_policies(request, adoption, &outcome).await.err();
+                return AdoptionResponse { outcome, policy_error };
             }
+        };
+        AdoptionResponse { outcome, policy_error: None }
+    }
+
+    async fn perform_and_release(&self, request: &AdoptionRequest, adoption: &Adoption) -> AdoptionOutcome {
+        let outcome = match self.perform(request, adoption).await {
+            AdoptionOutcome::Stuck(why) if adoption.is_undo => self.force_release(request, adoption, why).await,
+            outcome => outcome,
+        };
+        let changes_strategy = !adoption.strategy.is_null();
+        let may_still_be_held = matches!(outcome, AdoptionOutcome::Stuck(_) | AdoptionOutcome::ManifestNotApplied);
+        if changes_strategy && !may_still_be_held {
+            // Best effort: if this write fails, a later apply reports a field conflict whose message says how to
+            // resolve it.
+            let manager = &self.cluster.workload_manager;
+            let _ = self.write_until_done(request, |snapshot| disown_strategy(snapshot, manager)).await;
         }
+        outcome
     }
 
     async fn plan(&self, request: &AdoptionRequest, hold_until: Option<Timestamp>) -> AdoptionOutcome {
-        // A persistence policy would also mutate the template. If the user cannot list policies, the dry run detects
-        // the mutation.
-        if let Err(error @ ClusterError::Unknown { .. }) = remove_policies(self.cluster, &request.workload).await {
-            return AdoptionOutcome::Refused(error.to_string());
-        }
-        self.plan_when_observed(request, |snapshot| Some(plan_adoption(snapshot, &request.values, hold_until))).await
+        let policies = match self.active_policies(request).await {
+            Ok(policies) => policies,
+            Err(error) => return AdoptionOutcome::Refused(error.to_string()),
+        };
+        let plan = |snapshot: &WorkloadSnapshot| {
+            let mut plan = plan_adoption(snapshot, &request.values, hold_until);
+            if let AdoptionPlan::Adoption(adoption) = &mut plan {
+                adoption.policies.clone_from(&policies);
+            }
+            Some(plan)
+        };
+        self.plan_when_observed(request, plan).await
     }
 
     /// Plans once the controller has observed the current generation.
@@ -136,6 +152,10 @@ impl AdoptionExecutor<'_> {
                 None => return AdoptionOutcome::NothingToUndo,
                 Some(AdoptionPlan::Refused(why)) => {
                     return AdoptionOutcome::Refused(format!("{} {why}", request.workload));
+                }
+                // The policies would mutate the dry run, so it waits until they are suspended.
+                Some(AdoptionPlan::Adoption(adoption)) if !adoption.policies.is_empty() => {
+                    return AdoptionOutcome::Planned(adoption);
                 }
                 Some(AdoptionPlan::Adoption(adoption)) => return self.dry_run(request, *adoption, &snapshot).await,
                 Some(AdoptionPlan::NotObserved) if Instant::now() < deadline => tokio::time::sleep(POLL_INTERVAL).await,

@@ -112,6 +112,14 @@ impl PolicyClient for FakePolicyClient {
         async move { Ok(response) }.boxed()
     }
 
+    fn bind<'a>(&'a self, _: PolicyType, _: &'a WorkloadRef) -> AdmissionFuture<'a, ()> {
+        unreachable!("only an adoption suspends policies")
+    }
+
+    fn unbind<'a>(&'a self, _: PolicyType, _: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
+        unreachable!("only an adoption suspends policies")
+    }
+
     fn remove<'a>(&'a self, _: PolicyType, _: &'a str) -> BoxFuture<'a, Result<(), ClusterError>> {
         let mut state = self.0.lock().unwrap();
         (state.policy, state.requests_until_active) = (None, ACTIVATION_LAG);

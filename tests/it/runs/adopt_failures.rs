@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use kapr::core::adopt::options::AdoptOptions;
+use kapr::core::persist::Persist;
 use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use kapr::core::run::policy::Policy;
+use kapr::core::startup::StartupMode;
 use kapr::sandbox::{Behavior, ClusterSnapshot};
 use rstest::rstest;
 use serde_json::{Value, json};
@@ -117,4 +119,86 @@ async fn killed_at_every_write_while_new_pods_fail() {
         }
         assert!(harness.all_have("100m"), "write {write}: {:?}", harness.cpus());
     }
+}
+
+/// The CPU request that a deploy of the manifest with 100m would leave in the template.
+async fn cpu_after_next_deploy(harness: &RunHarness) -> Value {
+    let mut deploy = new_image();
+    deploy["spec"]["template"]["spec"]["containers"][0]["image"] = "kapr.test/busybox:3".into();
+    template_cpu(&patch(harness, "?dryRun=All", deploy).await).clone()
+}
+
+fn with_policy() -> Policy {
+    Policy { persist: Persist::AdmissionOnNextPodTemplateChange, ..policy() }
+}
+
+fn policies(harness: &RunHarness) -> usize {
+    harness.sandbox.view().list("mutatingadmissionpolicies", "").len()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_keeps_values_outlasts_a_failed_deploy() {
+    let harness = RunHarness::with_eleven_pods().await;
+    roll_out(&harness, "150m", with_policy()).await;
+    release(&harness).await;
+    roll_out(&harness, "200m", policy()).await;
+    assert_eq!(fail_deploy(&harness).await.conclusion, NOT_ADOPTED);
+    assert_eq!(cpu_after_next_deploy(&harness).await, "150m");
+    assert_eq!(harness.process("ann").execute(adopt()).await.unwrap().exit_code(), 0);
+    assert_eq!(policies(&harness), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pending_policy_outlasts_a_failed_deploy() {
+    let harness = RunHarness::with_eleven_pods().await;
+    roll_out(&harness, "150m", with_policy()).await;
+    let result = fail_deploy(&harness).await;
+    assert_eq!(
+        (result.conclusion.clone(), result.exit_code()),
+        (Conclusion::Ended(RunOutcome::ValidatedAwaitingPersistence), 5)
+    );
+    assert_eq!(cpu_after_next_deploy(&harness).await, "150m");
+    assert_eq!(harness.process("ann").execute(adopt()).await.unwrap().exit_code(), 0);
+    assert_eq!((policies(&harness), harness.record().await.compacted.persistence), (0, None));
+}
+
+/// The process dies during the hold. `resume` lets the hold time out.
+#[rstest]
+#[case::resume(TestCommand::Resume, "150m")]
+#[case::rollback(TestCommand::RollBack, "100m")]
+#[tokio::test(start_paused = true)]
+async fn another_process_settles_a_suspended_policy(#[case] command: TestCommand<'static>, #[case] cpu: &str) {
+    let harness = RunHarness::with_eleven_pods().await;
+    roll_out(&harness, "150m", with_policy()).await;
+    let ann = harness.process("ann");
+    tokio::select! {
+        result = ann.execute(hold(&harness)) => panic!("the hold ended: {result:?}"),
+        is_held = ann.deploy_gate.ready() => assert!(is_held),
+    }
+    harness.process("bob").execute(command).await.unwrap();
+    assert_eq!(cpu_after_next_deploy(&harness).await, cpu);
+}
+
+#[rstest]
+#[case::passes(false, 0, 0)]
+#[case::is_inconclusive(true, 11, 1)]
+#[tokio::test(start_paused = true)]
+async fn a_policy_is_removed_only_after_the_replacement_has_started(
+    #[case] image_pull_fails: bool,
+    #[case] exit_code: u8,
+    #[case] policies_left: usize,
+) {
+    let harness = RunHarness::with_eleven_pods().await;
+    roll_out(&harness, "150m", with_policy()).await;
+    release(&harness).await;
+    roll_out(&harness, "200m", policy()).await;
+    harness.sandbox.behave(NAMESPACE, "web", move |behavior| behavior.image_pull_fails = image_pull_fails);
+    let replace = AdoptOptions { verify_startup: Some(StartupMode::Replace), ..AdoptOptions::default() };
+    let result = harness.process("ann").execute(TestCommand::Adopt(replace)).await.unwrap();
+    let bindings = harness.sandbox.view().list("mutatingadmissionpolicybindings", "").len();
+    assert_eq!(
+        (result.exit_code(), policies(&harness), bindings),
+        (exit_code, policies_left, policies_left),
+        "{result:?}"
+    );
 }

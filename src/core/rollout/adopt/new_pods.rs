@@ -9,6 +9,7 @@ use crate::core::model::pod::PodUid;
 use crate::core::model::resources::{contains_values, format_values};
 use crate::core::persist::Persist;
 use crate::core::rollout::health::readiness;
+use crate::core::rollout::persist::restore_removed_policy;
 use crate::core::rollout::pods::selection;
 use crate::core::rollout::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::rollout::progress::Progress;
@@ -160,8 +161,11 @@ impl Rollout {
     }
 
     /// Ends the run of a failed adoption once everything is restored.
-    pub(super) fn finish_giving_up(&mut self, out: &mut PendingOutput) -> Progress {
-        if self.counts.restoring > 0 {
+    pub(super) fn finish_giving_up(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
+        // After a rollback, `adopt` records a run without steps, and so removes the pending policy of an earlier one.
+        let has_own_run = self.run.steps.iter().all(|step| step.passed.is_none());
+        let is_policy_restored = !has_own_run || restore_removed_policy(self, observation, out);
+        if !is_policy_restored || self.counts.restoring > 0 {
             return Progress::Waiting;
         }
         let (mut restored, mut not_restored) = (Vec::new(), Vec::new());
@@ -177,8 +181,17 @@ impl Rollout {
         if !restored.is_empty() {
             out.info(format!("restored the pods that were resized for the adoption: {}", restored.len()));
         }
-        self.end_with_unrestored(RunOutcome::ValidatedWithoutPersistence, not_restored, out);
+        self.end_with_unrestored(self.outcome_without_adoption(), not_restored, out);
         Progress::Changed
+    }
+
+    /// How a validated run ends if its values do not reach the template.
+    pub(in crate::core::rollout) const fn outcome_without_adoption(&self) -> RunOutcome {
+        if self.adopting.has_pending_policy {
+            RunOutcome::ValidatedAwaitingPersistence
+        } else {
+            RunOutcome::ValidatedWithoutPersistence
+        }
     }
 
     /// Resizes the pods that the old template created during the hold, which ended at `since`. They are of the release

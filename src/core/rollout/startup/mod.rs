@@ -90,7 +90,7 @@ impl Rollout {
             // The `adopt` command has changed nothing yet, so no rollback is needed: the pods keep their values.
             Some(StartupCheck::Inconclusive { message }) if matches!(self.run.stage, Stage::Persisting { .. }) => {
                 out.warn(Cause::StartupInconclusive { message }.to_string());
-                self.end(if is_adopted { RunOutcome::Persisted } else { RunOutcome::ValidatedWithoutPersistence }, out);
+                self.end(if is_adopted { RunOutcome::Persisted } else { self.outcome_without_adoption() }, out);
             }
             Some(StartupCheck::Inconclusive { message }) => {
                 self.roll_back(Cause::StartupInconclusive { message }, observation, out);

@@ -86,7 +86,7 @@ impl Rollout {
             Some(StartupVerdict::Started) => {
                 out.events.push(notice("passed: the replacement pod started and stayed ready"));
                 self.enter_phase(StartupCheck::Passed, out);
-                self.end(RunOutcome::Persisted, out);
+                self.confirm_adoption(out);
             }
             Some(StartupVerdict::Failed(failure)) => self.roll_back(Cause::StartupFailed(failure), observation, out),
             Some(StartupVerdict::Blocked(message)) => {

@@ -27,7 +27,7 @@ use super::request::{RunRequest, Runner};
 use super::{ADOPTION_STOP_GRACE, STOP_GRACE, WRITE_GRACE};
 use crate::clock::DualInstant;
 use crate::cluster::{ClusterError, PodListing, WatchEvent};
-use crate::core::adopt::AdoptionOutcome;
+use crate::core::adopt::AdoptionResponse;
 use crate::core::journal::Run;
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
@@ -83,7 +83,7 @@ enum Input {
     Measured(Vec<CompletedQuery>),
     /// The result of a persistence request.
     Persisted(PersistOutcome),
-    Adopted(AdoptionOutcome),
+    Adopted(AdoptionResponse),
     Startup(trial::Response),
     /// The result of an API server health probe.
     Probe(Result<(), StoreError>),
@@ -106,7 +106,7 @@ struct ReconcileLoop<'a, S> {
     responses: Vec<(PodUid, ResizePatchResult)>,
     measured: Option<Vec<CompletedQuery>>,
     persist_outcome: Option<PersistOutcome>,
-    adoption_outcome: Option<AdoptionOutcome>,
+    adoption_outcome: Option<AdoptionResponse>,
     startup_response: Option<trial::Response>,
 
     pdb_cache: PdbCache,
