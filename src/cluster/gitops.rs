@@ -12,6 +12,7 @@ use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, TypeMe
 use serde_json::{Value, json};
 
 use super::client::connection::Connection;
+use crate::core::model::workload::WorkloadRef;
 
 /// The largest decompressed release that is read.
 const MAX_RELEASE_BYTES: u64 = 64 << 20;
@@ -42,6 +43,26 @@ pub(crate) async fn get_custom_resource(
 
 /// The chart and values of a deployed Helm release. They may contain secrets: never show or store them.
 pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
+    let mut release = deployed_release(connection, namespace, name).await?;
+    Some(json!({"chart": release.get_mut("chart")?.take(), "config": release["config"]}))
+}
+
+/// A workload as a deployed Helm release has rendered it. It may contain secrets: never show or store it.
+pub(crate) async fn helm_manifest(
+    connection: &Connection,
+    (namespace, name): (&str, &str),
+    workload: &WorkloadRef,
+) -> Option<Value> {
+    let release = deployed_release(connection, namespace, name).await?;
+    let documents = release["manifest"].as_str()?.split("\n---").filter(|text| text.contains(workload.kind.name()));
+    documents.filter_map(|text| serde_saphyr::from_str::<Value>(text).ok()).find(|object| {
+        object["kind"] == workload.kind.name()
+            && object["metadata"]["name"] == workload.name.as_str()
+            && object["metadata"]["namespace"].as_str().unwrap_or(namespace) == workload.namespace
+    })
+}
+
+async fn deployed_release(connection: &Connection, namespace: &str, name: &str) -> Option<Value> {
     let deployed = ListParams::default().labels(&format!("owner=helm,name={name},status=deployed"));
     let secrets = Api::<Secret>::namespaced(connection.read.clone(), namespace).list(&deployed).await.ok()?;
     let revision = |secret: &Secret| secret.metadata.labels.as_ref()?.get("version")?.parse::<u64>().ok();
@@ -50,8 +71,7 @@ pub(crate) async fn helm_release(connection: &Connection, namespace: &str, name:
     let compressed = STANDARD.decode(&latest.data?.get("release")?.0).ok()?;
     let mut text = String::new();
     GzDecoder::new(compressed.as_slice()).take(MAX_RELEASE_BYTES).read_to_string(&mut text).ok()?;
-    let mut release = serde_json::from_str::<Value>(&text).ok()?;
-    Some(json!({"chart": release.get_mut("chart")?.take(), "config": release["config"]}))
+    serde_json::from_str(&text).ok()
 }
 
 /// The UID of the `kube-system` namespace, which is the conventional ID of a cluster.

@@ -233,7 +233,9 @@ async fn check_all<'a>(args: &AdoptArgs, selected: Vec<(&'a Session, WorkloadRef
         let Adoptable { workload, values, warnings, .. } = &target.adoptable;
         let warnings = warnings.iter().map(|warning| format!("{}: {warning}", workload.reference));
         target.session.warn(&warnings.collect::<Vec<_>>());
-        target.session.warn(&preflight::early_release_warnings(workload, &target.session.cluster.workload_manager));
+        target
+            .session
+            .warn(preflight::early_release_warning(workload, &target.session.cluster.workload_manager).as_slice());
         if target.adoptable.is_already_adopted(args.verify_startup) {
             let hold_note = if args.waits_for_manifest() { ", so it is not held" } else { "" };
             let line = format!("{} unchanged: the template has the values of its pods{hold_note}\n", target.label);

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::canonical::{canonical, difference};
 use super::snapshot::{ReplicaSet, WorkloadSnapshot, without_resources};
 use super::step::{
-    AdoptionStep, AdoptionWait, AdoptionWrite, RELEASED_EARLY, copy_resources, delete_replica_set, finish,
+    AdoptionStep, AdoptionWait, AdoptionWrite, copy_resources, delete_replica_set, finish, give_up_hold,
     release_for_rollout, with_resource_version,
 };
 use super::{Adoption, TemplateResources};
@@ -123,7 +123,7 @@ pub(super) fn settle(adoption: &Adoption, snapshot: &WorkloadSnapshot, template:
     let has_values = stable.has_resources_of(template, &adoption.desired);
     let is_settled = has_values && is_fully_promoted(snapshot);
     if !snapshot.is_held() && !is_settled {
-        return release_for_rollout(adoption, snapshot, RELEASED_EARLY.to_owned());
+        return give_up_hold(adoption, snapshot);
     }
     if snapshot.active_replica_sets().any(|set| set.name() != stable.name()) {
         return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());

@@ -8,6 +8,7 @@ mod adoptable;
 pub(crate) mod argo;
 mod canonical;
 mod defaulting;
+pub(crate) mod helm;
 pub mod options;
 mod ownership;
 mod plan;

@@ -10,7 +10,7 @@ use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, format_values, restrict_to_keys};
 use crate::core::model::revision::Revision;
-use crate::core::model::workload::{HoldMethod, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::values::{RunValues, drop_injected, values_to_keep};
 use crate::core::persist::with_earlier_values;
 use crate::core::preflight::eligibility::Eligible;
@@ -204,22 +204,13 @@ pub(crate) fn check_workload(
     Some(PreflightError::Adoption(error))
 }
 
-/// Warnings that Flux or Helm may end the hold early, which preflight cannot check. `manager` is kapr's field manager.
-pub(crate) fn early_release_warnings(workload: &WorkloadView, manager: &str) -> Vec<String> {
-    let reference = &workload.reference;
-    let flux = (workload.managed_by == Some(ManagedBy::Flux) && manager.starts_with("kubectl")).then(|| {
+/// A warning that Flux would end the hold early. `manager` is kapr's field manager.
+pub(crate) fn early_release_warning(workload: &WorkloadView, manager: &str) -> Option<String> {
+    (workload.managed_by == Some(ManagedBy::Flux) && manager.starts_with("kubectl")).then(|| {
         format!(
-            "Flux reverts what field manager {manager:?} writes to {reference}, which replaces its pods: choose a \
-             --field-manager that does not start with kubectl"
+            "Flux reverts what field manager {manager:?} writes to {}, which replaces its pods: choose a \
+             --field-manager that does not start with kubectl",
+            workload.reference
         )
-    });
-    let is_held_by_strategy_type = reference.kind.hold_method() == Some(HoldMethod::OnDelete);
-    // Helm 3 does not record which fields its chart sets.
-    let helm = (workload.managed_by == Some(ManagedBy::Helm) && is_held_by_strategy_type).then(|| {
-        format!(
-            "if the chart of {reference} sets updateStrategy.type, Helm 3 ends the hold and the pods are replaced: remove \
-             that field from the chart first"
-        )
-    });
-    flux.into_iter().chain(helm).collect()
+    })
 }

@@ -204,7 +204,7 @@ impl ReplicaSet {
 }
 
 /// Whether `object` has the dotted path `field`, with `prefix` before each key (`f:` in `managedFields`).
-fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
+pub(super) fn has_field(object: &Value, field: &str, prefix: &str) -> bool {
     let value = field.split('.').try_fold(object, |object, key| object.get(format!("{prefix}{key}")));
     value.is_some_and(|value| !value.is_null())
 }

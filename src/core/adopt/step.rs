@@ -21,8 +21,6 @@ use crate::core::persist::{ResourceBlocks, TemplateResources};
 /// The label that ties a pod of a StatefulSet or DaemonSet to its revision.
 const REVISION_HASH: &str = "controller-revision-hash";
 
-pub(super) const RELEASED_EARLY: &str = "a user or an applied manifest ended the hold";
-
 /// The next step of an adoption.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum AdoptionStep {
@@ -33,6 +31,8 @@ pub(crate) enum AdoptionStep {
     Done,
     /// The workload is released and a normal rollout replaces its pods, for this reason.
     NormalRollout(String),
+    /// The template has the values, but the hold ended before the pods counted as up to date, so they are replaced.
+    HoldLost,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -133,6 +133,11 @@ pub(super) fn release_for_rollout(adoption: &Adoption, snapshot: &WorkloadSnapsh
     write.map_or(AdoptionStep::NormalRollout(reason), |write| AdoptionStep::Write(vec![write]))
 }
 
+/// Completes the release of a workload whose hold another client has ended.
+pub(super) fn give_up_hold(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
+    next_release_write(adoption, snapshot).map_or(AdoptionStep::HoldLost, |write| AdoptionStep::Write(vec![write]))
+}
+
 pub(super) fn finish(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep {
     match next_release_write(adoption, snapshot) {
         Some(write) => AdoptionStep::Write(vec![write]),
@@ -159,18 +164,14 @@ fn settle_replica_sets(adoption: &Adoption, snapshot: &WorkloadSnapshot, templat
     let digest = &adoption.template_digest;
     let Some(current) = snapshot.current_replica_set() else { return finish(adoption, snapshot) };
     if snapshot.active_replica_sets().count() > 1 && !snapshot.is_held() {
-        return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
+        return AdoptionStep::HoldLost;
     }
     if snapshot.active_replica_sets().count() > 1 || !current.differs_only_in_resources(digest, adopted) {
         return release_for_rollout(adoption, snapshot, "its pods belong to another template".to_owned());
     }
     let has_template = current.has_template(template, digest, adopted);
     if !snapshot.is_held() {
-        return if has_template {
-            finish(adoption, snapshot)
-        } else {
-            AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned())
-        };
+        return if has_template { finish(adoption, snapshot) } else { AdoptionStep::HoldLost };
     }
     let is_duplicate = |set: &&ReplicaSet| set.name() != current.name() && set.has_template(template, digest, adopted);
     let mut writes = snapshot.replica_sets.iter().filter(is_duplicate).map(delete_replica_set).collect::<Vec<_>>();
@@ -218,7 +219,7 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
     };
     if snapshot.outdated_pods().next().is_some() {
         if !snapshot.is_held() {
-            return AdoptionStep::NormalRollout(RELEASED_EARLY.to_owned());
+            return AdoptionStep::HoldLost;
         }
         return AdoptionStep::Write(snapshot.outdated_pods().map(|pod| relabel(pod, revision)).collect());
     }

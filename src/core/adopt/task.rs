@@ -77,7 +77,8 @@ pub enum AdoptionOutcome {
     /// The template has the desired values, and no pod was replaced.
     Done,
     /// The workload is released and a normal rollout replaces its pods. `has_desired_values` refers to the template.
-    NormalRollout { why: String, has_desired_values: bool },
+    /// `is_hold_lost` is set if the pods would have been kept had the hold lasted.
+    NormalRollout { why: String, has_desired_values: bool, is_hold_lost: bool },
     /// An undo could not finish, so the workload was released as it is. `has_desired_values` is set if the template
     /// has the old values.
     Released { why: String, has_desired_values: bool },

@@ -36,6 +36,8 @@ pub(super) struct AdoptionProgress {
     pub new_pods: NewPods,
     /// Some pods were created during the adoption and lack the values.
     pub has_outdated_pods: bool,
+    /// The pods are replaced, or may be, because the hold ended early.
+    pub has_lost_pods: bool,
     /// The run has a pending admission policy, which applies again if the adoption fails.
     pub has_pending_policy: bool,
     /// The template has its old values again.
@@ -84,13 +86,15 @@ impl Rollout {
             AdoptionOutcome::Done => {
                 if self.adopting.written.is_empty() {
                     self.report_adoption_caveats(out);
+                    self.detect_replaced_pods(observation, out);
                 }
                 self.track_written_values();
                 self.clear_pending_policy(out);
                 self.adopting.adopted_at = Some(observation.connected_now);
                 return Progress::Changed;
             }
-            AdoptionOutcome::NormalRollout { why, has_desired_values } => {
+            AdoptionOutcome::NormalRollout { why, has_desired_values, is_hold_lost } => {
+                self.adopting.has_lost_pods = is_hold_lost;
                 out.warn(format!("{why}: a normal rollout replaces the pods"));
                 if has_desired_values {
                     self.clear_pending_policy(out);
@@ -161,6 +165,10 @@ impl Rollout {
         // kapr restores only a template that it patched itself, never one that another tool applied.
         let patched_by_kapr = Some(&adoption).filter(|adoption| adoption.manifest_deadline.is_none());
         // In the result of an undo, `has_desired_values` means that the template has its old values again.
+        if let AdoptionOutcome::NormalRollout { why, is_hold_lost: true, .. } = &response {
+            out.warn(format!("{why}: a normal rollout replaces the pods"));
+            self.adopting.has_lost_pods = true;
+        }
         match response {
             AdoptionOutcome::Planned(adoption) => self.record(out, Entry::Adopting(adoption)),
             AdoptionOutcome::Stuck(message) => {
@@ -187,6 +195,7 @@ impl Rollout {
             AdoptionOutcome::Released { has_desired_values: false, .. } if self.adopting.deferred_stop.is_some() => {}
             AdoptionOutcome::Released { why, has_desired_values } => {
                 out.warn(forced_release_warning(&self.workload, &why));
+                self.adopting.has_lost_pods = true;
                 if has_desired_values {
                     self.track_written_values();
                 }

@@ -105,7 +105,10 @@ fn outcome(rollout: &Rollout, conclusion: &Conclusion, pods: &[PodResult]) -> Ou
     };
     let has_pod = |states: &[PodState]| pods.iter().any(|pod| states.contains(&pod.state));
     let is_template_unrestored = !rollout.run.unrestored_template.is_empty();
-    let is_partial = has_pod(&[PodState::Foreign]) || rollout.adopting.has_outdated_pods || is_template_unrestored;
+    let is_partial = has_pod(&[PodState::Foreign])
+        || rollout.adopting.has_outdated_pods
+        || rollout.adopting.has_lost_pods
+        || is_template_unrestored;
     let reached = |goal, is_partial| if is_partial { Outcome::Partial(goal) } else { Outcome::Done(goal) };
     let goal = match ending {
         RunOutcome::ValidatedWithoutPersistence | RunOutcome::ValidatedAwaitingPersistence => Goal::Validated,

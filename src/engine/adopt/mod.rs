@@ -45,6 +45,8 @@ const MAX_IN_FLIGHT: usize = 16;
 /// An adoption needs at most five rounds of writes. Many more mean that a controller or a webhook reverts them.
 const MAX_ROUNDS: usize = 20;
 
+const HOLD_LOST: &str = "a user or an applied manifest ended the hold";
+
 /// Tells the deploy command when the workload is held and applying its manifest is safe.
 #[derive(Clone, Debug, Default)]
 pub struct DeployGate {
@@ -221,18 +223,19 @@ impl AdoptionExecutor<'_> {
             if adoption.manifest_deadline.is_some() && snapshot.is_held() {
                 self.gate.resolve(true);
             }
+            let normal_rollout = |why, is_hold_lost| AdoptionOutcome::NormalRollout {
+                why,
+                has_desired_values: adoption.is_in_template(&snapshot),
+                is_hold_lost,
+            };
             match next_step(adoption, &snapshot) {
                 AdoptionStep::Done if adoption.is_in_template(&snapshot) => return AdoptionOutcome::Done,
                 AdoptionStep::Done => {
                     let why = format!("{workload} was updated from its manifest with different values");
                     return AdoptionOutcome::Refused(why);
                 }
-                AdoptionStep::NormalRollout(why) => {
-                    return AdoptionOutcome::NormalRollout {
-                        why,
-                        has_desired_values: adoption.is_in_template(&snapshot),
-                    };
-                }
+                AdoptionStep::NormalRollout(why) => return normal_rollout(why, false),
+                AdoptionStep::HoldLost => return normal_rollout(HOLD_LOST.to_owned(), true),
                 AdoptionStep::Wait(AdoptionWait::Manifest) => {
                     if has_given_up() {
                         return AdoptionOutcome::ManifestNotApplied;

@@ -3,8 +3,10 @@
 use jiff::Timestamp;
 
 use crate::cluster::ClusterError;
+use crate::cluster::gitops::helm_manifest;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::adopt::Adoptable;
+use crate::core::adopt::helm;
 use crate::core::adopt::options::AdoptOptions;
 use crate::core::adopt::preflight as adoption;
 use crate::core::model::resources::ContainerResources;
@@ -26,15 +28,33 @@ impl PreflightRunner<'_> {
         let record = self.open(&workload).await?.record;
         let validated = adoption::adoptable_values(&record, reference).map_err(PreflightFailure::Refused)?;
         let pods = self.cluster.pods(&workload).await?.pods;
-        let adoptable =
+        let mut adoptable =
             Adoptable::check(workload, &record, validated, &pods, options, self.version.minor, self.clock.now())
                 .map_err(PreflightFailure::Refused)?;
         let target = &adoptable.values;
         let refusal = self.adoption_refusal(reference, target, options.manifest_deadline).await?;
-        match refusal.or(self.startup_refusal(&adoptable.workload, target, options.verify_startup).await?) {
-            Some(error) => Err(PreflightFailure::Refused(error)),
-            None => Ok(adoptable),
+        if let Some(error) =
+            refusal.or(self.startup_refusal(&adoptable.workload, target, options.verify_startup).await?)
+        {
+            return Err(PreflightFailure::Refused(error));
         }
+        let is_held = options.manifest_deadline.is_some() && !adoptable.is_already_adopted(options.verify_startup);
+        if is_held && adoptable.workload.managed_by.is_some() {
+            adoptable.warnings.extend(self.check_chart(reference).await?);
+        }
+        Ok(adoptable)
+    }
+
+    /// Refuses a Helm chart that would end the hold. Returns a warning if that cannot be checked.
+    async fn check_chart(&self, reference: &WorkloadRef) -> Result<Option<String>, PreflightFailure> {
+        let Some(snapshot) = self.cluster.snapshot(reference).await?.filter(helm::may_end_hold) else {
+            return Ok(None);
+        };
+        let manifest = match helm::release(&snapshot) {
+            Some(release) => helm_manifest(self.connection, release, reference).await,
+            None => None,
+        };
+        helm::check_chart(&snapshot, reference, manifest.as_ref()).map_err(PreflightFailure::Refused)
     }
 
     /// Why the template cannot get these values without replacing pods. `hold_until` is set if another tool applies

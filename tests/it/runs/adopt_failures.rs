@@ -202,3 +202,25 @@ async fn a_policy_is_removed_only_after_the_replacement_has_started(
         "{result:?}"
     );
 }
+
+/// With instant starts and stops, the rollout is over before kapr reads the workload again.
+#[rstest]
+#[case::during_the_rollout(Duration::from_secs(5))]
+#[case::after_the_rollout(Duration::ZERO)]
+#[tokio::test(start_paused = true)]
+async fn a_manifest_that_ends_the_hold_is_not_a_success(#[case] delay: Duration) {
+    let harness = RunHarness::with_eleven_pods().await;
+    roll_out(&harness, "150m", policy()).await;
+    harness
+        .sandbox
+        .behave(NAMESPACE, "web", move |behavior| (behavior.start_delay, behavior.stop_delay) = (delay, delay));
+    let ann = harness.process("ann");
+    let deploy = async {
+        assert!(ann.deploy_gate.ready().await);
+        let container = json!({"name": "app", "resources": {"requests": {"cpu": "150m"}}});
+        patch(&harness, "", json!({"spec": {"paused": false, "template": {"spec": {"containers": [container]}}}}))
+            .await;
+    };
+    let result = tokio::join!(ann.execute(hold(&harness)), deploy).0.unwrap();
+    assert_eq!((&result.conclusion, result.exit_code()), (&Conclusion::Ended(RunOutcome::Persisted), 8), "{result:?}");
+}

@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
-use super::not_persisted_warning;
-use crate::core::journal::{Entry, ExclusionReason, PodDisposition};
-use crate::core::model::pod::PodUid;
+use super::{block_values, not_persisted_warning};
+use crate::core::adopt::AdoptionState;
+use crate::core::journal::{Entry, ExclusionReason, PodDisposition, Stage};
+use crate::core::model::pod::{PodUid, PodView};
+use crate::core::model::resize;
 use crate::core::model::resources::{contains_values, format_values};
 use crate::core::persist::Persist;
 use crate::core::rollout::health::readiness;
@@ -191,6 +193,29 @@ impl Rollout {
             RunOutcome::ValidatedAwaitingPersistence
         } else {
             RunOutcome::ValidatedWithoutPersistence
+        }
+    }
+
+    /// Detects a lost hold whose rollout was over before the adoption looked again. The workload then seems adopted, but
+    /// all of its pods were created from the new template.
+    pub(super) fn detect_replaced_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let (Stage::Persisting { since }, Some(AdoptionState::InProgress(adoption))) =
+            (&self.run.stage, &self.run.adoption)
+        else {
+            return;
+        };
+        let values = block_values(&adoption.desired);
+        let is_replacement = |pod: &PodView| {
+            !self.run.pods.contains_key(&pod.uid)
+                && pod.created_at.is_some_and(|at| at.as_second() >= since.as_second())
+                && contains_values(&pod.desired_of(values.keys()), &values)
+        };
+        let mut pods = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).peekable();
+        if adoption.desired != adoption.previous && pods.peek().is_some() && pods.all(is_replacement) {
+            out.warn(
+                "every pod was replaced during the adoption; an applied manifest may have ended the hold".to_owned(),
+            );
+            self.adopting.has_lost_pods = true;
         }
     }
 
