@@ -153,7 +153,7 @@ rules:
   resources: ["controllerrevisions"]
   verbs: ["list"]
 - apiGroups: ["apps"]
-  resources: ["daemonsets", "deployments", "statefulsets"]
+  resources: ["daemonsets", "deployments", "statefulsets", "statefulsets/status"]
   verbs: ["patch"]
 - apiGroups: ["apps"]
   resources: ["replicasets"]

@@ -197,6 +197,7 @@ const ADOPT: &[PermissionRule] = &[
     required("deployments.apps", &["patch"], "write the values to the template of a Deployment"),
     required("replicasets.apps", &["patch", "delete"], "keep the pods of a Deployment while its template changes"),
     required("statefulsets.apps", &["patch"], "write the values to the template of a StatefulSet"),
+    optional("statefulsets.apps/status", &["patch"], "undo an adoption under a partition while a pod is not ready"),
     required("daemonsets.apps", &["patch"], "write the values to the template of a DaemonSet"),
     optional("rollouts.argoproj.io", &["patch"], "write the values to the template of a Rollout of Argo Rollouts"),
     optional("rollouts.argoproj.io/status", &["patch"], "clear the outdated pod template hash of a Rollout"),

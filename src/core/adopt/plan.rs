@@ -40,7 +40,10 @@ pub(crate) fn plan_adoption(
         previous.insert(name.clone(), block.clone());
         desired.insert(name.clone(), block.with_values(container_values));
     }
-    plan_change(snapshot, desired, previous, manifest_deadline)
+    match (plan_change(snapshot, desired, previous, manifest_deadline), stalled_partition(snapshot)) {
+        (AdoptionPlan::Adoption(_), Some(reason)) => AdoptionPlan::Refused(reason),
+        (plan, _) => plan,
+    }
 }
 
 /// Plans to undo a finished adoption. `None` if the template no longer has its values.
@@ -90,7 +93,7 @@ fn plan_change(
         is_undo: false,
         policies: Vec::new(),
     };
-    match argo::template_mismatch(snapshot, &adoption).or_else(|| stalled_partition(snapshot)) {
+    match argo::template_mismatch(snapshot, &adoption) {
         Some(reason) => AdoptionPlan::Refused(reason),
         None => AdoptionPlan::Adoption(Box::new(adoption)),
     }
@@ -109,7 +112,7 @@ fn unsupported_strategy(snapshot: &WorkloadSnapshot) -> Option<String> {
 }
 
 /// Refuses a partitioned StatefulSet whose `currentRevision` cannot advance. Ordinals below the partition are created
-/// from that revision, so they would get the old values.
+/// from that revision, so they would get the old values. An undo cannot wait for that, and sets the revision itself.
 fn stalled_partition(snapshot: &WorkloadSnapshot) -> Option<String> {
     let has_partition = snapshot.partition().is_some_and(|partition| partition > 0);
     (has_partition && !snapshot.has_all_pods_ready()).then(|| {

@@ -47,7 +47,7 @@ pub(crate) enum AdoptionWait {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum AdoptionWrite {
     Workload(Value),
-    /// The status subresource of a Rollout.
+    /// The status subresource of a Rollout or a StatefulSet.
     Status(Value),
     ReplicaSet {
         name: String,
@@ -223,6 +223,9 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
         }
         return AdoptionStep::Write(snapshot.outdated_pods().map(|pod| relabel(pod, revision)).collect());
     }
+    if let Some(write) = reset_current_revision(adoption, snapshot) {
+        return AdoptionStep::Write(vec![write]);
+    }
     // Until `currentRevision` advances, a recreated pod gets the old revision and is replaced later.
     let status = &snapshot.workload["status"];
     let uses_current_revision =
@@ -233,6 +236,18 @@ fn settle_pods(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> AdoptionStep
         return AdoptionStep::Wait(AdoptionWait::Controller);
     }
     finish(adoption, snapshot)
+}
+
+/// Points `currentRevision` of a StatefulSet at the restored template. Ordinals below a partition are created from that
+/// revision, and the controller moves it only once all pods are ready, which a pod with failed values never is.
+fn reset_current_revision(adoption: &Adoption, snapshot: &WorkloadSnapshot) -> Option<AdoptionWrite> {
+    let has_partition = adoption.strategy["rollingUpdate"]["partition"].as_i64().is_some_and(|partition| partition > 0);
+    let status = &snapshot.workload["status"];
+    let is_stalled = status["currentRevision"] != status["updateRevision"] && !snapshot.has_all_pods_ready();
+    (adoption.is_undo && has_partition && is_stalled).then(|| {
+        let operation = json!({"op": "add", "path": "/status/currentRevision", "value": status["updateRevision"]});
+        AdoptionWrite::Status(with_resource_version(snapshot.resource_version(), vec![operation]))
+    })
 }
 
 fn relabel(pod: &PodView, hash: &str) -> AdoptionWrite {

@@ -72,6 +72,8 @@ impl PreflightRunner<'_> {
     pub(crate) async fn require_adopt_permissions(&self, workload: &WorkloadRef) -> Result<(), PreflightFailure> {
         let needed = permissions_for(RbacFeature::Adopt).into_iter().filter(|permission| match permission.resource {
             "replicasets" => workload.kind.has_replica_sets(),
+            // Only `--verify-startup=replace` requires the status, and only under a partition.
+            "statefulsets" if permission.subresource == "status" => false,
             "pods" => !workload.kind.has_replica_sets(),
             "controllerrevisions" => workload.kind.needs_controller_revisions(),
             resource => resource == workload.kind.plural(),

@@ -14,7 +14,7 @@ use crate::core::final_check::FinalCheck;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
-use crate::core::model::workload::WorkloadView;
+use crate::core::model::workload::{HoldMethod, WorkloadView};
 use crate::core::persist::{Persist, PolicyType};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PermissionPurpose, RunSpec};
@@ -92,7 +92,21 @@ impl PreflightRunner<'_> {
         Ok(match mode {
             None => None,
             Some(StartupMode::Pod) => self.cluster.trial_context(reference).await?.refusal(reference, values),
-            Some(StartupMode::Replace) => preflight::replace_refusal(reference, &self.cluster.budget(workload).await?),
+            Some(StartupMode::Replace) => preflight::replace_refusal(reference, &self.cluster.budget(workload).await?)
+                .or(self.partition_refusal(workload).await?),
         })
+    }
+
+    /// Under a partition, only a write to the status keeps recreated pods from getting values that failed the check.
+    async fn partition_refusal(&self, workload: &WorkloadView) -> Result<Option<PreflightError>, PreflightFailure> {
+        let reference = &workload.reference;
+        if !workload.is_paused || reference.kind.hold_method() != Some(HoldMethod::Partition) {
+            return Ok(None);
+        }
+        let mut permissions = permissions_for(RbacFeature::Adopt);
+        permissions
+            .retain(|permission| permission.resource == reference.kind.plural() && permission.subresource == "status");
+        let missing = self.check_permissions(&reference.namespace, &permissions, PermissionPurpose::Adopt).await?;
+        Ok(missing.map(|missing| PreflightError::MissingPermissions(Box::new(missing))))
     }
 }

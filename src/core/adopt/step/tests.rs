@@ -227,3 +227,23 @@ fn the_dry_run_detects_a_mutated_replica_set() {
     response["spec"]["template"]["spec"]["enableServiceLinks"] = false.into();
     assert!(adoption.is_mutated_by_admission(&snapshot, write, &response));
 }
+
+/// The template is restored and the pods are relabelled, but the controller keeps the revision of the failed values.
+#[rstest::rstest]
+#[case::below_a_partition(3, "/status/currentRevision")]
+#[case::without_a_partition(0, "")]
+fn an_undo_resets_the_current_revision_if_a_pod_is_down(#[case] partition: u32, #[case] want: &str) {
+    let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": partition}});
+    let mut snapshot = snapshot_with_strategy(WorkloadKind::StatefulSet, json!({"type": "RollingUpdate"}));
+    let undo = Adoption { strategy: strategy.clone(), ..adoption(&snapshot).reversed() };
+    snapshot.workload["spec"]["updateStrategy"] = strategy;
+    snapshot.workload["status"]["currentRevision"] = "failed".into();
+    snapshot.workload["status"]["updateRevision"] = "restored".into();
+    snapshot.pods[0].ready_since = None;
+    let step = next_step(&undo, &snapshot);
+    if want.is_empty() {
+        return assert_eq!(step, AdoptionStep::Done);
+    }
+    let patch = with_resource_version(&json!("7"), vec![json!({"op": "add", "path": want, "value": "restored"})]);
+    assert_eq!(step, AdoptionStep::Write(vec![AdoptionWrite::Status(patch)]));
+}
