@@ -49,7 +49,7 @@ pub(super) struct AdoptionProgress {
 impl Rollout {
     /// Advances the adoption after the last step.
     pub(super) fn adopt(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
-        if self.adopting.new_pods == NewPods::Restoring {
+        if self.adopting.new_pods.are_restoring() {
             return self.finish_giving_up(observation, out);
         }
         if let Some(since) = self.adopting.adopted_at {

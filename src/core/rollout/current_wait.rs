@@ -63,7 +63,7 @@ pub(super) fn current_wait(
             NewPods::Step { pause_since: Some(since), .. } => {
                 Some(observation.waiting_on(WaitReason::Pause, since, Some(since + policy.pause.duration())))
             }
-            NewPods::Step { .. } | NewPods::Restoring => {
+            NewPods::Step { .. } | NewPods::Restoring { .. } => {
                 pod_wait().or_else(|| lost_patch_wait(rollout, observation)).or(Some(template_wait(rollout, *since)))
             }
             NewPods::Unchecked | NewPods::Passed => Some(template_wait(rollout, *since)),

@@ -317,7 +317,8 @@ impl Rollout {
     fn handle_stop(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let Some(reason) = observation.stop.clone() else { return };
         // Do not stop while the workload may be paused for adoption.
-        if self.process == ProcessState::AwaitingPersistence && self.run.adoption.is_some() {
+        let may_be_held = self.process == ProcessState::AwaitingPersistence && self.run.adoption.is_some();
+        if may_be_held || self.restores_before_stop(&reason, out) {
             self.adopting.deferred_stop = Some(reason);
             out.stop_awaiting_deploy = true;
             return;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kapr::core::adopt::options::AdoptOptions;
 use kapr::core::persist::Persist;
-use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult};
+use kapr::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
 use kapr::core::run::policy::Policy;
 use kapr::core::startup::StartupMode;
 use kapr::sandbox::{Behavior, ClusterSnapshot};
@@ -223,4 +223,24 @@ async fn a_manifest_that_ends_the_hold_is_not_a_success(#[case] delay: Duration)
     };
     let result = tokio::join!(ann.execute(hold(&harness)), deploy).0.unwrap();
     assert_eq!((&result.conclusion, result.exit_code()), (&Conclusion::Ended(RunOutcome::Persisted), 8), "{result:?}");
+}
+
+#[rstest]
+#[case::during_the_steps(1)]
+#[case::during_the_hold(11)]
+#[tokio::test(start_paused = true)]
+async fn a_signal_restores_the_new_pods(#[case] resized: usize) {
+    let harness = released_after_a_run().await;
+    let ann = harness.process("ann");
+    let interrupt = async {
+        let has_values = |pod: &&Value| pod["spec"]["containers"][0]["resources"]["requests"]["cpu"] == "150m";
+        let is_due =
+            |view: &ClusterSnapshot| view.list("pods", NAMESPACE).into_iter().filter(has_values).count() >= resized;
+        harness.sandbox.wait_until(Duration::from_mins(5), is_due).await.unwrap();
+        assert!(resized == 1 || ann.deploy_gate.ready().await);
+        ann.shutdown.request(StopReason::Interrupted { signal: 2 });
+    };
+    let result = tokio::join!(ann.execute(hold(&harness)), interrupt).0.unwrap();
+    assert_eq!((&result.conclusion, result.exit_code()), (&NOT_ADOPTED, 130), "{result:?}");
+    assert!(harness.all_have("100m"), "{:?}", harness.cpus());
 }

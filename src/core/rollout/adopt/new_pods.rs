@@ -17,8 +17,11 @@ use crate::core::rollout::pods::state::{PodProgress, SpecMatches, TrackedRunPod}
 use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::run::observation::Observation;
-use crate::core::run::outcome::RunOutcome;
+use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::time::ConnectedInstant;
+
+/// How long a stop waits for the new pods to be restored. After that, the run stays open for `resume`.
+const RESTORE_GRACE: Duration = Duration::from_secs(20);
 
 /// How far the new pods are. A resumed adoption starts with the step that its recorded pods make up.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
@@ -34,7 +37,15 @@ pub(in crate::core::rollout) enum NewPods {
     },
     Passed,
     /// The adoption has failed, and the run ends once they are restored.
-    Restoring,
+    Restoring {
+        since: ConnectedInstant,
+    },
+}
+
+impl NewPods {
+    pub(in crate::core::rollout) const fn are_restoring(self) -> bool {
+        matches!(self, Self::Restoring { .. })
+    }
 }
 
 impl Rollout {
@@ -42,10 +53,13 @@ impl Rollout {
     pub(super) fn resize_new_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Progress {
         let now = observation.connected_now;
         let (since, pause_since, is_last) = match self.adopting.new_pods {
-            NewPods::Passed | NewPods::Restoring => return Progress::Continue,
+            NewPods::Passed | NewPods::Restoring { .. } => return Progress::Continue,
             NewPods::Unchecked => (now, None, false),
             NewPods::Step { since, pause_since, is_last } => (since, pause_since, is_last),
         };
+        if self.adopting.deferred_stop.is_some() {
+            return self.give_up_adoption(observation, out);
+        }
         if let Some(message) = self.overtaken(observation).or_else(|| self.new_pod_failure(since, observation, out)) {
             out.warn(not_persisted_warning(&message));
             return self.give_up_adoption(observation, out);
@@ -75,6 +89,18 @@ impl Rollout {
         self.select_new_pods(&outdated[..count - resized], observation, out);
         self.adopting.new_pods = NewPods::Step { since: now, pause_since: None, is_last: count == total };
         Progress::Changed
+    }
+
+    /// Whether the process restores the new pods before it stops for this reason.
+    pub(in crate::core::rollout) fn restores_before_stop(&self, reason: &StopReason, out: &mut PendingOutput) -> bool {
+        match self.adopting.new_pods {
+            _ if !self.is_running() => false,
+            NewPods::Step { .. } => {
+                self.is_adopt_command() && matches!(reason, StopReason::Interrupted { .. } | StopReason::TimedOut)
+            }
+            NewPods::Restoring { since } => !out.deadlines.has_elapsed(since, RESTORE_GRACE),
+            NewPods::Unchecked | NewPods::Passed => false,
+        }
     }
 
     /// Whether `adopt` started this adoption, and not `--persist=adopt`, whose purpose includes resizing the pods.
@@ -158,7 +184,8 @@ impl Rollout {
         let pods = self.adoption_pods().filter(|(_, pod)| pod.is_selected_and_present());
         let pods = pods.filter(|(_, pod)| restores_all || !is_ready_at_target(pod)).map(|(uid, _)| uid.clone());
         self.restore_pods(pods.collect(), observation, out);
-        (self.adopting.new_pods, self.adopting.has_failed) = (NewPods::Restoring, true);
+        (self.adopting.new_pods, self.adopting.has_failed) =
+            (NewPods::Restoring { since: observation.connected_now }, true);
         Progress::Changed
     }
 

@@ -18,7 +18,7 @@ impl Rollout {
         let started = &self.run.started;
         let is_persisting_or_stopping = self.process != ProcessState::Running;
         let is_changing_template = matches!(self.run.adoption, Some(AdoptionState::InProgress(_)));
-        let has_given_up = self.adopting.new_pods == NewPods::Restoring;
+        let has_given_up = self.adopting.new_pods.are_restoring();
         if is_persisting_or_stopping || is_changing_template || has_given_up || started.policy.allow_unhealthy {
             return Progress::Continue;
         }
