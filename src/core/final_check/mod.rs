@@ -107,6 +107,14 @@ impl FinalCheck {
     }
 }
 
+/// The run with the values that every pod should have. A pod of a persisted template gets the injector's values for an
+/// injected container.
+fn expected(started: &RunStarted, outcome: Option<&RunOutcome>) -> RunStarted {
+    let target =
+        if outcome == Some(&RunOutcome::Persisted) { started.template_target() } else { started.target.clone() };
+    RunStarted { target, ..started.clone() }
+}
+
 /// The other kinds have fields that users set for the same effect, so only the adoption itself can tell their hold.
 fn is_paused(workload: &WorkloadView) -> bool {
     workload.reference.kind == WorkloadKind::Deployment && workload.is_paused
@@ -115,7 +123,8 @@ fn is_paused(workload: &WorkloadView) -> bool {
 impl Live<'_> {
     /// The number of pods with the run's values, and the problems.
     fn compare(&self, record: &Record, run: &Run, crashed: &[UnhealthyPod]) -> (usize, Vec<Problem>) {
-        let with_values = self.count_with_values(&run.started);
+        let started = &expected(&run.started, run.outcome());
+        let with_values = self.count_with_values(started);
         let Stage::Ended { outcome, .. } = &run.stage else { return (with_values, Vec::new()) };
         let problems = match outcome {
             RunOutcome::ValidatedWithoutPersistence
@@ -123,9 +132,9 @@ impl Live<'_> {
             | RunOutcome::Persisted => {
                 let is_held = *outcome == RunOutcome::Persisted && run.adoption.is_some() && is_paused(self.workload);
                 let problems = [
-                    self.unready(&run.started, run, crashed),
+                    self.unready(started, run, crashed),
                     self.overwritten(&run.started, outcome),
-                    self.lacking(&run.started, &run.steps, with_values),
+                    self.lacking(started, &run.steps, with_values),
                     is_held.then_some(Problem::Held),
                 ];
                 problems.into_iter().flatten().collect()
@@ -226,7 +235,8 @@ impl Live<'_> {
     }
 
     fn lost(&self, run: &RunSummary) -> Option<Problem> {
-        let lacking = || self.lacking(&run.started, &run.steps, self.count_with_values(&run.started));
+        let started = &expected(&run.started, Some(&run.outcome));
+        let lacking = || self.lacking(started, &run.steps, self.count_with_values(started));
         let problem = self.overwritten(&run.started, &run.outcome).or_else(lacking);
         problem.map(|_| Problem::EarlierValuesLost { run: run.started.run })
     }

@@ -396,10 +396,16 @@ fn unresized_pods<'a>(rollout: &'a Rollout, observation: &'a Observation<'_>) ->
     let unresized = rollout.pods.iter().filter(move |(_, pod)| {
         (matches!(pod.progress, PodProgress::Ineligible { .. }) && !has_values(pod)) || is_late(pod)
     });
-    unresized.filter_map(|(uid, pod)| {
+    let is_adopted = rollout.run.outcome() == Some(&RunOutcome::Persisted) && rollout.run.adoption.is_some();
+    let adopted = is_adopted.then(|| rollout.template_target(observation));
+    unresized.filter_map(move |(uid, pod)| {
         let (view, ObservedWorkload::Present(workload)) = (observation.pods.get(uid)?, observation.workload) else {
             return None;
         };
+        // It lacks only the values of injected containers, which are not adopted.
+        if adopted.as_ref().is_some_and(|values| contains_values(&view.desired_of(values.keys()), values)) {
+            return None;
+        }
         let started = &rollout.run.started;
         let context = eligibility::EligibilityContext::of(workload, &started.policy, rollout.server_minor);
         let message = match eligibility::check_eligibility(view, &started.target, &context) {
