@@ -1,14 +1,18 @@
 //! The text output of `adopt`. Workloads are adopted concurrently, so each line starts with the workload's name.
 
+use std::collections::BTreeMap;
 use std::io;
 
 use jiff::Timestamp;
 
 use super::connection_flags::ConnectionFlags;
+use super::rollout::state_style::{BAD, GOOD};
 use super::rollout::{checks, wording};
 use super::term::sink::Sink;
 use super::term::text;
 use super::{Reporter, Streams};
+use crate::core::adopt::summary::label;
+use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use crate::core::run::wait_reason::WaitReason;
@@ -61,7 +65,10 @@ impl Reporter for AdoptReporter {
                 for note in wording::final_notes(result) {
                     self.log(&note);
                 }
-                self.log(&checks::lines(result.checks).join(", "));
+                // The checks are those of the run's own pods, and would contradict a failure on newer ones.
+                if result.outcome != Outcome::Partial(Goal::Validated) {
+                    self.log(&checks::lines(result.checks).join(", "));
+                }
                 if let Some(warning) = checks::startup_warning(result) {
                     self.log(&format!("Warning: {warning}"));
                 }
@@ -88,11 +95,28 @@ impl Reporter for AdoptReporter {
     }
 }
 
+/// The last lines of a command with several workloads: a count of each outcome, and the workloads that need attention.
+pub(crate) fn summary(workloads: &[(String, Outcome)]) -> String {
+    let mut groups = BTreeMap::<_, Vec<&str>>::new();
+    for (name, outcome) in workloads {
+        groups.entry((!outcome.is_success(), label(outcome))).or_default().push(name);
+    }
+    let counts = groups.iter().map(|((_, label), names)| format!("{} {label}", names.len())).collect::<Vec<_>>();
+    let mark = if groups.keys().any(|(needs_attention, _)| *needs_attention) { BAD } else { GOOD };
+    let headline = format!("{mark} {}: {}\n", text::plural(workloads.len(), "workload"), counts.join(", "));
+    let failures = groups.iter().filter(|((needs_attention, _), _)| *needs_attention);
+    let lines = failures.map(|((_, label), names)| format!("  {label}: {}\n", text::sanitize(&names.join(", "))));
+    [headline].into_iter().chain(lines).collect()
+}
+
 fn result_line(result: &RunResult) -> String {
     if let Some(headline) = wording::final_check_headline(result) {
         return format!("not confirmed: {headline}");
     }
     match &result.conclusion {
+        Conclusion::Ended(RunOutcome::Persisted) if !result.outcome.is_success() => {
+            "adopted with warnings: the template has the validated values".to_owned()
+        }
         Conclusion::Ended(RunOutcome::Persisted) => "adopted: the template has the validated values".to_owned(),
         Conclusion::Ended(RunOutcome::ValidatedWithoutPersistence) => {
             "not adopted; the workload is released".to_owned()

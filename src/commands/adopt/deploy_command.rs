@@ -43,9 +43,9 @@ impl<'a> DeployCommand<'a> {
     /// the command: `Ok(false)` if it had to be skipped.
     pub(crate) async fn run_alongside(
         &self,
-        adoptions: impl Future<Output = Vec<CommandResult>> + Unpin,
+        adoptions: impl Future<Output = Vec<CommandResult<Outcome>>> + Unpin,
         gates: &[DeployGate],
-    ) -> (Vec<CommandResult>, CommandResult<bool>) {
+    ) -> (Vec<CommandResult<Outcome>>, CommandResult<bool>) {
         let signals = environment::spawn(handle_signals(
             self.shutdown.clone(),
             self.is_running.subscribe(),
@@ -53,7 +53,7 @@ impl<'a> DeployCommand<'a> {
         ));
         let outcome = match select(adoptions, Box::pin(self.run_when_held(gates))).await {
             Either::Left((results, pending_command)) => {
-                let is_adopted = results.iter().all(|result| matches!(result, Ok(Exit::Done)));
+                let is_adopted = results.iter().all(|result| result.as_ref().is_ok_and(Outcome::is_success));
                 if *self.is_running.borrow() && !is_adopted {
                     let command_line = &self.command_line;
                     write_without_flags(&format!(
@@ -71,8 +71,8 @@ impl<'a> DeployCommand<'a> {
     /// Waits for `adoptions`, with a notice if that takes long: some commands only trigger a sync and return.
     async fn finish_with_notice(
         &self,
-        adoptions: impl Future<Output = Vec<CommandResult>> + Unpin,
-    ) -> Vec<CommandResult> {
+        adoptions: impl Future<Output = Vec<CommandResult<Outcome>>> + Unpin,
+    ) -> Vec<CommandResult<Outcome>> {
         match select(adoptions, Box::pin(tokio::time::sleep(WAIT_NOTICE_DELAY))).await {
             Either::Left((results, _)) => results,
             Either::Right(((), adoptions)) => {

@@ -2,6 +2,7 @@
 
 pub(crate) mod deploy_command;
 mod selection;
+mod summary;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -33,6 +34,7 @@ use crate::core::fleet::Parallel;
 use crate::core::intent::RunIntent;
 use crate::core::lease::format_holder;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::outcome::Outcome;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
@@ -160,8 +162,28 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     if !proceeds {
         return Ok(min_exit);
     }
-    let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
+    let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
     let deploy = DeployCommand::new(&args.command);
+    let (outcomes, command_result) = adopt_all(args, targets, &deploy).await;
+    let was_command_skipped = matches!(command_result, Ok(false));
+    let deploy_exit = deploy.exit_code(command_result, &unchanged).await.map(|exit| exit.max(min_exit));
+    let unchanged =
+        unchanged.iter().map(|(session, workload, _)| (label(args, session, workload), Ok(Outcome::Unchanged)));
+    summary::finish(
+        labels.into_iter().zip(outcomes).chain(unchanged).collect(),
+        deploy_exit,
+        was_command_skipped,
+        mode.output,
+    )
+}
+
+/// Adopts the targets alongside the deploy command. Returns their outcomes, and whether the command was run.
+async fn adopt_all(
+    args: &AdoptArgs,
+    targets: Vec<AdoptTarget<'_>>,
+    deploy: &DeployCommand<'_>,
+) -> (Vec<CommandResult<Outcome>>, CommandResult<bool>) {
+    let gates = targets.iter().map(|_| DeployGate::default()).collect::<Vec<_>>();
     let slots = Semaphore::new(args.parallel.resolve(targets.len()).min(targets.len()));
     // Steps take minutes and may fail. The other workloads are held only afterwards, so that their holds do not time out.
     let has_steps = |target: &AdoptTarget<'_>| args.waits_for_manifest() && target.adoptable.new_pods > 0;
@@ -171,7 +193,11 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         let (slots, first, shutdown) = (&slots, &first, &deploy.shutdown);
         async move {
             if !has_steps(&target) {
-                join_all(first.iter().map(|gate| gate.ready())).await;
+                let has_failure = join_all(first.iter().map(|gate| gate.ready())).await.contains(&false);
+                if has_failure && !args.command.is_empty() {
+                    gate.resolve(false);
+                    return Ok(Outcome::NotTried);
+                }
             }
             let slot = slots.acquire().await;
             // A held workload frees its slot, because the command runs only when all are held.
@@ -179,15 +205,11 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
                 gate.ready().await;
                 drop(slot);
             };
-            let (exit, ()) = tokio::join!(Box::pin(adopt(args, target, gate, shutdown)), free_slot);
-            exit
+            let (outcome, ()) = tokio::join!(Box::pin(adopt(args, target, gate, shutdown)), free_slot);
+            outcome
         }
     });
-    let (exits, command_result) = deploy.run_alongside(join_all(adoptions), &gates).await;
-    // Reported before any workload's error, so that the user knows whether the command ran.
-    let deploy_exit = deploy.exit_code(command_result, &unchanged).await;
-    let worst = exits.into_iter().collect::<CommandResult<Vec<_>>>()?.into_iter().max().unwrap_or(Exit::Done);
-    Ok(worst.max(deploy_exit?).max(min_exit))
+    deploy.run_alongside(join_all(adoptions), &gates).await
 }
 
 /// The selected workloads after their preflight.
@@ -308,12 +330,12 @@ async fn adopt(
     target: AdoptTarget<'_>,
     deploy_gate: &DeployGate,
     shutdown: &Shutdown,
-) -> CommandResult {
+) -> CommandResult<Outcome> {
     let AdoptTarget { session, label, adoptable } = target;
     // Interrupted while it waited for a slot. The exit code comes from the signal.
     if shutdown.reason().is_some() {
         deploy_gate.resolve(false);
-        return Ok(Exit::Done);
+        return Ok(Outcome::NotTried);
     }
     let options = args.options(session.clock.now());
     let screen = match session.mode().output {
@@ -331,14 +353,14 @@ async fn adopt(
         intent: RunIntent::Adopt { options, confirmed: Box::new(adoptable.validated), is_in_template },
     };
     let environment = RunEnvironment { screen, deploy_gate, in_flight: None, metrics: None, shutdown };
-    let exit = execute_run_in(session, request, &ConsentDecision::Yes, environment).await;
-    let exit = exit.map(|result| result.outcome.exit());
+    let result = execute_run_in(session, request, &ConsentDecision::Yes, environment).await;
+    let outcome = result.map(|result| result.outcome);
     // Resolves the gate of a run that ended without a hold: applying the manifest is safe if the adoption succeeded.
-    let is_done = matches!(exit, Ok(Exit::Done));
+    let is_done = outcome.as_ref().is_ok_and(Outcome::is_success);
     deploy_gate.resolve(is_done);
     if !is_done {
         // A hold may already have resolved the gate as ready. Cancelling keeps the deploy command from starting.
         deploy_gate.cancel();
     }
-    exit
+    outcome
 }

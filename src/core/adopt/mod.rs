@@ -16,6 +16,7 @@ pub mod preflight;
 pub(crate) mod selection;
 mod snapshot;
 mod step;
+pub(crate) mod summary;
 mod task;
 
 pub use self::adoptable::Adoptable;

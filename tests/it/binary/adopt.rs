@@ -126,3 +126,25 @@ async fn no_command_keeps_the_values_of_an_overtaken_run() {
     assert!(warnings.contains("(no validated run): deployment.apps/api"), "{warnings}");
     assert!(warnings.contains("(the template has changed since the run): deployment.apps/web"), "{warnings}");
 }
+
+/// The new pod of `web` becomes unready with the values, so `api` is not held and the command is not run.
+#[tokio::test(flavor = "multi_thread")]
+async fn several_workloads_end_with_one_summary() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::with_manifest(&workdir, |web| format!("{web}---{}", web.replace("web", "api"))).await;
+    cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "api") == 3).await.unwrap();
+    for name in ["deploy/web", "deploy/api"] {
+        let rollout = ["rollout", name, "-n", "shop", "--set=app=requests.cpu=150m", "--resize-timeout=10s"];
+        assert_eq!(workdir.run(&[&rollout[..], &QUICK[..]].concat()).code, Some(0));
+    }
+    let (path, body) = ("/apis/apps/v1/namespaces/shop/deployments/web/scale", r#"{"spec": {"replicas": 4}}"#);
+    cluster.sandbox.request("PATCH", path, "application/merge-patch+json", body.into()).await.unwrap();
+    cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "web") == 4).await.unwrap();
+    cluster.sandbox.behave("shop", "web", |behavior| behavior.unready_after_resize = true);
+
+    let output = workdir.run(&["adopt", "deploy/api", "deploy/web", "-n", "shop", "--yes", "--", "touch", "deployed"]);
+    assert_eq!(output.code, Some(8), "{output:?}");
+    assert!(!workdir.dir.path().join("deployed").exists());
+    let summary = "✖ 2 workloads: 1 not adopted, 1 not tried\n  not adopted: deployment.apps/web\n  not tried: deployment.apps/api\n";
+    assert!(output.stdout.ends_with(summary), "{output:?}");
+}

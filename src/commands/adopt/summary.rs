@@ -1,0 +1,54 @@
+//! The end of an `adopt` command: every workload's error, one summary, and the worst outcome as the exit code.
+
+use crate::commands::session::{print_wrapped, write_stderr};
+use crate::core::adopt::summary::worst_exit;
+use crate::core::exit::Exit;
+use crate::core::outcome::Outcome;
+use crate::error::{CommandError, CommandResult};
+use crate::render::adopt::summary;
+use crate::render::term::mode::OutputFlag;
+use crate::render::term::text::sanitize;
+
+/// `results` are by the workloads' labels. `deploy_exit` is what the deploy command contributes.
+pub(super) fn finish(
+    results: Vec<(String, CommandResult<Outcome>)>,
+    deploy_exit: CommandResult,
+    was_command_skipped: bool,
+    output: OutputFlag,
+) -> CommandResult {
+    let has_several = results.len() > 1;
+    let (mut rows, mut errors) = (Vec::new(), Vec::new());
+    for (label, result) in results {
+        let outcome = result.unwrap_or_else(|error| {
+            let outcome = error.outcome();
+            errors.push(if has_several {
+                CommandError { error: error.error.context(label.clone()), ..error }
+            } else {
+                error
+            });
+            outcome
+        });
+        rows.push((label, outcome));
+    }
+    let outcomes = rows.iter().map(|(_, outcome)| outcome.clone()).collect::<Vec<_>>();
+    let deploy_exit = deploy_exit.unwrap_or_else(|error| {
+        errors.push(error);
+        Exit::Done
+    });
+    let exit = errors
+        .iter()
+        .map(|error| error.exit)
+        .fold(worst_exit(&outcomes, was_command_skipped).max(deploy_exit), Exit::max);
+    // Only an error that decides the exit code can be the command's own.
+    let last = errors.iter().rposition(|error| error.exit == exit).map(|index| errors.remove(index));
+    for CommandError { error, hints, .. } in errors {
+        write_stderr(&format!("error: {}\n", sanitize(&format!("{error:#}"))));
+        for hint in hints {
+            write_stderr(&format!("hint: {}\n", sanitize(&hint)));
+        }
+    }
+    if has_several && output == OutputFlag::Text {
+        print_wrapped(&summary(&rows))?;
+    }
+    last.map_or(Ok(exit), Err)
+}
