@@ -73,6 +73,8 @@ pub struct Behavior {
     pub diverges: bool,
     /// Admission raises each CPU request in a resize to at least this many millicores (`cpu-floor`).
     pub cpu_floor: Option<i64>,
+    /// Admission adds the container `istio-proxy` to new pods, as a service mesh does (`inject-sidecar`).
+    pub injects_sidecar: bool,
     /// The node uses the static CPU manager, so CPU resizes of Guaranteed pods are infeasible (`static-cpu`).
     pub static_cpu: bool,
 }
@@ -108,6 +110,7 @@ impl Default for Behavior {
             never_ready: false,
             diverges: false,
             cpu_floor: None,
+            injects_sidecar: false,
             static_cpu: false,
         }
     }
@@ -148,6 +151,7 @@ impl Behavior {
             "never-ready" => self.never_ready = enabled,
             "diverges" => self.diverges = enabled,
             "cpu-floor" => self.cpu_floor = quantity::millis(text),
+            "inject-sidecar" => self.injects_sidecar = enabled,
             "static-cpu" => self.static_cpu = enabled,
             _ => {}
         }

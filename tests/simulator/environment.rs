@@ -16,23 +16,20 @@ pub const START: &str = "2026-12-01T08:00:00Z";
 
 /// A cluster with nodes and no workloads.
 pub async fn start_cluster(scenario: &Scenario) -> Sandbox {
-    let version = match scenario.minor {
+    let nodes =
+        (1..=scenario.nodes).map(|n| NodeConfig::new(&format!("node-{n}"), &format!("{}m", scenario.node_cpu), "64Gi"));
+    let config = sandbox_config(scenario.seed, scenario.minor, nodes.collect());
+    Sandbox::start(SandboxConfig { behavior: default_behavior(scenario), ..config }).await
+}
+
+pub fn sandbox_config(seed: u64, minor: u32, nodes: Vec<NodeConfig>) -> SandboxConfig {
+    let version = match minor {
         34 => Version::V1_34,
         37 => Version::V1_37,
         _ => Version::V1_38,
     };
-    let lifecycle = if scenario.minor == 38 { Lifecycle::Controllers } else { Lifecycle::Absent };
-    let nodes =
-        (1..=scenario.nodes).map(|n| NodeConfig::new(&format!("node-{n}"), &format!("{}m", scenario.node_cpu), "64Gi"));
-    let config = SandboxConfig {
-        version,
-        lifecycle,
-        nodes: nodes.collect(),
-        behavior: default_behavior(scenario),
-        seed: scenario.seed,
-        start_time: Some(START.parse().unwrap()),
-    };
-    Sandbox::start(config).await
+    let lifecycle = if minor == 38 { Lifecycle::Controllers } else { Lifecycle::Absent };
+    SandboxConfig { version, lifecycle, nodes, behavior: Behavior::default(), seed, start_time: START.parse().ok() }
 }
 
 /// Creates the objects, waits for the workload's pods, and then applies the pod faults.

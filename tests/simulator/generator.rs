@@ -24,7 +24,7 @@ const CHANGES: [&str; 7] = [
 ];
 
 /// A number in `from..=to`.
-fn between(rng: &mut SeededRng, from: usize, to: usize) -> usize {
+pub fn between(rng: &mut SeededRng, from: usize, to: usize) -> usize {
     from + usize::try_from(rng.below((to - from + 1) as u64)).unwrap()
 }
 

@@ -1,5 +1,6 @@
 //! The invariants, and the checks that run when a run ends. `checker.rs`, `persistence.rs` and `startup.rs` check every
-//! object change, `probe.rs` checks the final state, and `simulation/` checks waits.
+//! object change, `probe.rs` checks the final state, `simulation/` checks waits, and `sequence/` what
+//! commands report.
 
 use std::time::Duration;
 
@@ -39,6 +40,18 @@ pub enum Invariant {
     TrialPodFirst,
     TrialPodDeleted,
     StartupVerified,
+    RolloutSucceeded,
+    ResumeSucceeded,
+    RollbackSucceeded,
+    AbortSucceeded,
+    AdoptSucceeded,
+    EvictSucceeded,
+    WaveOrder,
+    FailureUndone,
+    ChosenValues,
+    RollbackStays,
+    StatusAgrees,
+    StopsSoon,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -73,6 +86,18 @@ impl Invariant {
             Self::TrialPodFirst => "no live pod or template changes before the trial pod has passed",
             Self::TrialPodDeleted => "no trial pod is left when a run ends",
             Self::StartupVerified => "values that cannot start never pass the startup check and are never kept",
+            Self::RolloutSucceeded => "rollout exits 0 only if the pods are ready with the values, persisted as asked",
+            Self::ResumeSucceeded => "resume exits 0 only if the command that it continues would",
+            Self::RollbackSucceeded => "rollback exits 0 only if no running pod has the run's values",
+            Self::AbortSucceeded => "abort exits 0 only if no resize is pending and the workload is not held",
+            Self::AdoptSucceeded => "adopt exits 0 only if the template and the same ready pods have the values",
+            Self::EvictSucceeded => "evict keeps to --max-unavailable, and exits 0 only if the pods are gone",
+            Self::WaveOrder => "a later context starts only after the earlier one has validated the workload",
+            Self::FailureUndone => "what a failed adopt changed is undone or named",
+            Self::ChosenValues => "adopt and persist policy keep current values, without injected sidecars",
+            Self::RollbackStays => "a Job's retry does not undo a rollback",
+            Self::StatusAgrees => "status and report agree with the pods",
+            Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }
     }
 }

@@ -5,6 +5,8 @@
 #[cfg(test)]
 mod analysis;
 #[cfg(test)]
+mod case;
+#[cfg(test)]
 mod checker;
 #[cfg(test)]
 mod command_line;
@@ -30,6 +32,8 @@ mod process;
 mod record;
 #[cfg(test)]
 mod scenario;
+#[cfg(test)]
+mod sequence;
 #[cfg(test)]
 mod shrink;
 #[cfg(test)]
@@ -62,9 +66,9 @@ mod tests {
     use std::sync::Mutex;
     use std::sync::atomic::{AtomicU64, Ordering};
 
+    use crate::case::Case;
     use crate::env_number;
     use crate::invariants::Invariant;
-    use crate::scenario::Scenario;
     use crate::shrink::{format_trace, shrink};
     use crate::verdict::evaluate;
 
@@ -96,10 +100,9 @@ mod tests {
     ];
     const REGRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
 
-    fn load(file: &Path) -> Scenario {
-        // A scenario borrows `'static` strings.
+    fn load(file: &Path) -> Case {
         let text: &'static str = std::fs::read_to_string(file).unwrap().leak();
-        serde_json::from_str(text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+        Case::parse(text).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
     }
 
     #[derive(Default)]
@@ -116,9 +119,10 @@ mod tests {
             for _ in 0..cores {
                 scope.spawn(|| {
                     while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|s| *s < first + count) {
-                        let verdict = evaluate(&Scenario::of(seed));
+                        let verdict = evaluate(&Case::of(seed));
                         let mut summary = summary.lock().unwrap();
                         for violation in verdict.violations {
+                            println!("seed {seed}: {:?}: {}", violation.invariant, violation.message);
                             summary.failing_seeds.entry(violation.invariant).or_default().insert(seed);
                         }
                         for situation in verdict.coverage {
@@ -134,7 +138,7 @@ mod tests {
     #[test]
     fn invariants_hold_in_random_scenarios() {
         let saved = std::env::var_os("SCENARIO").map(|file| load(Path::new(&file)));
-        if let Some(scenario) = saved.or_else(|| env_number("SEED").map(Scenario::of)) {
+        if let Some(scenario) = saved.or_else(|| env_number("SEED").map(Case::of)) {
             let verdict = evaluate(&scenario);
             println!("{scenario}");
             for (at, line) in &verdict.trace {
@@ -157,7 +161,7 @@ mod tests {
         let traces = env_number("TRACES").and_then(|n| usize::try_from(n).ok()).unwrap_or(1);
         for (invariant, seeds) in &failing_seeds {
             for seed in seeds.iter().take(traces) {
-                let minimal = shrink(&Scenario::of(*seed), *invariant);
+                let minimal = shrink(&Case::of(*seed), *invariant);
                 println!("\n{}", format_trace(&minimal, &evaluate(&minimal), *invariant));
                 println!("to keep it as a test, write this to tests/simulator/regressions/NAME.json:");
                 println!("{}", serde_json::to_string(&minimal).unwrap());
@@ -188,7 +192,7 @@ mod tests {
     #[test]
     fn a_seed_is_deterministic() {
         for seed in 1..=20 {
-            let scenario = Scenario::of(seed);
+            let scenario = Case::of(seed);
             assert_eq!(evaluate(&scenario), evaluate(&scenario), "seed {seed}");
         }
     }

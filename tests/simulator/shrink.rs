@@ -2,26 +2,18 @@
 
 use std::fmt::Write as _;
 
+use crate::case::Case;
 use crate::invariants::Invariant;
-use crate::scenario::Scenario;
 use crate::verdict::{Verdict, evaluate};
 
-/// Removes one action at a time for as long as the same invariant is violated.
-pub fn shrink(scenario: &Scenario, invariant: Invariant) -> Scenario {
-    let mut minimal = scenario.clone();
-    let violates =
-        |scenario: &Scenario| evaluate(scenario).violations.iter().any(|violation| violation.invariant == invariant);
-    loop {
-        let fewer = (0..minimal.actions.len()).rev().find_map(|index| {
-            let mut fewer = minimal.clone();
-            fewer.actions.remove(index);
-            violates(&fewer).then_some(fewer)
-        });
-        match fewer {
-            Some(fewer) => minimal = fewer,
-            None => return minimal,
-        }
+/// Removes one action or step at a time for as long as the same invariant is violated.
+pub fn shrink(case: &Case, invariant: Invariant) -> Case {
+    let mut minimal = case.clone();
+    let violates = |case: &Case| evaluate(case).violations.iter().any(|violation| violation.invariant == invariant);
+    while let Some(smaller) = minimal.smaller().into_iter().find(violates) {
+        minimal = smaller;
     }
+    minimal
 }
 
 /// Whether a trace line is anything but a routine progress report.
@@ -31,11 +23,11 @@ fn is_notable(line: &str) -> bool {
         || !(line.contains("reports: waits for") || usual.iter().any(|state| line.contains(&format!(" is {state} "))))
 }
 
-pub fn format_trace(scenario: &Scenario, verdict: &Verdict, invariant: Invariant) -> String {
+pub fn format_trace(scenario: &Case, verdict: &Verdict, invariant: Invariant) -> String {
     let mut text = String::new();
     let violation = verdict.violations.iter().find(|violation| violation.invariant == invariant);
     let message = violation.map_or("", |violation| &violation.message);
-    let _ = writeln!(text, "seed {}: violated: {}\n  {message}\n{scenario}", scenario.seed, invariant.description());
+    let _ = writeln!(text, "seed {}: violated: {}\n  {message}\n{scenario}", scenario.seed(), invariant.description());
     let end = verdict
         .trace
         .iter()

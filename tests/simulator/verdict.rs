@@ -1,4 +1,4 @@
-//! Runs one scenario. If its only events are interruptions, compares the result with an uninterrupted run.
+//! Runs one case. If a scenario's only events are interruptions, compares the result with an uninterrupted run.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -7,23 +7,29 @@ use std::time::Duration;
 
 use kapr::core::run::policy::OnDeferred;
 
+use crate::case::Case;
 use crate::invariants::{Invariant, Violation};
 use crate::scenario::Scenario;
+use crate::sequence;
 use crate::simulation::{Outcome, simulate};
 
-#[derive(Clone, PartialEq, Debug)]
+#[derive(Clone, Default, PartialEq, Debug)]
 pub struct Verdict {
     pub violations: Vec<Violation>,
     pub trace: Vec<(Duration, String)>,
     pub coverage: BTreeSet<String>,
 }
 
-pub fn evaluate(scenario: &Scenario) -> Verdict {
-    let outcome = match catch_unwind(AssertUnwindSafe(|| simulate(scenario))) {
-        Ok(outcome) => outcome,
-        Err(panic) => return panicked(&*panic),
+pub fn evaluate(case: &Case) -> Verdict {
+    let run = || match case {
+        Case::Run(scenario) => evaluate_run(scenario),
+        Case::Sequence(steps) => sequence::simulate(steps),
     };
-    let Outcome { mut violations, mut trace, coverage, final_state: actual } = outcome;
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| panicked(&*panic))
+}
+
+fn evaluate_run(scenario: &Scenario) -> Verdict {
+    let Outcome { mut violations, mut trace, coverage, final_state: actual } = simulate(scenario);
     if violations.is_empty() && scenario.is_only_interrupted() && !scenario.is_timing_sensitive() {
         let mut undisturbed = scenario.clone();
         undisturbed.actions.retain(|timed| timed.at.is_none());

@@ -3,7 +3,7 @@
 
 pub(crate) mod policies;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::apiserver::error::StatusError;
 use super::apiserver::registry::{LIMIT_RANGES, NODES, PODS, PRIORITY_CLASSES, QUOTAS};
@@ -13,9 +13,14 @@ use super::state::SandboxState;
 use super::validation::pod_resources;
 use super::{quantity, resources};
 
-/// Mutating admission for a new pod: `LimitRange` defaults, canonical quantities, priority, then policies.
+/// Mutating admission for a new pod: a sidecar, `LimitRange` defaults, canonical quantities, priority, then policies.
 pub(super) fn mutate_pod(state: &SandboxState, pod: &mut Value) -> Result<(), StatusError> {
     let namespace = namespace_of(pod).to_owned();
+    if state.rules.of(pod).injects_sidecar
+        && let Some(containers) = pod["spec"]["containers"].as_array_mut()
+    {
+        containers.push(json!({"name": "istio-proxy", "image": "proxy", "resources": {"requests": {"cpu": "100m"}}}));
+    }
     for rule in container_rules(state, &namespace) {
         for field in ["containers", "initContainers"] {
             for container in pod["spec"][field].as_array_mut().into_iter().flatten() {

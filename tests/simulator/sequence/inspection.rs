@@ -1,0 +1,106 @@
+//! Compares the output of `status` and `report` with the pods.
+
+use serde_json::Value;
+
+use super::cluster::{Pod, Snapshot};
+use super::history::{LastRun, is_validated};
+use crate::command_line::{items, text};
+
+/// What the read-only commands say about one workload.
+pub struct Inspection<'a> {
+    /// Its row in the table of `status`, in lower case.
+    pub row: String,
+    /// Its entry in `report -o json`.
+    pub report: &'a Value,
+    /// `status TYPE/NAME -o json`, if that was run.
+    pub status: Option<&'a Value>,
+    pub now: &'a Snapshot,
+    pub run: Option<&'a LastRun>,
+}
+
+/// The value of `section.resource`.
+fn value_of<'a>(resources: &'a Value, key: &Value) -> &'a Value {
+    let (section, resource) = text(key).split_once('.').unwrap_or_default();
+    &resources[section][resource]
+}
+
+/// Whether two quantities are the same, as kapr and the API server print them.
+fn is_same(printed: &Value, actual: &Value) -> bool {
+    printed == actual || (text(printed), text(actual)) == ("2.5", "2500m")
+}
+
+impl Inspection<'_> {
+    /// The disagreements.
+    pub fn problems(&self) -> Vec<String> {
+        let mut problems = self.status.map(|status| self.check_status(status)).unwrap_or_default();
+        if self.report.is_null() {
+            let is_missing = self.run.is_some_and(|run| run.owner == self.now.uid);
+            problems.extend(is_missing.then(|| "the report does not list the run".to_owned()));
+        } else if self.run.is_some_and(|run| run.owner != self.now.uid && !run.outcome.is_empty()) {
+            let says_so = |text: &str| ["deleted", "gone", "recreated"].iter().any(|word| text.contains(word));
+            problems.extend((!says_so(&self.row)).then(|| format!("the workload was recreated, but: {}", self.row)));
+        } else if self.run.is_some_and(|run| run.owner == self.now.uid) {
+            problems.extend(self.check_report_pods());
+            if is_validated(text(&self.report["state"])) {
+                problems.extend(self.check_validated());
+            }
+        }
+        problems
+    }
+
+    fn pod(&self, name: &Value) -> Option<&Pod> {
+        self.now.pods.iter().find(|pod| *name == pod.name)
+    }
+
+    fn check_status(&self, status: &Value) -> Vec<String> {
+        let mut problems = Vec::new();
+        for listed in items(&status["pods"]) {
+            let Some(pod) = self.pod(&listed["name"]) else { continue };
+            let is_wrong = |value: &&Value| {
+                value["container"] == "app" && !is_same(&value["actual"], value_of(&pod.actual, &value["value"]))
+            };
+            let wrong = items(&listed["values"]).iter().find(is_wrong);
+            problems.extend(wrong.map(|value| format!("status shows {value} for {}: {}", pod.name, pod.actual)));
+        }
+        let is_listed = |pod: &&Pod| items(&status["pods"]).iter().any(|listed| listed["uid"] == pod.uid);
+        let missing = self.now.pods.iter().find(|pod| !is_listed(pod)).filter(|_| !status["run"].is_null());
+        problems.extend(missing.map(|pod| format!("status does not list {}", pod.name)));
+        problems
+    }
+
+    fn check_report_pods(&self) -> Vec<String> {
+        let problem = |listed: &Value| {
+            // A StatefulSet reuses the names of pods that are gone.
+            let pod = self.pod(&listed["name"]).filter(|pod| listed["state"] == "seen" && !pod.actual.is_null())?;
+            let is_wrong = |value: &&Value| {
+                value["container"] == "app" && !is_same(&value["value"], value_of(&pod.actual, &value["key"]))
+            };
+            let wrong = items(&listed["now"]).iter().find(is_wrong)?;
+            Some(format!("the report shows {wrong} for {}: {}", pod.name, pod.actual))
+        };
+        items(&self.report["pods"]).iter().filter_map(problem).collect()
+    }
+
+    fn check_validated(&self) -> Vec<String> {
+        let (target, row) = (&self.report["target"], &self.row);
+        let with_values = self.now.pods.iter().filter(|pod| pod.has(&target["app"])).collect::<Vec<_>>();
+        // The snapshot does not have the sidecar, whose values new pods lack. A crashed container reports no values.
+        let is_exact = target.as_object().is_some_and(|containers| containers.len() == 1)
+            && self.now.pods.iter().all(|pod| !pod.actual.is_null());
+        let count = row.split_whitespace().find_map(|cell| cell.split_once('/')?.0.parse::<usize>().ok());
+        let counted = self.report["change"]["pods"].as_u64().unwrap_or(0);
+        let is_crashing = is_exact && with_values.iter().any(|pod| pod.is_crash_looping);
+        let row_shows_crash = ["oom", "unhealthy", "crash", "fail"].iter().any(|word| row.contains(word));
+        let pods = with_values.len();
+        let checks = [
+            (is_exact && count != Some(pods), format!("{pods} pods have the values, but: {row}")),
+            (
+                is_exact && counted > pods as u64,
+                format!("{pods} pods have the values, but the report counts {counted}"),
+            ),
+            (is_crashing && !row_shows_crash, format!("a pod crash-loops at the values, but: {row}")),
+            (is_crashing && items(&self.report["unhealthy"]).is_empty(), "the report hides a crash loop".to_owned()),
+        ];
+        checks.into_iter().filter(|(is_wrong, _)| *is_wrong).map(|(_, problem)| problem).collect()
+    }
+}
