@@ -10,6 +10,7 @@ use kapr::sandbox::{LoggedRequest, Phase};
 use serde_json::Value;
 use tokio::time::Instant;
 
+use crate::environment::initial_resources;
 use crate::invariants::{Invariant, Violation, contains};
 use crate::persistence::Workload;
 use crate::pod::{Pod, difference, is_preempted, parse_pod};
@@ -283,6 +284,11 @@ impl Checker {
         run.resized_from_baseline.remove(uid);
         if !run.baselines.contains_key(uid) && previous.resized_externally.is_some() {
             run.other_baselines.insert(uid.to_owned(), previous.spec.clone());
+        }
+        // A pod that was created with the run's values is rolled back to the old values of the others.
+        let has_old_values = pod.spec == initial_resources() || run.baselines.values().any(|old| *old == pod.spec);
+        if run.rolls_back && contains(&previous.spec, &run.target) && has_old_values {
+            run.baselines.entry(uid.to_owned()).or_insert_with(|| pod.spec.clone());
         }
         // kapr has restored an alternative baseline, which becomes the pod's baseline.
         if run.other_baselines.get(uid) == Some(&pod.spec) {

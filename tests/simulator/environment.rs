@@ -11,6 +11,8 @@ use crate::scenario::{Action, INITIAL_RESOURCES, PodFault, Scenario};
 
 pub const NAMESPACE: &str = "shop";
 pub const STRATEGIC_MERGE: &str = "application/strategic-merge-patch+json";
+/// In millicores.
+pub const CPU_FLOOR: i64 = 50;
 /// The wall-clock time at which every scenario starts.
 pub const START: &str = "2026-12-01T08:00:00Z";
 
@@ -92,7 +94,7 @@ fn default_behavior(scenario: &Scenario) -> Behavior {
     let mut config = Behavior::default();
     for timed in &scenario.actions {
         match timed.action {
-            Action::CpuFloor => config.cpu_floor = Some(50),
+            Action::CpuFloor if timed.at.is_none() => config.cpu_floor = Some(CPU_FLOOR),
             Action::MemoryUsage(mebibytes) => config.memory_usage = mebibytes << 20,
             Action::PodBehavior(PodFault::SlowToBeReady(seconds)) => config.ready_delay = Duration::from_secs(seconds),
             Action::PodBehavior(PodFault::SlowRestart(seconds)) => config.restart_delay = Duration::from_secs(seconds),

@@ -64,13 +64,10 @@ impl Scenario {
             template_has_values: evicts,
             change,
             policy: policy(rng, evicts),
-            in_fleet: seed.is_multiple_of(3),
-            enforces_preflight: true,
+            in_fleet: seed.is_multiple_of(5),
             actions: Vec::new(),
         };
         scenario.add_initial_conditions(rng);
-        // On 1.38 a resize can preempt pods, and only preflight can prevent the first preemption.
-        scenario.enforces_preflight = scenario.minor == 38 || seed.is_multiple_of(2);
         // One scenario in four has only interruptions, for comparison with an uninterrupted run.
         let only_interrupted = rng.below(4) == 0;
         for _ in 0..between(rng, 0, 5) {
@@ -83,6 +80,11 @@ impl Scenario {
         }
         if !evicts && rng.below(2) == 0 {
             scenario.add_persistence(rng);
+        }
+        if !seed.is_multiple_of(2) {
+            for timed in scenario.actions.iter_mut().filter(|timed| timed.action == Action::CpuFloor) {
+                (timed.at, timed.after) = (Some(Duration::ZERO), Some(Trigger { entry: "runStarted", writes: 0 }));
+            }
         }
         scenario.actions.sort_by_key(|timed| (timed.after.is_some(), timed.at));
         scenario
@@ -145,7 +147,6 @@ impl Scenario {
         if matches!(persist, OnNextChange | Pods) {
             self.minor = self.minor.max(37);
         }
-        self.enforces_preflight = true;
         self.policy.persist = persist;
         self.policy.verify_startup = mode.filter(|_| !adopts_later);
         self.policy.steps = rng.pick(&["100%", "1,100%"]).parse().unwrap();

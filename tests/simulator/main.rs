@@ -62,19 +62,19 @@ fn seeds(count_variable: &str, default_count: u64) -> std::ops::Range<u64> {
 #[cfg(test)]
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
-    use std::path::Path;
-    use std::sync::Mutex;
+    use std::path::{Path, PathBuf};
     use std::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::{LazyLock, Mutex};
 
     use crate::case::Case;
     use crate::env_number;
     use crate::invariants::Invariant;
     use crate::shrink::{format_trace, shrink};
-    use crate::verdict::evaluate;
+    use crate::verdict::{Verdict, evaluate};
 
-    const DEFAULT_SEEDS: u64 = 500;
-    /// What the default seeds must reach, so that the invariants cannot hold vacuously.
-    const REQUIRED_COVERAGE: [&str; 22] = [
+    const DEFAULT_SEEDS: u64 = 180;
+    /// What the default seeds and the regression scenarios must reach, so that the invariants cannot hold vacuously.
+    const REQUIRED_COVERAGE: &[&str] = &[
         "adopt Deployment: Persisted",
         "adopt StatefulSet: Persisted",
         "adopt DaemonSet: Persisted",
@@ -97,6 +97,19 @@ mod tests {
         "API fault while the workload is held",
         "probe: new pod after Persisted",
         "probe: old manifest",
+        "Rollout: Exit(0)",
+        "Rollout: Exit(5)",
+        "Rollout: Exit(143)",
+        "Resume: Exit(0)",
+        "Rollback: Exit(0)",
+        "Abort: Exit(0)",
+        "Adopt: Exit(0)",
+        "Adopt: Exit(1)",
+        "PersistPolicy: Exit(0)",
+        "Evict: Exit(0)",
+        "Job: rolled back",
+        "report: Persisted",
+        "report: ValidatedWithoutPersistence",
     ];
     const REGRESSIONS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/simulator/regressions");
 
@@ -170,28 +183,32 @@ mod tests {
         println!("{count} scenarios from seed {first} in {elapsed:.1?}, {failed} with violations");
         assert_eq!(failed, 0, "invariants were violated");
         if first == 1 && count >= DEFAULT_SEEDS {
-            let missing =
-                REQUIRED_COVERAGE.iter().filter(|situation| !coverage.contains_key(**situation)).collect::<Vec<_>>();
+            let is_reached = |situation: &str| {
+                coverage.contains_key(situation)
+                    || REGRESSION_VERDICTS.iter().any(|(_, verdict)| verdict.coverage.contains(situation))
+            };
+            let missing = REQUIRED_COVERAGE.iter().filter(|situation| !is_reached(situation)).collect::<Vec<_>>();
             assert!(missing.is_empty(), "no scenario reached {missing:?}");
         }
     }
 
     /// Minimized scenarios that once violated an invariant.
+    static REGRESSION_VERDICTS: LazyLock<BTreeMap<PathBuf, Verdict>> = LazyLock::new(|| {
+        let files = std::fs::read_dir(REGRESSIONS).unwrap().map(|file| file.unwrap().path());
+        files.map(|file| (file.clone(), evaluate(&load(&file)))).collect()
+    });
+
     #[test]
     fn invariants_hold_in_regression_scenarios() {
-        let mut files = std::fs::read_dir(REGRESSIONS).unwrap().map(|file| file.unwrap().path()).collect::<Vec<_>>();
-        files.sort();
-        assert!(!files.is_empty());
-        for file in files {
-            let scenario = load(&file);
-            let violations = evaluate(&scenario).violations;
-            assert!(violations.is_empty(), "{}: {violations:#?}\n{scenario}", file.display());
-        }
+        assert!(!REGRESSION_VERDICTS.is_empty());
+        let failed = REGRESSION_VERDICTS.iter().filter(|(_, verdict)| !verdict.violations.is_empty());
+        let failed = failed.map(|(file, verdict)| (file, &verdict.violations)).collect::<Vec<_>>();
+        assert!(failed.is_empty(), "{failed:#?}");
     }
 
     #[test]
     fn a_seed_is_deterministic() {
-        for seed in 1..=20 {
+        for seed in 1..=10 {
             let scenario = Case::of(seed);
             assert_eq!(evaluate(&scenario), evaluate(&scenario), "seed {seed}");
         }

@@ -68,6 +68,7 @@ pub struct Launch {
     /// In the order of [`CONTEXTS`].
     pub clusters: Vec<Sandbox>,
     pub stdin: String,
+    pub variables: BTreeMap<String, String>,
     pub on_event: Option<EventHook>,
     pub program: Option<Program>,
 }
@@ -75,7 +76,15 @@ pub struct Launch {
 impl Launch {
     pub fn new(number: usize, clock: &WallClock, clusters: &[Sandbox]) -> Self {
         let (clock, clusters) = (clock.clone(), clusters.to_vec());
-        Self { number, clock, clusters, stdin: String::new(), on_event: None, program: None }
+        Self {
+            number,
+            clock,
+            clusters,
+            stdin: String::new(),
+            variables: BTreeMap::new(),
+            on_event: None,
+            program: None,
+        }
     }
 
     /// Starts `kubectl kapr LINE`. Words are separated by spaces.
@@ -214,7 +223,7 @@ impl Environment for Simulated {
     }
 
     fn variable(&self, name: &str) -> Option<OsString> {
-        (name == "KUBECONFIG").then(|| KUBECONFIG.into())
+        if name == "KUBECONFIG" { Some(KUBECONFIG.into()) } else { self.launch.variables.get(name).map(Into::into) }
     }
 
     fn home(&self) -> Option<PathBuf> {
@@ -222,7 +231,8 @@ impl Environment for Simulated {
     }
 
     fn identity(&self) -> ProcessIdentity {
-        let operator = format!("{}@test", self.name);
+        let user = self.launch.variables.get("USER");
+        let operator = user.map_or_else(|| format!("{}@test", self.name), |user| format!("{user}@{}", self.name));
         ProcessIdentity { identity: format!("{operator}:1:{}", self.launch.number), operator }
     }
 

@@ -22,7 +22,6 @@ pub const SUPERSEDING_CHANGE: &str = "app=requests.cpu=170m";
 pub const AMPLE_NODE_CPU: usize = 16_000;
 
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-#[expect(clippy::struct_excessive_bools, reason = "each is drawn independently")]
 pub struct Scenario {
     pub seed: u64,
     /// Minor version of Kubernetes.
@@ -40,8 +39,6 @@ pub struct Scenario {
     /// The argument of `--set`.
     pub change: &'static str,
     pub policy: Policy,
-    /// Preflight errors refuse the run. Otherwise they are ignored, to test the run's own guards.
-    pub enforces_preflight: bool,
     /// The run uses shared watches, as in a fleet.
     #[serde(default)]
     pub in_fleet: bool,
@@ -93,7 +90,7 @@ pub enum Action {
         replicas: usize,
         cpu: usize,
     },
-    /// An admission policy raises CPU requests.
+    /// An admission policy raises CPU requests. As an event, it begins too late for preflight to see it.
     CpuFloor,
     /// `resizePolicy: RestartContainer` for this resource.
     RestartOnResize(&'static str),

@@ -34,6 +34,7 @@ pub struct Snapshot {
 }
 
 #[derive(Clone, PartialEq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub struct Pod {
     pub name: String,
     pub uid: String,
@@ -44,6 +45,7 @@ pub struct Pod {
     pub is_ready: bool,
     pub has_pending_resize: bool,
     pub is_crash_looping: bool,
+    pub has_restarted: bool,
 }
 
 impl Pod {
@@ -119,6 +121,7 @@ fn parse_pod(pod: &Value, now: Timestamp) -> Pod {
         actual: status["resources"].clone(),
         is_ready: has_condition(pod, "Ready"),
         has_pending_resize: has_condition(pod, "PodResizePending"),
+        has_restarted: status["restartCount"] != 0,
         is_crash_looping: status["state"]["waiting"]["reason"] == "CrashLoopBackOff",
     }
 }

@@ -4,7 +4,9 @@ use serde_json::Value;
 
 use super::cluster::{Pod, Snapshot};
 use super::history::{LastRun, is_validated};
+use super::steps::SIDECAR;
 use crate::command_line::{items, text};
+use crate::invariants::contains;
 
 /// What the read-only commands say about one workload.
 pub struct Inspection<'a> {
@@ -48,6 +50,25 @@ impl Inspection<'_> {
         problems
     }
 
+    /// Whether the workload gives `status --exit-code` no reason to fail. `None` where either answer is right.
+    pub fn is_healthy(&self) -> Option<bool> {
+        if self.row.is_empty() {
+            return Some(true);
+        }
+        let run = self.run.filter(|run| run.owner == self.now.uid)?;
+        if !is_validated(text(&self.report["state"])) {
+            return self.report["endedAt"].is_null().then_some(false);
+        }
+        let (target, pods) = (&self.report["target"], &self.now.pods);
+        let is_lost = |pod: &Pod| pod.is_ready && !pod.has(&target["app"]);
+        if pods.iter().all(is_lost) || pods.iter().any(|pod| pod.is_crash_looping && pod.has(&target["app"])) {
+            return Some(false);
+        }
+        let is_well = |pod: &Pod| pod.is_ready && pod.has(&target["app"]) && !pod.has_restarted;
+        let is_overwritten = self.report["state"] == "Persisted" && !contains(&self.now.template, &run.values);
+        (target[SIDECAR].is_null() && pods.iter().all(is_well) && !is_overwritten).then_some(true)
+    }
+
     fn pod(&self, name: &Value) -> Option<&Pod> {
         self.now.pods.iter().find(|pod| *name == pod.name)
     }
@@ -55,7 +76,7 @@ impl Inspection<'_> {
     fn check_status(&self, status: &Value) -> Vec<String> {
         let mut problems = Vec::new();
         for listed in items(&status["pods"]) {
-            let Some(pod) = self.pod(&listed["name"]) else { continue };
+            let Some(pod) = self.now.pod(text(&listed["uid"])) else { continue };
             let is_wrong = |value: &&Value| {
                 value["container"] == "app" && !is_same(&value["actual"], value_of(&pod.actual, &value["value"]))
             };
@@ -85,8 +106,7 @@ impl Inspection<'_> {
         let (target, row) = (&self.report["target"], &self.row);
         let with_values = self.now.pods.iter().filter(|pod| pod.has(&target["app"])).collect::<Vec<_>>();
         // The snapshot does not have the sidecar, whose values new pods lack. A crashed container reports no values.
-        let is_exact = target.as_object().is_some_and(|containers| containers.len() == 1)
-            && self.now.pods.iter().all(|pod| !pod.actual.is_null());
+        let is_exact = target[SIDECAR].is_null() && self.now.pods.iter().all(|pod| !pod.actual.is_null());
         let count = row.split_whitespace().find_map(|cell| cell.split_once('/')?.0.parse::<usize>().ok());
         let counted = self.report["change"]["pods"].as_u64().unwrap_or(0);
         let is_crashing = is_exact && with_values.iter().any(|pod| pod.is_crash_looping);

@@ -1,5 +1,7 @@
 //! The Job controller and the kubelet for the manifest that `kapr job` prints, with one index.
 
+use std::collections::BTreeMap;
+
 use serde_json::Value;
 
 use crate::command_line::{items, text};
@@ -27,6 +29,14 @@ impl Job {
         let arguments =
             arguments.map(|argument| if argument.contains("JOB_COMPLETION_INDEX") { "-" } else { argument });
         format!("{} -o json", arguments.collect::<Vec<_>>().join(" "))
+    }
+
+    /// The container's variables. Each field of the downward API is taken to be the Job's UID.
+    pub fn variables(&self, uid: &str) -> BTreeMap<String, String> {
+        let variables = items(&self.spec["template"]["spec"]["containers"][0]["env"]).iter();
+        variables
+            .map(|item| (text(&item["name"]).to_owned(), item["value"].as_str().unwrap_or(uid).to_owned()))
+            .collect()
     }
 
     /// Whether the controller starts another pod after this exit code.

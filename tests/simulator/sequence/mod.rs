@@ -94,11 +94,12 @@ impl Simulation<'_> {
             Step::Kapr(command, disturbances) => {
                 let (line, stdin) = self.sequence.command_line(command);
                 command.workloads.iter().for_each(|workload| _ = self.clusters[0].take_fewest_ready(*workload));
-                let observed = self.execute(&line, stdin, command.verb, disturbances).await;
+                let observed = self.execute(&line, Launch { stdin, ..self.launch() }, command.verb, disturbances).await;
                 self.log_command(&line, &observed);
                 self.judge(command, &observed).await;
                 if command.verb == Verb::PersistPolicy && observed.end == End::Exit(0) {
-                    self.clusters[0].sandbox.apply_yaml(&observed.output.stdout).await.unwrap();
+                    // Fails on a version without admission policies.
+                    let _ = self.clusters[0].sandbox.apply_yaml(&observed.output.stdout).await;
                     self.clusters[0].sandbox.wait_until(POLICY_DELAY, |_| false).await.unwrap_err();
                 }
             }
@@ -115,9 +116,9 @@ impl Simulation<'_> {
         }
     }
 
-    async fn execute(&self, line: &str, stdin: String, verb: Verb, disturbances: &[Disturbance]) -> Observed {
+    async fn execute(&self, line: &str, launch: Launch, verb: Verb, disturbances: &[Disturbance]) -> Observed {
         let deploy = if let Verb::Adopt { deploy, .. } = verb { deploy } else { None };
-        let (launch, workloads) = (Launch { stdin, ..self.launch() }, self.sequence.workloads.len());
+        let workloads = self.sequence.workloads.len();
         let observed =
             Execution { clusters: &self.clusters, workloads, launch, line, deploy, disturbances }.run().await;
         assert_ne!(observed.end, End::Exit(2), "{line}: {}", observed.output.stderr);
@@ -215,7 +216,8 @@ impl Simulation<'_> {
     }
 
     async fn inspect(&mut self, selected: usize) {
-        let list = self.read("status -o wide").await.1.stdout.to_lowercase();
+        let (code, list) = self.read("status -o wide --exit-code").await;
+        let (list, mut health) = (list.stdout.to_lowercase(), Vec::new());
         let report = self.read("report -o json").await.1.document();
         let status = self.read(&format!("status {} -o json", self.sequence.reference(selected))).await.1.document();
         for (workload, name) in NAMES.iter().enumerate().take(self.sequence.workloads.len()) {
@@ -228,9 +230,16 @@ impl Simulation<'_> {
                 run: self.runs[0][workload].as_ref(),
             };
             self.verdict.coverage.extend(entry.map(|entry| format!("report: {}", text(&entry["state"]))));
+            health.push(inspection.is_healthy());
             for problem in inspection.problems() {
                 self.violate(Violation { invariant: Invariant::StatusAgrees, message: format!("{name}: {problem}") });
             }
+        }
+        let is_wrong =
+            if code == 0 { health.contains(&Some(false)) } else { health.iter().all(|is| *is == Some(true)) };
+        if is_wrong {
+            let message = format!("status --exit-code exits {code} for {list}");
+            self.violate(Violation { invariant: Invariant::StatusAgrees, message });
         }
     }
 
@@ -240,12 +249,14 @@ impl Simulation<'_> {
             format!("job {} {} --name resize", self.sequence.set_arguments(workload, values), Pace::Canary.flags());
         let Some(job) = Job::parse(&self.read(&line).await.1.stdout) else { return };
         let verb = Verb::Rollout(Rollout { values, pace: Pace::Canary, persist: None, startup: None, fleet: None });
-        let line = job.command_line();
+        let (line, uid) = (job.command_line(), format!("job-{}", self.processes.get()));
         let rollback = format!("rollback {} --supersede --yes -o json", self.sequence.reference(workload));
         let pods = async {
             let mut attempts = Vec::new();
             loop {
-                let observed = self.execute(&line, job.recommendation.clone(), verb, &[]).await;
+                let launch =
+                    Launch { stdin: job.recommendation.clone(), variables: job.variables(&uid), ..self.launch() };
+                let observed = self.execute(&line, launch, verb, &[]).await;
                 let retries = matches!(observed.end, End::Exit(code) if job.retries(code));
                 attempts.push((verb, &line, observed));
                 if !retries || attempts.len() == JOB_ATTEMPTS {
@@ -256,7 +267,7 @@ impl Simulation<'_> {
         };
         let operator = async {
             self.clusters[0].sandbox.wait_until(rollback_after, |_| false).await.unwrap_err();
-            self.execute(&rollback, String::new(), Verb::Rollback, &[]).await
+            self.execute(&rollback, self.launch(), Verb::Rollback, &[]).await
         };
         let (mut commands, undone) = futures::join!(pods, operator);
         let run_of =

@@ -258,7 +258,10 @@ impl Oracle<'_> {
 
 /// Checks that the command ended, and did so soon after its timeout or a signal.
 pub fn check_stop(command: &Command, observed: &Observed) -> Option<Violation> {
-    let deadline = command.timeout.map(|seconds| observed.began + Duration::from_secs(seconds));
+    // Each workload has the whole timeout.
+    let runs = observed.events.iter().filter(|event| event.json["kind"] == "Started");
+    let last_start = runs.map(|event| event.at).max().unwrap_or(observed.began);
+    let deadline = command.timeout.map(|seconds| last_start + Duration::from_secs(seconds));
     let signalled = observed.first_trouble(|trouble| *trouble == Trouble::Signal);
     let may_hold = !matches!(command.verb, Verb::Rollout(Rollout { persist: None, .. }) | Verb::Evict { .. });
     let limit = STOP_TIME + if may_hold { RELEASE_TIME } else { Duration::ZERO };

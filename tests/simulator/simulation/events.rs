@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{RESUME_DELAY, Simulation};
 use crate::command_line::Invocation;
-use crate::environment::{NAMESPACE, STRATEGIC_MERGE, workload_path};
+use crate::environment::{CPU_FLOOR, NAMESPACE, STRATEGIC_MERGE, workload_path};
 use crate::process::SIGTERM;
 use crate::scenario::{Action, PodSelector, SUPERSEDING_CHANGE, UserCommand};
 
@@ -46,6 +46,7 @@ impl Simulation {
                 self.send_to_workload("gets a new template", &json!({"spec": {"template": {"metadata": metadata}}}))
                     .await;
             }
+            Action::CpuFloor => self.sandbox.behave(NAMESPACE, "", |pod| pod.cpu_floor = Some(CPU_FLOOR)),
             Action::DeliverManifest => self.deliver_manifest().await,
             Action::StopKubelet { node, seconds } if node <= self.scenario.nodes => {
                 let node = format!("node-{node}");
