@@ -211,7 +211,8 @@ impl<'a> ControlRequest<'a> {
             let guard = CredentialGuard { session, trusted_source: from_flags.as_ref(), yes: self.args.yes, warn };
             metrics = guard.metrics(&analysis, &workload.reference)?;
         }
-        let (run, mut warnings) = (rollback::with_current_pods(run, workload, &pods), Vec::new());
+        let run = to_roll_back.map_or_else(|| run.clone(), |run| rollback::with_current_pods(run, workload, &pods));
+        let mut warnings = Vec::new();
         if self.action == ControlAction::RollBack {
             let capacity = session.preflight().check_rollback(workload, &run, &pods).await;
             check_preemption(&capacity, &run, self.allow_preemption).map_err(refuse)?;

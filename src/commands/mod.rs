@@ -194,7 +194,7 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
     };
     session::set_command_line_flags(cli.connection_flags());
     let streams_events = cli.streams_events();
-    let exit = dispatch(cli).await.unwrap_or_else(|error| {
+    let exit = Box::pin(dispatch(cli)).await.unwrap_or_else(|error| {
         session::write_stderr_verbatim(&error.render(session::stderr_columns(), &session::command_line_flags()));
         if streams_events {
             let _ = session::print(&error.event(environment::current().now()));

@@ -192,6 +192,7 @@ impl EventScript {
             final_check: None,
             contradiction: None,
             holds_workload: false,
+            is_rolling_back: false,
             preempted: Vec::new(),
             next: next.iter().map(ToString::to_string).collect(),
         })));

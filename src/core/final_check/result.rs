@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{FinalCheck, NamedPod, Problem};
+use crate::core::evidence::CheckResult;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::PodState;
 use crate::core::run::outcome::{PodResult, RunResult};
@@ -54,6 +55,9 @@ impl RunResult {
             return;
         }
         self.contradiction.get_or_insert_with(|| problem.clone());
+        if matches!(problem, Problem::Unready { .. }) {
+            self.checks.readiness = CheckResult::Failed;
+        }
         let is_unconfirmed = matches!(problem, Problem::Unready { .. })
             || matches!(problem, Problem::LacksValues { .. }) && with_values == 0;
         if let Outcome::Done(goal) | Outcome::Partial(goal) = self.outcome {

@@ -105,13 +105,11 @@ pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[Po
 }
 
 /// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its
-/// values, in place of those that are gone.
+/// values, and without those that are gone.
 pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
     let (mut current, unselected) = (run.clone(), RunValues::of(run).unselected_pods(workload, pods.iter()));
-    if !unselected.is_empty() {
-        let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
-        current.pods = pods.iter().filter_map(recorded).collect();
-    }
+    let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
+    current.pods = pods.iter().filter_map(recorded).collect();
     current.pods.extend(unselected.into_iter().map(|(pod, baseline)| {
         let recorded = RecordedPod {
             is_from_adoption: false,

@@ -36,13 +36,17 @@ impl WaveGate<'_> {
             let has_same_namespace = namesakes.clone().any(|(member, _)| member.workload == later.workload);
             let mut counterparts =
                 namesakes.filter(|(member, _)| !has_same_namespace || member.workload == later.workload);
-            counterparts.find_map(|(member, outcome)| match outcome? {
-                Outcome::Unchanged | Outcome::NothingToDo => {
-                    member.doubt.map(|doubt| format!("{doubt} in context {context}"))
+            counterparts.find_map(|(member, outcome)| {
+                let outcome = outcome?;
+                if matches!(outcome, Outcome::Unchanged | Outcome::NothingToDo) {
+                    return member.doubt.map(|doubt| format!("{doubt} in context {context}"));
                 }
-                Outcome::Done(Goal::Validated | Goal::Persisted)
-                | Outcome::Partial(Goal::Validated | Goal::Persisted) => None,
-                outcome => Some(format!("its values did not pass in context {context} ({})", outcome.label())),
+                let is_validated = matches!(
+                    outcome,
+                    Outcome::Done(Goal::Validated | Goal::Persisted)
+                        | Outcome::Partial(Goal::Validated | Goal::Persisted)
+                );
+                (!is_validated).then(|| format!("its values did not pass in context {context} ({})", outcome.label()))
             })
         });
         reason.map(|reason| WorkloadOutcome::new(Outcome::Refused, reason))

@@ -127,7 +127,10 @@ fn with_fallback_start(waiting: WaitingOn, run: &Run, now: Timestamp) -> Waiting
 fn as_of_end(mut result: RunResult, at: Timestamp, observation: &Observation<'_>) -> RunResult {
     let created = |pod: &PodResult| observation.pods.get(&PodUid::new(&pod.uid)).and_then(|view| view.created_at);
     result.pods.retain(|pod| created(pod).is_none_or(|created| created <= at));
-    if let Conclusion::Ended(RunOutcome::RolledBack { .. }) = &result.conclusion {
+    // If all of them are gone, they may have been replaced before the rollback, by pods with any values.
+    if let Conclusion::Ended(RunOutcome::RolledBack { .. }) = &result.conclusion
+        && result.pods.iter().any(|pod| pod.state != PodState::Gone)
+    {
         let gone = result.pods.iter_mut().filter(|pod| pod.state == PodState::Gone);
         gone.for_each(|pod| pod.state = PodState::Restored);
     }

@@ -8,6 +8,7 @@ use super::pods::selection;
 use super::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
 use super::reconciler::Rollout;
 use crate::core::adopt::AdoptionState;
+use crate::core::control::ControlAction;
 use crate::core::evidence::Checks;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::ineligible::IneligibleReason;
@@ -94,6 +95,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         preempted: rollout.run.preempted.clone(),
         final_check: None,
         contradiction: None,
+        is_rolling_back: ControlAction::Resume.restores(&rollout.run),
         holds_workload: matches!(conclusion, Conclusion::Stopped(_)) && rollout.run.may_hold_workload(),
     }
 }
@@ -309,6 +311,9 @@ fn next_commands(
             vec![history, format!("{}{}", command("rollout"), format_set_flags(new_pod_values))]
         }
         Conclusion::Ended(RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. }) => vec![history],
+        Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
+            vec![command("resume"), command("status")]
+        }
         Conclusion::Stopped(reason) => subcommands_after_stop(reason).iter().map(|name| command(name)).collect(),
     }
 }

@@ -102,6 +102,7 @@ impl Conclusion {
 /// The last event of a run, and the last line of `-o json`.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts, most of them JSON fields")]
 pub struct RunResult {
     #[serde(flatten)]
     pub conclusion: Conclusion,
@@ -146,6 +147,9 @@ pub struct RunResult {
     /// The process stopped during an adoption, so the workload may still be held.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub holds_workload: bool,
+    /// The process stopped during a rollback.
+    #[serde(skip)]
+    pub is_rolling_back: bool,
     /// Suggested next commands, most likely first.
     pub next: Vec<String>,
 }

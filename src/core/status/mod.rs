@@ -16,8 +16,8 @@ use self::adoption::AdoptionBlocker;
 pub use self::suggestions::command;
 pub(crate) use self::suggestions::{next_subcommands, persist_subcommand};
 use super::adopt::preflight;
-use super::evidence::Checks;
 use super::evidence::recheck::UnhealthyPod;
+use super::evidence::{CheckResult, Checks};
 use super::exit::Exit;
 use super::final_check::{FinalCheck, Problem};
 use super::journal::{Record, Run, Stage, outcome_name};
@@ -154,7 +154,9 @@ impl LeaseHolder {
 
 impl Status {
     pub fn checks(&self, run: &Run) -> Checks {
-        Checks::of_current(run).rechecked(&self.unhealthy)
+        let checks = Checks::of_current(run).rechecked(&self.unhealthy);
+        let is_unready = self.final_check.unready().is_some() && self.outcome().is_some_and(RunOutcome::is_validated);
+        if is_unready { Checks { readiness: CheckResult::Failed, ..checks } } else { checks }
     }
 
     /// `OOMKilled` or `CrashLoopBackOff`, if the pod is listed in `unhealthy`.
@@ -274,10 +276,9 @@ pub fn status(
 /// The exit code of `status --exit-code` for one workload.
 pub(crate) fn scheduled_check_exit(record: &Record, check: &FinalCheck) -> Exit {
     match check {
-        FinalCheck::WorkloadGone => Exit::Done,
         FinalCheck::Unknown { .. } => Exit::Unexpected,
         FinalCheck::Read { .. } if record.active().is_some() || check.alarm().is_some() => Exit::ChangesPending,
-        FinalCheck::Read { .. } => Exit::Done,
+        FinalCheck::Read { .. } | FinalCheck::WorkloadGone => Exit::Done,
     }
 }
 

@@ -339,6 +339,7 @@ mod tests {
             final_check: None,
             contradiction: None,
             holds_workload: false,
+            is_rolling_back: false,
             preempted: Vec::new(),
             next: Vec::new(),
         };

@@ -87,12 +87,11 @@ impl Format {
         };
         let is_rollback_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
         let progress = format!("{passed_steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
-        let keeps_values = run_report.final_check.as_ref().is_some_and(FinalCheck::keeps_values);
-        let restored = if keeps_values { "Some pods have its values now." } else { ALL_RESTORED };
+        let passed = format!("The new values of {name} passed every step");
+        let finds = |problem: fn(&FinalCheck) -> bool| run_report.final_check.as_ref().is_some_and(problem);
+        let restored = if finds(FinalCheck::keeps_values) { "Some pods have its values now." } else { ALL_RESTORED };
         match (run_report.status, &run_report.effect) {
-            (ReportStatus::Done, _) if run_report.final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods) => {
-                format!("The new values of {name} passed every step, but pods that have them are now unhealthy.")
-            }
+            (ReportStatus::Done, _) if finds(FinalCheck::has_unhealthy_pods) => format!("{passed}, but {UNHEALTHY}."),
             (ReportStatus::Done, RunEffect::Changed(change)) => {
                 let tried = if passed_steps > 1 {
                     format!("The change was tried on a few pods first, in {passed_steps} steps, and every step passed.")
@@ -101,10 +100,8 @@ impl Format {
                 };
                 format!("{} {tried}", reserved(change))
             }
-            (ReportStatus::Done, RunEffect::Lost) => {
-                format!("The new values of {name} passed every step, but {VALUES_LOST}.")
-            }
-            (ReportStatus::Done, _) => format!("The new values of {name} passed every step."),
+            (ReportStatus::Done, RunEffect::Lost) => format!("{passed}, but {VALUES_LOST}."),
+            (ReportStatus::Done, _) => format!("{passed}."),
             (ReportStatus::RolledBack, _) if is_rollback_requested => {
                 let validated = if run_report.history_entry.is_rolled_back_after_validation() {
                     "had passed every step, and "
@@ -321,6 +318,7 @@ pub(crate) fn prices_note(prices: &Prices) -> String {
 
 /// Why a validated run is excluded from the totals.
 const VALUES_LOST: &str = "no running pod has the values any more";
+const UNHEALTHY: &str = "pods that have them are now unhealthy";
 
 /// The sentence for a complete rollback.
 const ALL_RESTORED: &str = "Every resized pod has its old values again.";

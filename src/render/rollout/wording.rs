@@ -151,7 +151,7 @@ fn restored_summary(result: &RunResult) -> String {
     let has_restored = result.pods.iter().any(|pod| !matches!(pod.state, PodState::Gone | PodState::Foreign));
     match (result.pods.is_empty(), has_restored) {
         (true, _) => "no pod was changed".to_owned(),
-        (false, false) => format!("no pod was left to restore{}", except_suffix(result, EXCLUDED)),
+        (false, false) => format!("no pod is left to restore{}", except_suffix(result, EXCLUDED)),
         (false, true) => {
             let old = old_values_suffix(result);
             let message = if result.template_restored {
@@ -283,7 +283,7 @@ pub fn outcome(result: &RunResult) -> (&'static str, TextStyle, String) {
             warning(format!("aborted by {}: the pods keep their values", text::sanitize(by)))
         }
         Conclusion::Ended(RunOutcome::Superseded { by_run }) => warning(format!("superseded by run {by_run}")),
-        Conclusion::Stopped(stop) => warning(stopped(stop)),
+        Conclusion::Stopped(stop) => warning(stopped(stop, result.is_rolling_back)),
     }
 }
 
@@ -327,8 +327,12 @@ pub(crate) fn uncovered_suffix(result: &RunResult, steps: &[Share], eligible: us
     uncovered.map_or(String::new(), |uncovered| format!(" ({uncovered})"))
 }
 
-fn stopped(stop: &StopReason) -> String {
-    let unfinished = "the run is not finished; the pods keep their values";
+fn stopped(stop: &StopReason, is_rolling_back: bool) -> String {
+    let unfinished = if is_rolling_back {
+        "the rollback is not finished; pods may still have the run's values"
+    } else {
+        "the run is not finished; the pods keep their values"
+    };
     match stop {
         StopReason::Interrupted { signal } => format!("interrupted by {}: {unfinished}", signal_name(*signal)),
         StopReason::TimedOut => format!("stopped by --timeout: {unfinished}"),

@@ -131,7 +131,9 @@ fn row(status: &StatusRow, wide: bool, errors_below: bool, now: Timestamp) -> [S
             Some(FinalCheck::Read { pods, with_values, .. }) => format!("{with_values}/{pods}"),
             Some(FinalCheck::WorkloadGone) => dash(),
             // `?` marks counts that come from the record.
-            Some(FinalCheck::Unknown { .. }) | None => format!("{}/{}?", changed_count(run), run.started.eligible),
+            Some(FinalCheck::Unknown { .. }) | None => {
+                format!("{}/{}?", changed_count(run).min(run.started.eligible), run.started.eligible)
+            }
         },
         holder,
         text::age_at(state_since(run, &status.holder), now),

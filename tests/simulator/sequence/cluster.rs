@@ -201,7 +201,7 @@ impl Cluster {
         format!("{:?}s", self.workloads[workload].kind).to_lowercase()
     }
 
-    fn pods<'a>(view: &'a ClusterSnapshot, workload: usize) -> Vec<&'a Value> {
+    fn pods(view: &ClusterSnapshot, workload: usize) -> Vec<&Value> {
         let pods = view.list("pods", NAMESPACE).into_iter();
         pods.filter(|pod| pod["metadata"]["labels"]["app"] == NAMES[workload] && is_live(pod)).collect()
     }

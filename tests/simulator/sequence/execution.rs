@@ -193,7 +193,9 @@ async fn run_timers(disturbances: &[Disturbance], triggers: &Mutex<Triggers>) {
     let began = Instant::now();
     for (delay, trouble) in timers {
         sleep_until(began + delay).await;
-        trouble.into_iter().for_each(|trouble| triggers.lock().unwrap().trigger(trouble));
+        if let Some(trouble) = trouble {
+            triggers.lock().unwrap().trigger(trouble);
+        }
     }
 }
 

@@ -93,7 +93,7 @@ impl Generator {
             (5..=10, _) => {
                 let deploys = [None, None, Some(Deploy::Applies), Some(Deploy::Applies), Some(Deploy::Fails)];
                 let is_managed = self.workloads[self.main].manager != Manager::Kubectl;
-                let deploy = self.rng.pick(&deploys[if is_managed { 1 } else { 0 }..]);
+                let deploy = self.rng.pick(&deploys[usize::from(is_managed)..]);
                 let deploy = if self.one_in(15) { Some(Deploy::DoesNothing) } else { deploy };
                 let verb = Verb::Adopt { by_label: self.one_in(4), deploy, startup: self.startup(3) };
                 self.command(verb, 5)

@@ -9,6 +9,7 @@ use crate::invariants::contains;
 
 /// The last run of a workload. Values are those of the container `app`.
 #[derive(Clone, Default, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts that the oracle has seen")]
 pub struct LastRun {
     pub number: u64,
     /// The UID of the workload.

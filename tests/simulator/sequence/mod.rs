@@ -187,7 +187,9 @@ impl Simulation<'_> {
                 self.log_state(workload);
             }
         }
-        violations.into_iter().for_each(|violation| self.violate(violation));
+        for violation in violations {
+            self.violate(violation);
+        }
     }
 
     async fn live(&mut self, workload: usize, event: Life) {

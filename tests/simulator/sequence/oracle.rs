@@ -73,7 +73,7 @@ impl Oracle<'_> {
             }
             Verb::PersistPolicy => findings.push((Invariant::ChosenValues, self.prints_current_values())),
             Verb::Evict { max_unavailable } => {
-                findings.push((Invariant::EvictSucceeded, self.evicted(max_unavailable)))
+                findings.push((Invariant::EvictSucceeded, self.evicted(max_unavailable)));
             }
             Verb::Resume | Verb::Rollback | Verb::Abort => {}
         }

@@ -91,6 +91,7 @@ enum Input {
     Record(Version, Box<Result<Option<StoredRecord>, StoreError>>),
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the record and the process")]
 struct ReconcileLoop<'a, S> {
     runner: &'a Runner<'a, S>,
     reference: WorkloadRef,
@@ -199,11 +200,8 @@ pub(crate) async fn run_reconcile_loop<S: Store + Sync>(
         }
         if let Some(preemptions) = state.preemptions.as_mut().filter(|_| conclusion.is_some() && connected) {
             let refresh = preemptions.refresh(runner.cluster, &state.reference.namespace);
-            add_preempted(
-                &mut effects,
-                &mut events,
-                &state.shutdown.within(WRITE_GRACE, refresh).await.unwrap_or_default(),
-            );
+            let pods = state.shutdown.within(WRITE_GRACE, refresh).await.unwrap_or_default();
+            add_preempted(&mut effects, &mut events, &pods);
         }
         if !state.perform(effects, journal, report).await? {
             continue;
