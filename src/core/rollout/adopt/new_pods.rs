@@ -16,7 +16,7 @@ use crate::core::rollout::pods::selection;
 use crate::core::rollout::pods::state::{PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
-use crate::core::run::observation::Observation;
+use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::time::ConnectedInstant;
 
@@ -238,7 +238,9 @@ impl Rollout {
                 && contains_values(&pod.desired_of(values.keys()), &values)
         };
         let mut pods = observation.pods.values().filter(|pod| resize::gone_reason(pod).is_none()).peekable();
-        if adoption.desired != adoption.previous && pods.peek().is_some() && pods.all(is_replacement) {
+        // The only pod of a StatefulSet is gone before its replacement is created.
+        let wants_pods = matches!(observation.workload, ObservedWorkload::Present(workload) if workload.replicas > 0);
+        if adoption.desired != adoption.previous && (wants_pods || pods.peek().is_some()) && pods.all(is_replacement) {
             out.warn(
                 "every pod was replaced during the adoption; an applied manifest may have ended the hold".to_owned(),
             );
