@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::{Input, RECONCILE_INTERVAL, RECORD_POLL_INTERVAL, ReconcileLoop, lost_to_unknown_holder};
 use crate::cluster::{ClusterError, ResizeResponse, WriteMode};
 use crate::core::adopt::AdoptionRequest;
-use crate::core::journal::Entry;
+use crate::core::journal::{Entry, Run};
 use crate::core::persist::PersistRequest;
 use crate::core::run::effect::{Effect, Resize};
 use crate::core::run::event::{Event, Level};
@@ -73,7 +73,24 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
                 }
             }
         }
-        Ok(true)
+        Ok(self.clear_failed_policy(journal, report).await)
+    }
+
+    /// Removes the run's own pending policy once a rollback has begun in this process, as after a failed startup check of
+    /// `adopt`. It would give new pods the failed values. Returns `false` if the process must stop.
+    async fn clear_failed_policy(&mut self, journal: &mut Journal, report: RunEventSink<'_>) -> bool {
+        let is_rolling_back = journal.record.active().is_some_and(Run::is_rolling_back);
+        if self.record_gone || !is_rolling_back || !journal.record.must_clear_policies() {
+            return true;
+        }
+        let clear = self.lease.while_valid(self.runner.clear_pending_policies(journal, report));
+        let message = "the admission policy with the failed values could not be removed".to_owned();
+        self.stop = match self.shutdown.within(STOP_GRACE, Box::pin(clear)).await {
+            Ok(Some(Ok(()))) => return true,
+            Ok(Some(Err(_)) | None) => Some(StopReason::Refused { message }),
+            Err(reason) => Some(reason),
+        };
+        false
     }
 
     /// Performs `Effect::Record`, and recreates the record if it was deleted. Returns `false` if the process must stop.

@@ -305,7 +305,11 @@ impl<S: Store + Sync> Runner<'_, S> {
 
     /// Removes pending persistence policies, so that their values cannot reach the template during a new run or a
     /// rollback.
-    async fn clear_pending_policies(&self, journal: &mut Journal, report: RunEventSink<'_>) -> Result<(), RunError> {
+    pub(super) async fn clear_pending_policies(
+        &self,
+        journal: &mut Journal,
+        report: RunEventSink<'_>,
+    ) -> Result<(), RunError> {
         if !supports_policies(self.server_minor) {
             return Ok(());
         }
