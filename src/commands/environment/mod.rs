@@ -1,7 +1,7 @@
 //! Everything that a command line takes from its process, like kubectl's `IOStreams` and `Factory`.
 //!
-//! [`super::run`] makes its [`Environment`] the [`current`] one of its task, so several command lines can run in one
-//! process. Commands must start tasks with [`spawn`] and threads with [`inherit`], which pass it on.
+//! [`super::run`] makes its [`Environment`] the current one of its task, so several command lines can run in one
+//! process. Commands must start tasks with `spawn` and threads with `inherit`, which pass it on.
 
 mod process;
 
