@@ -29,6 +29,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
+use crate::core::run::outcome::StopReason;
 use crate::core::status::command;
 use crate::engine::RunRequest;
 use crate::error::{CommandError, CommandResult};
@@ -36,6 +37,9 @@ use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
 use crate::render::term::mode::OutputFlag;
 use crate::render::term::text::sanitize;
+
+/// How much longer than `--timeout` a preflight may take, so that a short timeout still lets the run start.
+const PREFLIGHT_GRACE: Duration = Duration::from_secs(30);
 
 const WAVES_HINT: &str = "--waves takes contexts such as staging,eu, or shares of the workloads such as 10%,100%";
 
@@ -235,10 +239,15 @@ impl Target<'_> {
     /// Runs preflight, confirmation and execution. Returns `None` if the user declined.
     async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Outcome>> {
         let (session, consent) = (self.session, self.consent());
-        let (signals, interrupted) =
-            (signals::current()?, format!("interrupted before {} was changed", self.workload()));
-        let preflight = signals.interruptible(&interrupted, Box::pin(self.preflight(&warn)));
-        let prepared = match progress::during(session.mode(), "planning", None, preflight).await?? {
+        let shutdown =
+            signals::current()?.shutdown.child(self.timeout().map(|limit| limit.saturating_add(PREFLIGHT_GRACE)));
+        let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
+        let stopped = |reason: StopReason| {
+            let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "interrupted" };
+            let message = format!("{cause} before {} was changed", self.workload());
+            CommandError::from_message(Outcome::Unfinished(reason).exit(), message)
+        };
+        let prepared = match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
             Preflight::Ready(prepared) => *prepared,
             Preflight::NothingToDo(reason) => return Err(reason),
             Preflight::Unhealthy(problem) => {
