@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 pub use self::problem::{NamedPod, Problem};
-use self::rollback::RunValues;
+use self::rollback::ChangedValues;
 use super::evidence::recheck::{self, UnhealthyPod};
 use super::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage, StepRecord};
 use super::model::pod::{ContainerView, PodView};
@@ -214,7 +214,7 @@ impl Live<'_> {
         cause: &Cause,
         crashed: &[UnhealthyPod],
     ) -> (usize, Vec<Problem>) {
-        let values = RunValues::of(run);
+        let values = ChangedValues::of(run);
         let kept = self.named(|pod| values.are_on(pod));
         let from_before = self
             .named(|pod| resize::reports_values(pod, &run.started.target) && !values.are_on(pod))

@@ -12,7 +12,7 @@ use crate::core::model::workload::WorkloadView;
 use crate::core::run::outcome::RunOutcome;
 
 /// The values that a run changed.
-pub(crate) struct RunValues<'a> {
+pub(crate) struct ChangedValues<'a> {
     run: &'a Run,
     /// The most frequent baseline, which stands in for that of a pod created later.
     usual_baseline: ContainerResources,
@@ -21,7 +21,7 @@ pub(crate) struct RunValues<'a> {
 /// One changed request or limit: its container, its key, the run's value and the old one.
 type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
 
-impl<'a> RunValues<'a> {
+impl<'a> ChangedValues<'a> {
     pub(crate) fn of(run: &'a Run) -> Self {
         let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
         let usual = run.baselines().into_iter().min_by_key(|(old, pods)| (std::cmp::Reverse(*pods), !differs(old)));
@@ -100,14 +100,14 @@ fn has(pod: &PodView, (name, key, value, _): Change<'_>) -> bool {
 
 /// Whether a rollback would restore any of these pods.
 pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> bool {
-    let values = RunValues::of(run);
+    let values = ChangedValues::of(run);
     pods.iter().any(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none() && values.are_on(pod))
 }
 
 /// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its
 /// values, and without those that are gone.
 pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
-    let (mut current, unselected) = (run.clone(), RunValues::of(run).unselected_pods(workload, pods.iter()));
+    let (mut current, unselected) = (run.clone(), ChangedValues::of(run).unselected_pods(workload, pods.iter()));
     let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
     current.pods = pods.iter().filter_map(recorded).collect();
     current.pods.extend(unselected.into_iter().map(|(pod, baseline)| {

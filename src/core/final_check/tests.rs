@@ -94,7 +94,7 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
     let older = PodView { created_at: Some(Timestamp::MIN), ..pod(3, NEW) };
     let pods = [pod(0, NEW), pod(2, "requests.cpu=250m,limits.memory=1Gi"), older, pod(4, "requests.cpu=300m")];
     let run = ended(undone()).run.unwrap();
-    let found = RunValues::of(&run).unselected_pods(&workload(NEW), pods.iter());
+    let found = ChangedValues::of(&run).unselected_pods(&workload(NEW), pods.iter());
     assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
 }
 

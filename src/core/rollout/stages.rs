@@ -11,7 +11,7 @@ use super::pods::state::{PodProgress, TrackedRunPod};
 use super::progress::Progress;
 use super::reconciler::{PendingOutput, ProcessState, Rollout};
 use crate::core::control::resized_pods;
-use crate::core::final_check::rollback::RunValues;
+use crate::core::final_check::rollback::ChangedValues;
 use crate::core::journal::{Approval, Entry, Generations, PodDisposition, Stage, StepRecord};
 use crate::core::model::pod::PodUid;
 use crate::core::persist::Persist;
@@ -363,7 +363,7 @@ impl Rollout {
         Progress::Changed
     }
 
-    /// Extends a requested rollback to the pods that got the run's values from a template, whoever wrote it.
+    /// Extends a requested rollback to the pods that were created from a pod template with the run's values.
     fn roll_back_unselected_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let ObservedWorkload::Present(workload) = observation.workload else { return };
         let unselected = self.pods.iter().filter(|(_, pod)| pod.disposition.is_none());
@@ -372,7 +372,7 @@ impl Rollout {
         if unselected.peek().is_none() {
             return;
         }
-        let pods = RunValues::of(&self.run).unselected_pods(workload, unselected);
+        let pods = ChangedValues::of(&self.run).unselected_pods(workload, unselected);
         if !pods.is_empty() {
             let uids = pods.iter().map(|(pod, _)| pod.uid.clone()).collect();
             self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), pods.into_iter()));
