@@ -354,7 +354,10 @@ async fn commit_placement(
     tokio::select! {
         // If the signal also killed git, report the signal.
         biased;
-        signal = signals.first() => (work.await, Some(signal)),
+        signal = signals.first() => {
+            write_stderr("stopping after this commit\n");
+            (work.await, Some(signal))
+        }
         result = &mut work => (result, None),
     }
 }

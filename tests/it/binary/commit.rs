@@ -396,16 +396,20 @@ async fn an_interrupt_just_after_the_commit_still_counts_it() {
     let tree = Tree::new(&workdir, "tree", &[("web.yaml", &manifest("web"))]);
     let bin = workdir.dir.path().join("bin");
     std::fs::create_dir(&bin).unwrap();
-    // Once the commit exists, each git command signals kapr's process group, as Ctrl-C does.
+    // Once the commit exists, each git command signals kapr's process group, as Ctrl-C does. Signals are asynchronous,
+    // so it goes on only when kapr has noticed.
     let wrapper = "#!/bin/sh\nPATH=${PATH#*:}\n\
-        git -C \"$2\" rev-parse --quiet --verify HEAD~ >/dev/null && kill -INT -$PPID\nexec git \"$@\"\n";
+        git -C \"$2\" rev-parse --quiet --verify HEAD~ >/dev/null && kill -INT -$PPID &&\n\
+        until grep -q stopping \"$HOME/stderr\"; do kill -0 $PPID || exit; done\nexec git \"$@\"\n";
     workdir.put("bin/git", wrapper);
     make_executable(&bin.join("git"));
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap());
     let mut command = workdir.command(&["commit", "deploy/web", "-n", "shop", "--repo=tree", "--yes"]);
-    let output = CommandOutput::from(command.envs(GIT_ENV).env("PATH", path).process_group(0).output().unwrap());
-    assert_eq!((output.code, tree.commits(), tree.status()), (Some(130), 2, String::new()), "{output:?}");
-    assert!(output.stderr.contains("stopped after 1 commit"), "{output:?}");
+    let log = workdir.dir.path().join("stderr");
+    command.envs(GIT_ENV).env("PATH", path).stderr(std::fs::File::create(&log).unwrap()).process_group(0);
+    let (code, stderr) = (command.output().unwrap().status.code(), std::fs::read_to_string(log).unwrap());
+    assert_eq!((code, tree.commits(), tree.status()), (Some(130), 2, String::new()), "{stderr}");
+    assert!(stderr.contains("stopped after 1 commit"), "{stderr}");
 }
 
 #[cfg(unix)]
