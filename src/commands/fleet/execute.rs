@@ -176,9 +176,11 @@ async fn run_member(
             screen.report_now(&RunEvent::Notice { level: Level::Warning, message: sanitize(warning).into_owned() });
         }
     };
+    let preflight_shutdown = target.preflight_shutdown(shutdown);
     let Prepared { request, metrics, warnings, .. } = loop {
-        let Ok(preflight) = shutdown.unless_requested(Box::pin(target.preflight(&warn))).await else {
-            return Ok(WorkloadOutcome::new(Outcome::NotTried, ""));
+        let Ok(preflight) = preflight_shutdown.unless_requested(Box::pin(target.preflight(&warn))).await else {
+            let reason = if shutdown.reason().is_some() { "" } else { "--timeout expired during its preflight" };
+            return Ok(WorkloadOutcome::new(Outcome::NotTried, reason));
         };
         match preflight {
             Ok(Preflight::Ready(prepared)) => break *prepared,

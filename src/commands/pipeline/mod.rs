@@ -32,6 +32,7 @@ use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
 use crate::core::run::outcome::StopReason;
 use crate::core::status::command;
 use crate::engine::RunRequest;
+use crate::engine::Shutdown;
 use crate::error::{CommandError, CommandResult};
 use crate::metrics::Metrics;
 use crate::render::prompt::Prompt;
@@ -205,6 +206,11 @@ impl Target<'_> {
         }
     }
 
+    /// Stops a preflight that begins now.
+    pub(crate) fn preflight_shutdown(&self, command: &Shutdown) -> Shutdown {
+        command.child(self.timeout().map(|limit| limit.saturating_add(PREFLIGHT_GRACE)))
+    }
+
     pub async fn preflight(&self, warn: Warn<'_>) -> CommandResult<Preflight> {
         match &self.operation {
             Operation::Rollout(args, spec) => rollout::preflight(self.session, args, spec, warn).await,
@@ -239,8 +245,7 @@ impl Target<'_> {
     /// Runs preflight, confirmation and execution. Returns `None` if the user declined.
     async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Outcome>> {
         let (session, consent) = (self.session, self.consent());
-        let shutdown =
-            signals::current()?.shutdown.child(self.timeout().map(|limit| limit.saturating_add(PREFLIGHT_GRACE)));
+        let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
         let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
         let stopped = |reason: StopReason| {
             let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "interrupted" };
