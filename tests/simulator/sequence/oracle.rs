@@ -240,9 +240,10 @@ impl Oracle<'_> {
 
     fn hold_is_named(&self) -> Finding {
         let is_left_held = self.after.is_held && !self.before.is_held && matches!(self.observed.end, End::Exit(_));
-        require(!is_left_held || self.observed.says(&["held", "paused", "partition", "ondelete"]), || {
-            "it stays held, and the output does not say so".to_owned()
-        })
+        require(
+            !is_left_held || self.observed.says(&["held", "holdsworkload", "paused", "partition", "ondelete"]),
+            || "it stays held, and the output does not say so".to_owned(),
+        )
     }
 
     fn signal_starts_nothing(&self) -> Finding {
