@@ -106,6 +106,7 @@ fn workload() -> WorkloadView {
         related: Vec::new(),
         required_collision_count: None,
         is_paused: false,
+        updates_on_delete: false,
         managed_by: None,
     }
 }

@@ -102,6 +102,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         related: Vec::new(),
         required_collision_count: None,
         is_paused: false,
+        updates_on_delete: false,
         managed_by: None,
     }
 }

@@ -51,6 +51,7 @@ pub(crate) fn workload() -> WorkloadView {
         related: Vec::new(),
         required_collision_count: None,
         is_paused: false,
+        updates_on_delete: false,
         managed_by: None,
     }
 }

@@ -264,6 +264,10 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         related: Vec::new(),
         required_collision_count: None,
         is_paused: spec.paused == Some(true),
+        updates_on_delete: spec
+            .update_strategy
+            .as_ref()
+            .is_some_and(|strategy| strategy.kind.as_deref() == Some("OnDelete")),
         managed_by: ManagedBy::of(&json!(meta)),
     }
 }

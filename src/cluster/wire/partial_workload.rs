@@ -34,6 +34,8 @@ pub(crate) struct Template {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct UpdateStrategy {
+    #[serde(rename = "type")]
+    pub kind: Option<String>,
     pub rolling_update: Option<RollingUpdate>,
 }
 

@@ -105,6 +105,10 @@ impl FinalCheck {
     pub(crate) fn keeps_values(&self) -> bool {
         self.problems().iter().any(|problem| matches!(problem, Problem::KeepsValues { .. }))
     }
+
+    pub(crate) fn template_keeps_values(&self) -> bool {
+        self.problems().iter().any(|problem| matches!(problem, Problem::TemplateKeepsValues { .. }))
+    }
 }
 
 /// The run with the values that every pod should have. A pod of a persisted template gets the injector's values for an
@@ -214,24 +218,33 @@ impl Live<'_> {
         cause: &Cause,
         crashed: &[UnhealthyPod],
     ) -> (usize, Vec<Problem>) {
-        let values = ChangedValues::of(run);
+        let (values, is_requested) = (ChangedValues::of(run), matches!(cause, Cause::Requested { .. }));
         let kept = self.named(|pod| values.are_on(pod));
         let from_before = self
             .named(|pod| resize::reports_values(pod, &run.started.target) && !values.are_on(pod))
-            .filter(|_| matches!(cause, Cause::Requested { .. }));
+            .filter(|_| is_requested);
         let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
         let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
         let earlier = earlier_validated_run(record);
+        let is_in_template = values.are_in(&self.workload.template);
         let problems = [
             kept.map(|pods| Problem::KeepsValues { pods }),
             earlier.and_then(|earlier| self.unready(&earlier.started, run, crashed)),
             earlier.and_then(|earlier| self.lost(earlier)),
             from_before.map(|pods| Problem::HadValuesBefore { pods, any_restored: self.pods.iter().any(is_restored) }),
-            values.are_in(&self.workload.template).then(|| Problem::TemplateKeepsValues {
+            (is_requested && is_in_template && self.awaits_new_pods()).then_some(Problem::UpdateBringsValues),
+            is_in_template.then(|| Problem::TemplateKeepsValues {
                 source: self.workload.managed_by.map(|tool| tool.source().to_owned()),
             }),
         ];
         (with_values, problems.into_iter().flatten().collect())
+    }
+
+    /// Whether the controller will create pods without any further change: missing ones, or those of a rolling update.
+    fn awaits_new_pods(&self) -> bool {
+        let is_outdated = |pod: &&PodView| has_older_template(pod, self.workload.template_hash.as_deref());
+        let is_updating = !self.workload.updates_on_delete && self.pods.iter().any(is_outdated);
+        !self.workload.is_paused && (is_updating || (self.pods.len() as u64) < self.workload.replicas)
     }
 
     fn lost(&self, run: &RunSummary) -> Option<Problem> {

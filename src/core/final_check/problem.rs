@@ -44,6 +44,8 @@ pub enum Problem {
     TemplateKeepsValues {
         source: Option<String>,
     },
+    /// The controller is about to create pods from a template with the values of a run that was rolled back.
+    UpdateBringsValues,
     /// An abort did not cancel the resize of these pods.
     ResizePending {
         pods: Vec<NamedPod>,
@@ -65,7 +67,10 @@ impl NamedPod {
 impl Problem {
     /// Whether the workload is unhealthy at kapr's values or lacks those that it should have.
     pub(crate) const fn needs_attention(&self) -> bool {
-        !matches!(self, Self::Held | Self::HadValuesBefore { .. } | Self::TemplateKeepsValues { .. })
+        !matches!(
+            self,
+            Self::Held | Self::HadValuesBefore { .. } | Self::TemplateKeepsValues { .. } | Self::UpdateBringsValues
+        )
     }
 }
 
@@ -99,6 +104,7 @@ impl fmt::Display for Problem {
                 f,
                 "the template still has the run's values, so new pods get them again until you revert them in {source}"
             ),
+            Self::UpdateBringsValues => f.write_str("an unfinished update is creating pods with the run's values"),
             Self::ResizePending { pods } => write_pods(f, pods, ["still has", "still have"], "a pending resize"),
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{FinalCheck, NamedPod, Problem};
 use crate::core::evidence::CheckResult;
+use crate::core::model::resources::contains_values;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::PodState;
 use crate::core::run::outcome::{PodResult, RunResult};
@@ -40,7 +41,8 @@ impl RunResult {
             Problem::LacksValues { pods } => self.mark(pods, PodState::Skipped, "does not have the values"),
             // A failed run restores the pods that it changed, not those that a release gave the same values.
             Problem::KeepsValues { pods } if has_failed => {
-                let restored = self.pods.iter().filter(|pod| pod.state == PodState::Restored);
+                let restored = (self.pods.iter())
+                    .filter(|pod| pod.state == PodState::Restored && !contains_values(&pod.baseline, &self.target));
                 let restored = restored.map(|pod| &*pod.uid).collect::<std::collections::BTreeSet<_>>();
                 let pods = pods.iter().filter(|pod| restored.contains(&*pod.uid.0)).cloned().collect::<Vec<_>>();
                 self.mark(&pods, PodState::NotRestored, "still has the run's values")
@@ -48,7 +50,7 @@ impl RunResult {
             Problem::KeepsValues { pods } => self.mark(pods, PodState::NotRestored, "still has the run's values"),
             Problem::ResizePending { pods } => self.mark(pods, PodState::Pending, "its resize was not cancelled"),
             Problem::HadValuesBefore { any_restored, .. } => !any_restored,
-            Problem::TemplateLacksValues | Problem::Held => true,
+            Problem::TemplateLacksValues | Problem::Held | Problem::UpdateBringsValues => true,
             Problem::Crashed { .. } | Problem::EarlierValuesLost { .. } | Problem::TemplateKeepsValues { .. } => false,
         };
         if !is_news {

@@ -1,9 +1,10 @@
 //! Which pods have values because of a run, including pods that it never selected, and what a rollback restores on them.
 
+use std::cmp::Reverse;
 use std::convert::identity;
 use std::sync::Arc;
 
-use crate::core::journal::{PodDisposition, RecordedPod, Run};
+use crate::core::journal::{PodDisposition, RecordedPod, Run, most_frequent};
 use crate::core::model::pod::PodView;
 use crate::core::model::pod_health::restart_counts;
 use crate::core::model::resize;
@@ -14,7 +15,7 @@ use crate::core::run::outcome::RunOutcome;
 /// The values that a run changed.
 pub(crate) struct ChangedValues<'a> {
     run: &'a Run,
-    /// The most frequent baseline, which stands in for that of a pod created later.
+    /// The most frequent baseline of the steps, which stands in for that of a pod created later.
     usual_baseline: ContainerResources,
 }
 
@@ -24,29 +25,42 @@ type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
 impl<'a> ChangedValues<'a> {
     pub(crate) fn of(run: &'a Run) -> Self {
         let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
-        let usual = run.baselines().into_iter().min_by_key(|(old, pods)| (std::cmp::Reverse(*pods), !differs(old)));
+        let has_steps = run.pods.values().any(|pod| !pod.is_after_steps);
+        let baselines = run.pods.values().filter(|pod| !has_steps || !pod.is_after_steps).map(|pod| &*pod.baseline);
+        let usual = most_frequent(baselines).into_iter().min_by_key(|(old, pods)| (Reverse(*pods), !differs(old)));
         Self { run, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
     }
 
-    /// The values that the pod has or had in place of its own.
-    fn changes_of(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
-        // An older pod that the run never selected had its values before. Creation times are in whole seconds.
+    /// The values that the run set on the pod.
+    fn own_changes(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
+        self.run.pods.get(&pod.uid).into_iter().flat_map(|pod| changes(&self.run.started.target, &pod.baseline))
+    }
+
+    /// The values that a template can have given the pod.
+    fn usual_changes(&self, pod: &PodView) -> impl Iterator<Item = Change<'_>> {
+        // An older pod had its values before. Creation times are in whole seconds.
         let is_newer = pod.created_at.is_none_or(|at| at.as_second() >= self.run.at.as_second());
-        let baseline = match self.run.pods.get(&pod.uid) {
-            Some(recorded) => Some(&*recorded.baseline),
-            None => (is_newer && pod.node.is_some()).then_some(&self.usual_baseline),
-        };
+        let baseline = (is_newer && pod.node.is_some()).then_some(&self.usual_baseline);
         baseline.into_iter().flat_map(|baseline| changes(&self.run.started.target, baseline))
+    }
+
+    /// The run's values that the pod was created with, and still has.
+    fn inherited(&self, pod: &PodView) -> Vec<Change<'_>> {
+        let is_inherited = |change @ (name, key, value, _): &Change<'_>| {
+            let recorded = self.run.pods.get(&pod.uid).map(|pod| pod.baseline.get(*name).and_then(|old| old.get(*key)));
+            has(pod, *change) && recorded.is_none_or(|old| old == Some(*value))
+        };
+        let counts = self.counts_as_present(self.usual_changes(pod).map(|change| has(pod, change)));
+        self.usual_changes(pod).filter(|change| counts && is_inherited(change)).collect()
     }
 
     /// Whether the run selected the pod and changed a value.
     pub(super) fn were_changed_on(&self, pod: &PodView) -> bool {
-        self.run.pods.contains_key(&pod.uid) && self.changes_of(pod).next().is_some()
+        self.own_changes(pod).next().is_some()
     }
 
     pub(crate) fn are_on(&self, pod: &PodView) -> bool {
-        let mut found = self.changes_of(pod).map(|change| has(pod, change));
-        if self.run.pods.contains_key(&pod.uid) { found.any(identity) } else { self.counts_as_present(found) }
+        self.own_changes(pod).any(|change| has(pod, change)) || !self.inherited(pod).is_empty()
     }
 
     pub(super) fn are_in(&self, template: &ContainerResources) -> bool {
@@ -65,23 +79,28 @@ impl<'a> ChangedValues<'a> {
         }
     }
 
-    /// The pods that have the values although the run never selected them, each with the values to restore.
-    pub(crate) fn unselected_pods<'p>(
+    /// The pods that were created with some of the run's values, each with the values to restore. If the run selected
+    /// such a pod, its recorded baseline has them too.
+    pub(crate) fn inheriting_pods<'p>(
         &self,
         workload: &WorkloadView,
         pods: impl Iterator<Item = &'p PodView>,
     ) -> Vec<(&'p PodView, ContainerResources)> {
-        let is_unselected = |pod: &&PodView| {
-            !self.run.pods.contains_key(&pod.uid) && workload.owns(pod) && resize::gone_reason(pod).is_none()
-        };
         let with_baseline = |pod: &'p PodView| {
-            let mut baseline = pod.desired_of(self.run.started.target.keys());
-            for (name, key, _, old) in self.changes_of(pod).filter(|change| has(pod, *change)) {
+            let inherited = Some(self.inherited(pod)).filter(|inherited| !inherited.is_empty())?;
+            let mut baseline = match self.run.pods.get(&pod.uid) {
+                None => pod.desired_of(self.run.started.target.keys()),
+                Some(pod) if matches!(pod.disposition, PodDisposition::Foreign | PodDisposition::Evicted) => {
+                    return None;
+                }
+                Some(pod) => (*pod.baseline).clone(),
+            };
+            for (name, key, _, old) in inherited {
                 baseline.entry(name.clone()).and_modify(|resources| resources.set(key, old));
             }
-            (pod, baseline)
+            Some((pod, baseline))
         };
-        pods.filter(is_unselected).filter(|pod| self.are_on(pod)).map(with_baseline).collect()
+        pods.filter(|pod| workload.owns(pod) && resize::gone_reason(pod).is_none()).filter_map(with_baseline).collect()
     }
 }
 
@@ -107,12 +126,13 @@ pub(crate) fn has_pods_to_restore(run: &Run, workload: &WorkloadView, pods: &[Po
 /// The run as its rollback will find it, for the prompt and the capacity check: with the newer pods that have its
 /// values, and without those that are gone.
 pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodView]) -> Run {
-    let (mut current, unselected) = (run.clone(), ChangedValues::of(run).unselected_pods(workload, pods.iter()));
+    let (mut current, inheriting) = (run.clone(), ChangedValues::of(run).inheriting_pods(workload, pods.iter()));
     let recorded = |pod: &PodView| Some((pod.uid.clone(), run.pods.get(&pod.uid)?.clone()));
     current.pods = pods.iter().filter_map(recorded).collect();
-    current.pods.extend(unselected.into_iter().map(|(pod, baseline)| {
+    current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {
         let recorded = RecordedPod {
             is_from_adoption: false,
+            is_after_steps: true,
             name: pod.name.clone(),
             baseline: Arc::new(baseline),
             restarts: restart_counts(pod),

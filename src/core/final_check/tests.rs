@@ -94,7 +94,7 @@ fn a_rollback_restores_only_the_changed_values_of_newer_pods() {
     let older = PodView { created_at: Some(Timestamp::MIN), ..pod(3, NEW) };
     let pods = [pod(0, NEW), pod(2, "requests.cpu=250m,limits.memory=1Gi"), older, pod(4, "requests.cpu=300m")];
     let run = ended(undone()).run.unwrap();
-    let found = ChangedValues::of(&run).unselected_pods(&workload(NEW), pods.iter());
+    let found = ChangedValues::of(&run).inheriting_pods(&workload(NEW), pods.iter());
     assert_eq!(found, [(&pods[1], containers(&[("app", "requests.cpu=10m,limits.memory=1Gi")]))]);
 }
 
@@ -113,4 +113,20 @@ fn a_release_after_a_rollback_may_keep_some_of_the_values() {
 fn pods_that_an_abort_left_unready_are_found() {
     let (aborted, pod) = (RunOutcome::Aborted { by: "ann@desk".into() }, PodView { ready_since: None, ..pod(0, NEW) });
     assert_eq!(problems(aborted, OLD, &[pod]), ["1 pod is not ready with the values: web-0"]);
+}
+
+#[rstest]
+#[case::rolling_update(false, false, true)]
+#[case::paused(true, false, false)]
+#[case::on_delete(false, true, false)]
+fn a_rollback_is_not_complete_while_an_update_brings_the_values_back(
+    #[case] is_paused: bool,
+    #[case] updates_on_delete: bool,
+    #[case] expected: bool,
+) {
+    let workload =
+        WorkloadView { replicas: 1, template_hash: Some("new".into()), is_paused, updates_on_delete, ..workload(NEW) };
+    let pods = [PodView { template_hash: Some("old".into()), ..pod(0, OLD) }];
+    let check = FinalCheck::of(&ended(undone()), &workload, pods.iter(), Timestamp::UNIX_EPOCH);
+    assert_eq!(check.problems().contains(&Problem::UpdateBringsValues), expected);
 }

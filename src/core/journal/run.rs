@@ -434,7 +434,8 @@ impl Run {
         self.analysis = None;
         // Pods can also be selected during persistence or a rollback, which does not change the stage.
         let is_from_adoption = matches!(self.stage, Stage::Persisting { .. });
-        if !self.is_rolling_back() && !is_from_adoption {
+        let is_after_steps = is_from_adoption || self.is_rolling_back();
+        if !is_after_steps {
             self.stage = Stage::Stepping { step };
         }
         let record = self.step_record(step, at);
@@ -451,8 +452,15 @@ impl Run {
             })?;
             let disposition = PodDisposition::Selected { step };
             let SelectedPod { uid, name, restarts, .. } = pod;
-            let recorded =
-                RecordedPod { name, baseline, restarts, disposition, ready_at_target: None, is_from_adoption };
+            let recorded = RecordedPod {
+                name,
+                baseline,
+                restarts,
+                disposition,
+                ready_at_target: None,
+                is_from_adoption,
+                is_after_steps,
+            };
             self.pods.insert(uid, recorded);
         }
         Ok(())

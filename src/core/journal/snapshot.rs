@@ -72,6 +72,8 @@ struct PodSnapshot {
     settled: Option<(Timestamp, i64)>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_from_adoption: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_after_steps: bool,
 }
 
 impl RunSnapshot {
@@ -86,6 +88,7 @@ impl RunSnapshot {
             disposition: recorded.disposition,
             settled: recorded.ready_at_target,
             is_from_adoption: recorded.is_from_adoption,
+            is_after_steps: recorded.is_after_steps,
         });
         let pods = pods.collect();
         Self {
@@ -119,10 +122,18 @@ impl RunSnapshot {
                 entry: "run snapshot",
                 state: format!("with no baseline for pod {}", pod.name),
             })?;
-            let PodSnapshot { uid, name, restarts, disposition, settled, is_from_adoption, .. } = pod;
+            let PodSnapshot { uid, name, restarts, disposition, settled, is_from_adoption, is_after_steps, .. } = pod;
             pods.insert(
                 uid,
-                RecordedPod { name, baseline, restarts, disposition, ready_at_target: settled, is_from_adoption },
+                RecordedPod {
+                    name,
+                    baseline,
+                    restarts,
+                    disposition,
+                    ready_at_target: settled,
+                    is_from_adoption,
+                    is_after_steps,
+                },
             );
         }
         Ok(Run {

@@ -61,6 +61,8 @@ pub struct WorkloadView {
     /// New pods may come from an older template: a paused Deployment, a paused or updating Argo Rollout, or a
     /// StatefulSet with a `partition`.
     pub is_paused: bool,
+    /// The `OnDelete` strategy: a new template replaces no pod.
+    pub updates_on_delete: bool,
     /// The tool that manages its manifest, such as Flux, Argo CD or Helm.
     pub managed_by: Option<ManagedBy>,
 }

@@ -179,6 +179,7 @@ impl RunReport {
         let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
         let is_unhealthy = final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods);
         let keeps_values = final_check.as_ref().is_some_and(FinalCheck::keeps_values);
+        let template_keeps_values = final_check.as_ref().is_some_and(FinalCheck::template_keeps_values);
         Ok(Self {
             checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
             unhealthy,
@@ -191,6 +192,8 @@ impl RunReport {
                 .map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
             undo: if keeps_values {
                 RollbackOption::Command(command("rollback", inputs.workload))
+            } else if template_keeps_values {
+                RollbackOption::InTemplate
             } else {
                 rollback_option(status, later, inputs)
             },

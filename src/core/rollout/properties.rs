@@ -70,6 +70,7 @@ impl FakeCluster {
             related: Vec::new(),
             required_collision_count: None,
             is_paused: false,
+            updates_on_delete: false,
             managed_by: None,
         };
         let mut cluster = Self {

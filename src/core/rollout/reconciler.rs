@@ -63,6 +63,8 @@ pub struct Rollout {
     pub(super) earlier_values: Vec<(u32, ContainerResources)>,
     /// An earlier run's admission policy, to reinstall on rollback.
     pub(super) removed_policy: Option<RemovedPolicy>,
+    /// The rollback has corrected the baselines of selected pods that were created with the run's values.
+    pub(super) has_examined_baselines: bool,
 }
 
 /// The lifecycle of this process within the run.
@@ -194,6 +196,7 @@ impl Rollout {
             history: Vec::new(),
             earlier_values: Vec::new(),
             removed_policy: None,
+            has_examined_baselines: false,
         }
     }
 

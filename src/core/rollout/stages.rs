@@ -339,7 +339,7 @@ impl Rollout {
             return progress;
         }
         if !is_abort && matches!(cause, Cause::Requested { .. }) {
-            self.roll_back_unselected_pods(observation, out);
+            self.roll_back_inheriting_pods(observation, out);
         }
         if !is_policy_restored || self.counts.restoring > 0 {
             return Progress::Waiting;
@@ -364,15 +364,16 @@ impl Rollout {
     }
 
     /// Extends a requested rollback to the pods that were created from a pod template with the run's values.
-    fn roll_back_unselected_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+    fn roll_back_inheriting_pods(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
         let ObservedWorkload::Present(workload) = observation.workload else { return };
-        let unselected = self.pods.iter().filter(|(_, pod)| pod.disposition.is_none());
-        let mut unselected = unselected.filter_map(|(uid, _)| observation.pods.get(uid)).peekable();
-        // Finding the usual baseline is not free, and most rollbacks have no such pod.
-        if unselected.peek().is_none() {
+        // Finding the usual baseline is not free, so the selected pods are examined only once.
+        let is_first_pass = !std::mem::replace(&mut self.has_examined_baselines, true);
+        let candidates = self.pods.iter().filter(|(_, pod)| is_first_pass || pod.disposition.is_none());
+        let mut candidates = candidates.filter_map(|(uid, _)| observation.pods.get(uid)).peekable();
+        if candidates.peek().is_none() {
             return;
         }
-        let pods = ChangedValues::of(&self.run).unselected_pods(workload, unselected);
+        let pods = ChangedValues::of(&self.run).inheriting_pods(workload, candidates);
         if !pods.is_empty() {
             let uids = pods.iter().map(|(pod, _)| pod.uid.clone()).collect();
             self.record(out, selection::entry_with_baselines(self.run.last_step(), pods.len(), pods.into_iter()));

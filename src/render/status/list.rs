@@ -154,7 +154,10 @@ fn present_state(check: &FinalCheck) -> Option<&'static str> {
         Problem::LacksValues { .. } | Problem::EarlierValuesLost { .. } => "Lost",
         Problem::KeepsValues { .. } => "NotRestored",
         Problem::ResizePending { .. } => "ResizePending",
-        Problem::Held | Problem::HadValuesBefore { .. } | Problem::TemplateKeepsValues { .. } => return None,
+        Problem::Held
+        | Problem::HadValuesBefore { .. }
+        | Problem::TemplateKeepsValues { .. }
+        | Problem::UpdateBringsValues => return None,
     })
 }
 
