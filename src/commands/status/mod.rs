@@ -17,9 +17,11 @@ use super::session::{CONCURRENT_READS, Session, warn, write_stderr};
 use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::clock::Clock;
+use crate::cluster::discovery::namespace_exists;
 use crate::core::exit::Exit;
 use crate::core::final_check::FinalCheck;
 use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::error::PreflightError;
 use crate::core::status::{Status, scheduled_check_exit};
 use crate::engine::final_check::read_cached;
 use crate::engine::{StatusReader, lease_holder};
@@ -118,6 +120,13 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     let (mut all_rows, mut failed) = (Vec::new(), Vec::new());
     let reads = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
+        // A scheduled check of a misspelled namespace would pass forever.
+        if args.exit_code && rows.is_empty() && !args.all_namespaces {
+            let namespace = &session.connection.namespace;
+            if let Ok(Some(false)) = namespace_exists(&session.connection.read, namespace).await {
+                return Err(PreflightError::NamespaceNotFound(namespace.clone()).into());
+            }
+        }
         read_present(session, &mut rows).await;
         CommandResult::Ok(rows)
     }));

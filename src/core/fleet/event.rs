@@ -94,6 +94,13 @@ impl FleetMember {
             let has_failed = matches!(&run.stage, Stage::Ended { outcome, .. } if !outcome.is_validated());
             run.started.revision == spec.revision() && !has_failed && !run.is_rolling_back()
         };
+        // Pods that an abort left at the values need no change, but only the template would vouch for them.
+        let was_aborted = preflight.record.run.as_ref().is_some_and(|run| {
+            matches!(run.outcome(), Some(RunOutcome::Aborted { .. }))
+                && run.started.revision == spec.revision()
+                && run.steps.iter().any(|step| step.passed.is_none())
+                && !preflight.workload.new_pods_have(&run.started.target)
+        });
         let shortage = preflight.shortages().first().map(ToString::to_string);
         Self {
             workload: preflight.workload.reference.clone(),
@@ -103,7 +110,9 @@ impl FleetMember {
             requests_delta,
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
-            doubt: (!preflight.safety.unhealthy.is_empty()).then_some("its pods have crashed at their values"),
+            doubt: (!preflight.safety.unhealthy.is_empty())
+                .then_some("its pods have crashed at their values")
+                .or(was_aborted.then_some("its run was aborted before it validated the values")),
             restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,

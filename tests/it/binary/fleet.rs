@@ -1,5 +1,7 @@
 //! Fleet commands against the sandbox.
 
+mod waves;
+
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
@@ -353,20 +355,11 @@ async fn a_decrease_frees_capacity_before_the_increase_that_needs_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn values_that_failed_in_one_wave_never_reach_the_next() {
+async fn a_scheduled_check_of_a_missing_namespace_fails() {
     let workdir = TestDir::new();
-    let [one, two] = two_clusters(&workdir).await;
-    one.sandbox.behave("shop", "w0", |b| b.crash_after_resize = Some(Duration::ZERO));
-    // The first attempt fails within the failure budget. The second finds the revision denied.
-    for _attempt in 0..2 {
-        let output = rollout_in_both(&workdir, &["--waves=one,two", "--parallel=2", "--max-failed=1"]);
-        assert_eq!(output.code, Some(8), "{output:?}");
-        assert!(output.stdout.contains("did not pass in context one"), "{output:?}");
-    }
-    let resized = |name| {
-        two.sandbox.requests().iter().any(|request| request.path.ends_with("/resize") && request.path.contains(name))
-    };
-    assert_eq!((resized("/w0-"), resized("/w1-")), (false, true));
+    let _cluster = fleet(&workdir, 1, &[]).await;
+    let code = |namespace| workdir.run(&["status", "--exit-code", "-n", namespace]).code;
+    assert_eq!((code("shop"), code("shpo")), (Some(0), Some(7)));
 }
 
 #[tokio::test(flavor = "multi_thread")]

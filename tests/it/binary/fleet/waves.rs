@@ -1,0 +1,46 @@
+//! What keeps values from reaching a later wave of contexts.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_that_failed_in_one_wave_never_reach_the_next() {
+    let workdir = TestDir::new();
+    let [one, two] = two_clusters(&workdir).await;
+    one.sandbox.behave("shop", "w0", |b| b.crash_after_resize = Some(Duration::ZERO));
+    // The first attempt fails within the failure budget. The second finds the revision denied.
+    for _attempt in 0..2 {
+        let output = rollout_in_both(&workdir, &["--waves=one,two", "--parallel=2", "--max-failed=1"]);
+        assert_eq!(output.code, Some(8), "{output:?}");
+        assert!(output.stdout.contains("did not pass in context one"), "{output:?}");
+    }
+    let resized = |name| {
+        two.sandbox.requests().iter().any(|request| request.path.ends_with("/resize") && request.path.contains(name))
+    };
+    assert_eq!((resized("/w0-"), resized("/w1-")), (false, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn values_that_an_abort_left_in_one_wave_never_reach_the_next() {
+    let workdir = TestDir::new();
+    let [_one, two] = two_clusters(&workdir).await;
+    let in_one = |line: &str| {
+        let args = line.split(' ').chain(["-n=shop", "--context=one"]);
+        run_with_both_kubeconfigs(&workdir, &args.collect::<Vec<_>>())
+    };
+    // Each attempt continues the run, which stays in the pause of its only step.
+    let is_at_target = (0..30).any(|_| {
+        let stopped =
+            in_one("rollout deploy/w0 --set=requests.cpu=50m --steps=100% --pause=1h --min-ready=0s --timeout=1s -y");
+        assert_eq!(stopped.code, Some(5), "{stopped:?}");
+        let status = serde_json::from_str::<Value>(&in_one("status deploy/w0 -o=json").stdout).unwrap();
+        !status["run"]["steps"][0]["atTarget"].is_null()
+    });
+    assert!(is_at_target);
+    assert_eq!(in_one("abort deploy/w0 -y").code, Some(0));
+
+    let output = rollout_in_both(&workdir, &["--waves=one,two", "--parallel=2"]);
+    let resized = |name| {
+        two.sandbox.requests().iter().any(|request| request.path.ends_with("/resize") && request.path.contains(name))
+    };
+    assert_eq!((output.code, resized("/w0-"), resized("/w1-")), (Some(8), false, true), "{output:?}");
+}
