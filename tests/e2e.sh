@@ -5,13 +5,14 @@
 #   tests/e2e.sh [PART…] [-- NEXTEST ARGUMENTS]
 #
 # Each part has its own cluster. 1.38 needs the most CPU, so 1.37 and 1.34 start when it has ended. `alone` runs beside
-# all of them, because its tests mostly wait.
+# all of them, because its tests mostly wait. `metrics` runs last, with nothing beside it: a starved node misses scrapes
+# and never throttles its pods.
 #
 #   1.38    Kubernetes 1.38.0-rc.0: the commands and the contract suite
 #   1.37    Kubernetes 1.37.2: the contract suite, Argo CD, and evictions with and without the controllers
 #   1.34    Kubernetes 1.34.4: the contract suite, Flux, and behavior that depends on the version
-#   alone   1.38 with Prometheus: tests that fill the node or stop components, then the analysis tests, which need a
-#           responsive node
+#   alone   1.38 with Prometheus: tests that fill the node or stop components
+#   metrics 1.38 with Prometheus: the analysis tests
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -21,12 +22,12 @@ parts=()
 while [ $# -gt 0 ]; do
   case $1 in
     --) shift; break ;;
-    1.37 | 1.34 | 1.38 | alone) parts+=("$1"); shift ;;
-    *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone)" >&2; exit 2 ;;
+    1.37 | 1.34 | 1.38 | alone | metrics) parts+=("$1"); shift ;;
+    *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone, metrics)" >&2; exit 2 ;;
   esac
 done
 more=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(1.38 1.37 1.34 alone)
+[ ${#parts[@]} -gt 0 ] || parts=(1.38 1.37 1.34 alone metrics)
 
 if [ ! -x "$kube/cluster" ] || [ "$(id -u)" != 0 ]; then
   echo "tests/e2e.sh: no cluster (needs root and $kube/cluster; KAPR_KUBE_DIR names another folder)" >&2
@@ -127,6 +128,10 @@ part() {
       prometheus "$name" || return 1
       tests 2 "$overlapping - test(/V1_3[47]/)" || failed=1
       tests 1 "$exclusive - $overlapping - test(/V1_3[47]/)" || failed=1
+      ;;
+    metrics)
+      up "$name" 1.38.0-rc.0 --prometheus || return 1
+      prometheus "$name" || return 1
       tests 4 "$metrics - test(/V1_3[47]/)" || failed=1
       ;;
   esac
@@ -160,8 +165,13 @@ track() {
 
 beside=() # runs beside the rest
 rest=()
+last=()
 for name in "${parts[@]}"; do
-  if [ "$name" = alone ]; then beside+=("$name"); else rest+=("$name"); fi
+  case $name in
+    alone) beside+=("$name") ;;
+    metrics) last+=("$name") ;;
+    *) rest+=("$name") ;;
+  esac
 done
 # Each in its own process group, so that a signal reaches all that it started.
 set -m
@@ -174,6 +184,11 @@ failed=0
 for child in "${children[@]}"; do
   wait "$child" || failed=1
 done
+set -m
+track "${last[@]}" &
+children=($!)
+set +m
+wait "${children[0]}" || failed=1
 awk '$1 == "TRY" && $2 == 2 {print $NF}' "$folder"/*.log | sort -u >>"${KAPR_E2E_RETRIED:-/dev/null}"
 grep -qE 'Starting [1-9]' "$folder"/*.log || { echo "tests/e2e.sh: no test ran" >&2; failed=1; }
 exit $failed

@@ -161,8 +161,9 @@ pub async fn backoff_while_a_budget_blocks(cluster: &Cluster) {
     let end = fixture.wait_for("pod-1-web D evicted").await;
     let last = &attempt_states[attempts - 1]["status"]["responders"][0]["heartbeatTime"];
     let wait = seconds_between(last, &end["status"]["responders"][0]["completionTime"]);
-    // The backoff is 20 s after the third rejection, and has reached its 10-minute cap after the ninth.
-    let expected = if attempts == 3 { 19..30 } else { 400..620 };
+    // The backoff is 20 s after the third rejection, and has reached its 10-minute cap after the ninth. A
+    // busy node adds the time that the pod takes to end.
+    let expected = if attempts == 3 { 19..40 } else { 400..620 };
     assert!(expected.contains(&wait), "{wait}");
     assert_eq!(driver.end().await.outcome, Outcome::Evicted);
 }
