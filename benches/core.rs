@@ -19,7 +19,7 @@ use kapr::core::model::pod::{
 };
 use kapr::core::model::resources::{ContainerResources, Resources};
 use kapr::core::model::revision::Revision;
-use kapr::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use kapr::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use kapr::core::preflight::plan::plan;
 use kapr::core::rollout::{Rollout, reconcile};
 use kapr::core::run::observation::{Observation, ObservedWorkload, ResizePatchResult};
@@ -106,7 +106,7 @@ fn workload() -> WorkloadView {
         related: Vec::new(),
         required_collision_count: None,
         is_paused: false,
-        updates_on_delete: false,
+        update_scope: UpdateScope::All,
         managed_by: None,
     }
 }

@@ -227,6 +227,7 @@ pub(crate) mod tests {
             name: format!("web-{n}").into(),
             baseline: 0,
             restarts: BTreeMap::new(),
+            is_late: false,
         };
         let baselines = vec![containers(&[("app", "requests.cpu=10m")])];
         let selected = Entry::PodsSelected { step: 0, wanted: 2, baselines, pods: vec![pod(0), pod(1)] };

@@ -12,7 +12,7 @@ use super::model::pod::{
 use super::model::quantity::{Bytes, Millicores};
 use super::model::resources::{ContainerResources, ResourceKey, Resources};
 use super::model::revision::Revision;
-use super::model::workload::{ConflictingController, WorkloadKind, WorkloadRef, WorkloadView};
+use super::model::workload::{ConflictingController, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use super::preflight::plan::plan;
 use super::preflight::{PreflightReport, RunSpec};
 use super::run::policy::Policy;
@@ -102,7 +102,7 @@ pub(crate) fn workload(template: &str) -> WorkloadView {
         related: Vec::new(),
         required_collision_count: None,
         is_paused: false,
-        updates_on_delete: false,
+        update_scope: UpdateScope::All,
         managed_by: None,
     }
 }

@@ -10,7 +10,7 @@ use crate::core::journal::{Append, CompactedHistory, Entry, Generations, Record,
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::run::cause::Cause;
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::RunOutcome;
@@ -51,7 +51,7 @@ pub(crate) fn workload() -> WorkloadView {
         related: Vec::new(),
         required_collision_count: None,
         is_paused: false,
-        updates_on_delete: false,
+        update_scope: UpdateScope::All,
         managed_by: None,
     }
 }
@@ -140,6 +140,7 @@ impl RecordBuilder {
             name: pod.name.clone(),
             baseline: 0,
             restarts: BTreeMap::new(),
+            is_late: false,
         });
         let pods = selected.collect::<Vec<_>>();
         self.write(vec![Entry::PodsSelected { step, wanted: pods.len(), baselines, pods }]);

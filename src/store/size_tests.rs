@@ -86,7 +86,7 @@ impl SizedRecord {
             let build_pod = |n: usize| {
                 let (uid, name) = pod(n);
                 let restarts = if n.is_multiple_of(10) { BTreeMap::from([("app".into(), 3)]) } else { BTreeMap::new() };
-                SelectedPod { uid, name, baseline: n * 7 % DISTINCT_BASELINES, restarts }
+                SelectedPod { uid, name, baseline: n * 7 % DISTINCT_BASELINES, restarts, is_late: false }
             };
             let pods = (selected..desired).map(build_pod).collect();
             selected = desired;

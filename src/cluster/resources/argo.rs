@@ -11,7 +11,7 @@ use crate::cluster::json_api::get_resolved_workload;
 use crate::cluster::wire::partial_workload::PartialWorkload;
 use crate::core::adopt::argo::MIN_COLLISION_COUNT;
 use crate::core::adopt::quote_quantities;
-use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::model::workload::{UpdateScope, WorkloadRef, WorkloadView};
 
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -32,13 +32,16 @@ pub(crate) async fn rollout(client: &Client, reference: &WorkloadRef) -> Result<
     let is_stable = |set: &&ReplicaSetInfo| status.stable_hash.is_none() || set.template_hash == status.stable_hash;
     let pod_owners = sets.iter().filter(is_stable).map(|set| set.uid.clone()).collect();
     // An update in progress counts as paused, because in both cases new pods may come from an older template.
-    let is_paused = base_view.is_paused || status.current_pod_hash != status.stable_hash;
+    let is_updating = status.current_pod_hash != status.stable_hash;
+    let is_paused = base_view.is_paused || is_updating;
     let min_count = sets.iter().filter(is_stable).find_map(|set| set.min_collision_count);
     let required_collision_count = min_count.filter(|count| *count > status.collision_count);
     Ok(Some(WorkloadView {
         template_hash: status.current_pod_hash,
         pod_owners,
         is_paused,
+        // The canary pods of an update run even while it is paused.
+        update_scope: if is_updating { UpdateScope::All } else { UpdateScope::None },
         required_collision_count,
         ..with_replica_sets(base_view, sets)
     }))

@@ -18,7 +18,9 @@ use crate::cluster::wire::partial_workload::{PartialWorkload, Status, api, resou
 use crate::core::adopt::argo::HASH as ROLLOUT_HASH;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::operator_owner::OperatorOwner;
-use crate::core::model::workload::{ConflictingController, RelatedWorkload, WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{
+    ConflictingController, RelatedWorkload, UpdateScope, WorkloadKind, WorkloadRef, WorkloadView,
+};
 use crate::core::persist::REVISION;
 
 /// Workloads per list request. Decoded, each takes about 17 kB, mostly for its managed fields.
@@ -218,6 +220,17 @@ fn partition_holds_pods(set: &PartialWorkload) -> bool {
     has_partition && !is_rolled_out
 }
 
+fn update_scope<S: Clone>(workload: &PartialWorkload<S>) -> UpdateScope {
+    let strategy = workload.spec.update_strategy.as_ref();
+    let is_on_delete = strategy.is_some_and(|strategy| strategy.kind.as_deref() == Some("OnDelete"));
+    let partition = strategy.and_then(|strategy| u32::try_from(strategy.rolling_update.as_ref()?.partition?).ok());
+    if is_on_delete || workload.spec.paused == Some(true) {
+        UpdateScope::None
+    } else {
+        partition.filter(|first| *first > 0).map_or(UpdateScope::All, UpdateScope::FromOrdinal)
+    }
+}
+
 fn operator_conflicts(meta: &ObjectMeta) -> Vec<ConflictingController> {
     OperatorOwner::of(&json!(meta)).map(ConflictingController::Owner).into_iter().collect()
 }
@@ -264,10 +277,7 @@ pub(crate) fn view<S: Clone>(reference: &WorkloadRef, object: &PartialWorkload<S
         related: Vec::new(),
         required_collision_count: None,
         is_paused: spec.paused == Some(true),
-        updates_on_delete: spec
-            .update_strategy
-            .as_ref()
-            .is_some_and(|strategy| strategy.kind.as_deref() == Some("OnDelete")),
+        update_scope: update_scope(object),
         managed_by: ManagedBy::of(&json!(meta)),
     }
 }

@@ -16,7 +16,7 @@ use super::journal::{PodDisposition, Record, Run, RunStarted, RunSummary, Stage,
 use super::model::pod::{ContainerView, PodView};
 use super::model::resize;
 use super::model::resources::contains_values;
-use super::model::workload::{WorkloadKind, WorkloadView};
+use super::model::workload::{UpdateScope, WorkloadKind, WorkloadView};
 use super::preflight::eligibility::has_older_template;
 use super::run::cause::Cause;
 use super::run::outcome::RunOutcome;
@@ -226,14 +226,14 @@ impl Live<'_> {
         let with_values = kept.iter().chain(&from_before).map(Vec::len).sum();
         let is_restored = |pod: &&PodView| values.were_changed_on(pod) && !values.are_on(pod);
         let earlier = earlier_validated_run(record);
-        let is_in_template = values.are_in(&self.workload.template);
+        let brings_values = is_requested && values.any_is_in(&self.workload.template) && self.awaits_new_pods();
         let problems = [
             kept.map(|pods| Problem::KeepsValues { pods }),
             earlier.and_then(|earlier| self.unready(&earlier.started, run, crashed)),
             earlier.and_then(|earlier| self.lost(earlier)),
             from_before.map(|pods| Problem::HadValuesBefore { pods, any_restored: self.pods.iter().any(is_restored) }),
-            (is_requested && is_in_template && self.awaits_new_pods()).then_some(Problem::UpdateBringsValues),
-            is_in_template.then(|| Problem::TemplateKeepsValues {
+            brings_values.then_some(Problem::UpdateBringsValues),
+            values.are_in(&self.workload.template).then(|| Problem::TemplateKeepsValues {
                 source: self.workload.managed_by.map(|tool| tool.source().to_owned()),
             }),
         ];
@@ -242,9 +242,12 @@ impl Live<'_> {
 
     /// Whether the controller will create pods without any further change: missing ones, or those of a rolling update.
     fn awaits_new_pods(&self) -> bool {
-        let is_outdated = |pod: &&PodView| has_older_template(pod, self.workload.template_hash.as_deref());
-        let is_updating = !self.workload.updates_on_delete && self.pods.iter().any(is_outdated);
-        !self.workload.is_paused && (is_updating || (self.pods.len() as u64) < self.workload.replicas)
+        let workload = self.workload;
+        let is_due = |pod: &&PodView| {
+            workload.update_scope.includes(&pod.name) && has_older_template(pod, workload.template_hash.as_deref())
+        };
+        let uses_template = !workload.is_paused || matches!(workload.update_scope, UpdateScope::FromOrdinal(_));
+        self.pods.iter().any(is_due) || uses_template && (self.pods.len() as u64) < workload.replicas
     }
 
     fn lost(&self, run: &RunSummary) -> Option<Problem> {

@@ -15,7 +15,7 @@ use crate::core::run::outcome::RunOutcome;
 /// The values that a run changed.
 pub(crate) struct ChangedValues<'a> {
     run: &'a Run,
-    /// The most frequent baseline of the steps, which stands in for that of a pod created later.
+    /// The most frequent baseline of the original pods, which stands in for that of a pod created later.
     usual_baseline: ContainerResources,
 }
 
@@ -25,8 +25,8 @@ type Change<'a> = (&'a String, ResourceKey, u64, Option<u64>);
 impl<'a> ChangedValues<'a> {
     pub(crate) fn of(run: &'a Run) -> Self {
         let differs = |baseline: &ContainerResources| changes(&run.started.target, baseline).next().is_some();
-        let has_steps = run.pods.values().any(|pod| !pod.is_after_steps);
-        let baselines = run.pods.values().filter(|pod| !has_steps || !pod.is_after_steps).map(|pod| &*pod.baseline);
+        let has_original = run.pods.values().any(|pod| !pod.is_late);
+        let baselines = run.pods.values().filter(|pod| !has_original || !pod.is_late).map(|pod| &*pod.baseline);
         let usual = most_frequent(baselines).into_iter().min_by_key(|(old, pods)| (Reverse(*pods), !differs(old)));
         Self { run, usual_baseline: usual.map(|(baseline, _)| baseline).unwrap_or_default() }
     }
@@ -64,9 +64,17 @@ impl<'a> ChangedValues<'a> {
     }
 
     pub(super) fn are_in(&self, template: &ContainerResources) -> bool {
-        self.counts_as_present(changes(&self.run.started.target, &self.usual_baseline).map(|(name, key, value, _)| {
+        self.counts_as_present(self.found_in(template))
+    }
+
+    pub(super) fn any_is_in(&self, template: &ContainerResources) -> bool {
+        self.found_in(template).any(identity)
+    }
+
+    fn found_in(&self, template: &ContainerResources) -> impl Iterator<Item = bool> {
+        changes(&self.run.started.target, &self.usual_baseline).map(|(name, key, value, _)| {
             template.get(name).is_some_and(|resources| resources.with_implied_requests().get(key) == Some(value))
-        }))
+        })
     }
 
     /// Whether a template or a pod made from it has the run's values, given which of them it has. One is enough until the
@@ -132,7 +140,7 @@ pub(crate) fn with_current_pods(run: &Run, workload: &WorkloadView, pods: &[PodV
     current.pods.extend(inheriting.into_iter().map(|(pod, baseline)| {
         let recorded = RecordedPod {
             is_from_adoption: false,
-            is_after_steps: true,
+            is_late: true,
             name: pod.name.clone(),
             baseline: Arc::new(baseline),
             restarts: restart_counts(pod),

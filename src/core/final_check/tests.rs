@@ -4,7 +4,7 @@ use rstest::rstest;
 
 use super::*;
 use crate::core::control::tests::record;
-use crate::core::journal::Entry;
+use crate::core::journal::{Entry, RecordedPod};
 use crate::core::model::pod::{PodUid, ResizeCondition};
 use crate::core::testing::{self, containers, parse_resources};
 
@@ -116,17 +116,31 @@ fn pods_that_an_abort_left_unready_are_found() {
 }
 
 #[rstest]
-#[case::rolling_update(false, false, true)]
-#[case::paused(true, false, false)]
-#[case::on_delete(false, true, false)]
+#[case::rolling_update(UpdateScope::All, true)]
+#[case::paused(UpdateScope::None, false)]
+#[case::at_the_partition(UpdateScope::FromOrdinal(1), true)]
+#[case::below_the_partition(UpdateScope::FromOrdinal(2), false)]
 fn a_rollback_is_not_complete_while_an_update_brings_the_values_back(
-    #[case] is_paused: bool,
-    #[case] updates_on_delete: bool,
+    #[case] update_scope: UpdateScope,
     #[case] expected: bool,
 ) {
-    let workload =
-        WorkloadView { replicas: 1, template_hash: Some("new".into()), is_paused, updates_on_delete, ..workload(NEW) };
-    let pods = [PodView { template_hash: Some("old".into()), ..pod(0, OLD) }];
+    let is_paused = update_scope != UpdateScope::All;
+    let workload = WorkloadView { template_hash: Some("new".into()), is_paused, update_scope, ..workload(NEW) };
+    let pods = [PodView { template_hash: Some("old".into()), ..pod(1, OLD) }];
     let check = FinalCheck::of(&ended(undone()), &workload, pods.iter(), Timestamp::UNIX_EPOCH);
     assert_eq!(check.problems().contains(&Problem::UpdateBringsValues), expected);
+}
+
+#[test]
+fn newer_pods_with_the_values_do_not_outvote_the_original_baseline() {
+    let mut run = ended(RunOutcome::ValidatedWithoutPersistence).run.unwrap();
+    let original = run.pods.values().next().unwrap().clone();
+    let late = RecordedPod { baseline: containers(&[("app", NEW)]).into(), is_late: true, ..original };
+    let pods = [2, 3, 4].map(|index| pod(index, NEW));
+    run.pods.extend(pods.iter().map(|pod| (pod.uid.clone(), late.clone())));
+    let found = ChangedValues::of(&run).inheriting_pods(&workload(NEW), pods.iter());
+    assert_eq!(
+        found.into_iter().map(|(_, baseline)| baseline).collect::<Vec<_>>(),
+        vec![containers(&[("app", OLD)]); 3]
+    );
 }

@@ -209,6 +209,9 @@ pub struct SelectedPod {
     /// Container restart counts when the pod was selected.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub restarts: Restarts,
+    /// The pod was created after the run began.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
 }
 
 /// `metadata.generation` by pod, compressed: nearly all pods of a workload share one value.

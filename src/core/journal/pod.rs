@@ -20,8 +20,8 @@ pub struct RecordedPod {
     pub ready_at_target: Option<(Timestamp, i64)>,
     /// The latest adoption selected the pod, because it was created after the steps.
     pub is_from_adoption: bool,
-    /// An adoption or a rollback selected the pod, so its baseline may come from a template with the run's values.
-    pub is_after_steps: bool,
+    /// It was created after the run began, or selected after the steps, so its baseline may have the run's values.
+    pub is_late: bool,
 }
 
 impl RecordedPod {

@@ -451,16 +451,10 @@ impl Run {
                 state: format!("with no baseline for pod {}", pod.name),
             })?;
             let disposition = PodDisposition::Selected { step };
+            let is_late = is_after_steps || pod.is_late;
             let SelectedPod { uid, name, restarts, .. } = pod;
-            let recorded = RecordedPod {
-                name,
-                baseline,
-                restarts,
-                disposition,
-                ready_at_target: None,
-                is_from_adoption,
-                is_after_steps,
-            };
+            let recorded =
+                RecordedPod { name, baseline, restarts, disposition, ready_at_target: None, is_from_adoption, is_late };
             self.pods.insert(uid, recorded);
         }
         Ok(())

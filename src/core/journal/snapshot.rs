@@ -73,7 +73,7 @@ struct PodSnapshot {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_from_adoption: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    is_after_steps: bool,
+    is_late: bool,
 }
 
 impl RunSnapshot {
@@ -88,7 +88,7 @@ impl RunSnapshot {
             disposition: recorded.disposition,
             settled: recorded.ready_at_target,
             is_from_adoption: recorded.is_from_adoption,
-            is_after_steps: recorded.is_after_steps,
+            is_late: recorded.is_late,
         });
         let pods = pods.collect();
         Self {
@@ -122,7 +122,7 @@ impl RunSnapshot {
                 entry: "run snapshot",
                 state: format!("with no baseline for pod {}", pod.name),
             })?;
-            let PodSnapshot { uid, name, restarts, disposition, settled, is_from_adoption, is_after_steps, .. } = pod;
+            let PodSnapshot { uid, name, restarts, disposition, settled, is_from_adoption, is_late, .. } = pod;
             pods.insert(
                 uid,
                 RecordedPod {
@@ -132,7 +132,7 @@ impl RunSnapshot {
                     disposition,
                     ready_at_target: settled,
                     is_from_adoption,
-                    is_after_steps,
+                    is_late,
                 },
             );
         }

@@ -61,8 +61,7 @@ pub struct WorkloadView {
     /// New pods may come from an older template: a paused Deployment, a paused or updating Argo Rollout, or a
     /// StatefulSet with a `partition`.
     pub is_paused: bool,
-    /// The `OnDelete` strategy: a new template replaces no pod.
-    pub updates_on_delete: bool,
+    pub update_scope: UpdateScope,
     /// The tool that manages its manifest, such as Flux, Argo CD or Helm.
     pub managed_by: Option<ManagedBy>,
 }
@@ -76,6 +75,28 @@ impl WorkloadView {
     /// Whether the workload owns the pod. The selector may also match other pods.
     pub fn owns(&self, pod: &PodView) -> bool {
         pod.owner_uid.as_deref().is_some_and(|owner| self.pod_owners.contains(owner))
+    }
+}
+
+/// The pods of an older template that the controller replaces by itself.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UpdateScope {
+    All,
+    /// A StatefulSet's `partition`.
+    FromOrdinal(u32),
+    /// It is paused, or its strategy is `OnDelete`.
+    None,
+}
+
+impl UpdateScope {
+    pub(crate) fn includes(self, pod_name: &str) -> bool {
+        match self {
+            Self::All => true,
+            Self::FromOrdinal(first) => {
+                pod_name.rsplit('-').next().and_then(|ordinal| ordinal.parse::<u32>().ok()) >= Some(first)
+            }
+            Self::None => false,
+        }
     }
 }
 

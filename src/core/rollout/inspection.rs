@@ -233,7 +233,7 @@ mod tests {
         let started = RunStarted { target, ..testing::run_started() };
         let recorded = RecordedPod {
             is_from_adoption: false,
-            is_after_steps: false,
+            is_late: false,
             name: "web-0".into(),
             baseline,
             restarts: BTreeMap::new(),

@@ -12,7 +12,7 @@ use crate::core::journal::{Append, CompactedHistory, Entry, Record, RunStarted, 
 use crate::core::model::pod::{PodUid, PodView};
 use crate::core::model::resources::{ContainerResources, Resources};
 use crate::core::model::revision::Revision;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::model::workload::{UpdateScope, WorkloadKind, WorkloadRef, WorkloadView};
 use crate::core::run::cause::Cause;
 use crate::core::run::effect::{Effect, Resize};
 use crate::core::run::observation::{Observation, ObservedWorkload, ResizePatchResult};
@@ -70,7 +70,7 @@ impl FakeCluster {
             related: Vec::new(),
             required_collision_count: None,
             is_paused: false,
-            updates_on_delete: false,
+            update_scope: UpdateScope::All,
             managed_by: None,
         };
         let mut cluster = Self {

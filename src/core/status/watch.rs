@@ -261,7 +261,13 @@ mod tests {
 
     fn pods_selected(step: usize) -> Entry {
         let uid = PodUid::new(&format!("uid-{step}"));
-        let pod = SelectedPod { uid, name: format!("web-{step}").into(), baseline: 0, restarts: BTreeMap::new() };
+        let pod = SelectedPod {
+            uid,
+            name: format!("web-{step}").into(),
+            baseline: 0,
+            restarts: BTreeMap::new(),
+            is_late: false,
+        };
         let baselines = vec![testing::containers(&[("app", "requests.cpu=20m")])];
         Entry::PodsSelected { step, wanted: 1, baselines, pods: vec![pod] }
     }

@@ -97,7 +97,13 @@ fn only_persist_pods_overrides_new_pods() {
 fn values_of_an_aborted_run_are_unvalidated_until_a_run_passes() {
     let values = |cpu: &str| containers(&[("app", &format!("requests.cpu={cpu}"))]);
     let run = |number: u32, baseline_cpu: &str, ending: RunOutcome| {
-        let pod = SelectedPod { uid: PodUid::new("a"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
+        let pod = SelectedPod {
+            uid: PodUid::new("a"),
+            name: "web-0".into(),
+            baseline: 0,
+            restarts: BTreeMap::new(),
+            is_late: false,
+        };
         let baselines = vec![values(baseline_cpu)];
         let selected = Entry::PodsSelected { step: 0, wanted: 1, baselines, pods: vec![pod] };
         vec![started(number, 'a', Persist::None), selected, ended(ending)]

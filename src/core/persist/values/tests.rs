@@ -21,7 +21,8 @@ fn cpu(amount: &str) -> ContainerResources {
 fn run(number: u32, template: Option<&str>, baseline: &str, target: &str, ending: RunOutcome) -> Vec<Entry> {
     let template = template.map(cpu).unwrap_or_default();
     let started = RunStarted { run: number, target: cpu(target), template, ..run_started() };
-    let pod = SelectedPod { uid: PodUid::new("u"), name: "web-0".into(), baseline: 0, restarts: [].into() };
+    let pod =
+        SelectedPod { uid: PodUid::new("u"), name: "web-0".into(), baseline: 0, restarts: [].into(), is_late: false };
     vec![
         Entry::RunStarted(Box::new(started)),
         Entry::PodsSelected { step: 0, wanted: 1, baselines: vec![cpu(baseline)], pods: vec![pod] },

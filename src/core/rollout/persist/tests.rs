@@ -32,8 +32,13 @@ fn validated_run(persist: Persist) -> Rollout {
         policy: Policy { steps: "100%".parse().unwrap(), persist, ..Policy::default() },
         ..run_started()
     };
-    let selected =
-        SelectedPod { uid: PodUid::new("pod-uid-0"), name: "web-0".into(), baseline: 0, restarts: BTreeMap::new() };
+    let selected = SelectedPod {
+        uid: PodUid::new("pod-uid-0"),
+        name: "web-0".into(),
+        baseline: 0,
+        restarts: BTreeMap::new(),
+        is_late: false,
+    };
     let baselines = vec![containers(&[("app", "requests.cpu=20m,requests.memory=64Mi")])];
     let entries = vec![
         Entry::RunStarted(Box::new(started)),

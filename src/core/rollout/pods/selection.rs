@@ -80,8 +80,15 @@ pub(crate) fn selection_entry(
     uids: &[PodUid],
     views: &BTreeMap<PodUid, PodView>,
 ) -> Entry {
-    let views = uids.iter().filter_map(|uid| views.get(uid));
-    entry_with_baselines(step, desired, views.map(|view| (view, baseline(run, view))))
+    let selected = uids.iter().filter_map(|uid| views.get(uid));
+    let mut entry = entry_with_baselines(step, desired, selected.map(|view| (view, baseline(run, view))));
+    if let Entry::PodsSelected { pods, .. } = &mut entry {
+        for pod in pods {
+            // Creation times are in whole seconds.
+            pod.is_late = views[&pod.uid].created_at.is_some_and(|at| at.as_second() > run.at.as_second());
+        }
+    }
+    entry
 }
 
 /// The entry that selects these pods. Each distinct baseline is stored once.
@@ -98,7 +105,13 @@ pub(crate) fn entry_with_baselines<'a>(
             baselines.len() - 1
         });
         let restarts = pod_health::restart_counts(view);
-        pods.push(SelectedPod { uid: view.uid.clone(), name: view.name.clone(), baseline: index, restarts });
+        pods.push(SelectedPod {
+            uid: view.uid.clone(),
+            name: view.name.clone(),
+            baseline: index,
+            restarts,
+            is_late: false,
+        });
     }
     Entry::PodsSelected { step, wanted: desired, baselines, pods }
 }
