@@ -95,11 +95,15 @@ impl FleetMember {
             run.started.revision == spec.revision() && !has_failed && !run.is_rolling_back()
         };
         // Pods that an abort left at the values need no change, but only the template would vouch for them.
+        let requested = spec.recommendation.containers();
         let was_aborted = preflight.record.run.as_ref().is_some_and(|run| {
             matches!(run.outcome(), Some(RunOutcome::Aborted { .. }))
-                && run.started.revision == spec.revision()
                 && run.steps.iter().any(|step| step.passed.is_none())
-                && !preflight.workload.new_pods_have(&run.started.target)
+                && requested.iter().any(|(name, values)| {
+                    let aborted = run.started.target.get(name).copied().unwrap_or_default();
+                    values.present().any(|(key, value)| aborted.get(key) == Some(value))
+                })
+                && !preflight.workload.new_pods_have(requested)
         });
         let shortage = preflight.shortages().first().map(ToString::to_string);
         Self {
@@ -112,7 +116,7 @@ impl FleetMember {
             lacks_capacity: shortage.is_some(),
             doubt: (!preflight.safety.unhealthy.is_empty())
                 .then_some("its pods have crashed at their values")
-                .or(was_aborted.then_some("its run was aborted before it validated the values")),
+                .or(was_aborted.then_some("an aborted run left the values unvalidated; run rollback first")),
             restores: false,
             has_unfinished_or_validated_run: preflight.record.run.as_ref().is_some_and(is_unfinished_or_validated),
             uses_approval: false,
