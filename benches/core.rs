@@ -52,6 +52,7 @@ fn container(desired: Resources) -> ContainerView {
         restarts_on: RestartsOn::default(),
         fractions: FractionalBytes::default(),
         is_boosted: false,
+        has_claimed_limits: false,
         restart_count: 0,
         state: ContainerState::Running { since: None, ready: true },
         previous_termination: None,
@@ -136,6 +137,7 @@ fn started_rollout(count: usize) -> Rollout {
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        not_checked: Vec::new(),
         template: ContainerResources::new(),
         version: "0".into(),
     };

@@ -1,8 +1,8 @@
 //! Records a command's terminal output as an animated SVG:
 //!
-//!     cargo run --example record_svg -- docs/run.svg 96 26 kubectl-kapr rollout deployment/web …
+//!     cargo run --example record_svg -- docs/run.svg 80 40 kubectl-kapr demo --scenario recommend
 //!
-//! The README's animation was recorded this way, on `kubectl kapr sandbox`.
+//! The README's animation is recorded this way.
 
 use std::error::Error;
 use std::ffi::OsStr;

@@ -339,6 +339,7 @@ impl From<PlacementError> for CommandError {
             PlacementError::Shared { .. } => {
                 "give this environment its own patch or values file, or pass --allow-shared"
             }
+            PlacementError::Consumed { .. } => "set the values by hand, or pass --allow-shared to accept the risk",
             PlacementError::SideEffect { .. } => SIDE_EFFECT_HINT,
             PlacementError::Generated { .. } => "set the values in its source and regenerate it",
             PlacementError::Unverified { .. } => "without --strict, the commit is made and marked as not verified",

@@ -1,4 +1,4 @@
-//! Settings shared by the HTTP clients for Prometheus, recommendations and responder hooks.
+//! Settings shared by the HTTP clients for Prometheus, recommendations, responder hooks and OIDC issuers.
 
 use reqwest::{Client, ClientBuilder};
 

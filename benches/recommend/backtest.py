@@ -25,6 +25,7 @@ STEP_SECONDS = 300
 DAY = 86400 // STEP_SECONDS
 FIT, TEST = 14 * DAY, 7 * DAY
 MIN_COVERAGE = 0.9
+LOWERING = "kapr --lower-limits"
 KEYS = "requests.cpu", "requests.memory", "limits.memory"
 
 
@@ -74,9 +75,10 @@ def fit_series(namespace, vms):
     encode = functools.partial(tsdb.encode_series, int(time.time()) // STEP_SECONDS * STEP_SECONDS * 1000)
     rng, ones = random.Random(0), encode(STEP_SECONDS * 1000, [1] * FIT)
     yield {"__name__": "prometheus_tsdb_head_series"}, ones
+    pods = harness.running_pods(namespace)
     for vm in vms:
-        replicaset = synthetic.generated_name(vm.name, 10, rng)
-        pod = synthetic.generated_name(replicaset, 5, rng)
+        [pod] = pods[vm.name]
+        replicaset = pod.rsplit("-", 1)[0]
         yield from synthetic.owner_series(namespace, vm.name, replicaset, [pod], ones)
         labels = synthetic.cadvisor_labels(namespace, pod, rng)
         # With two samples in each step, rate() returns the trace's value.
@@ -97,8 +99,9 @@ def run_tools(namespace, vms):
         tsdb.write(pathlib.Path(blocks), fit_series(namespace, vms))
         with harness.prometheus(blocks) as server:
             results = {"kapr": harness.run_kapr(server.url, namespace)[0],
+                       LOWERING: harness.run_kapr(server.url, namespace, "--lower-limits")[0],
                        "KRR": harness.run_krr(server.url, namespace, f"--timeframe_duration={STEP_SECONDS // 60}")[0]}
-    print(f"{namespace}:", *(f"{tool} changes {sum(map(bool, values.values()))}" for tool, values in results.items()),
+    print(f"{namespace}:", *(f"{tool} changes {sum(not set(KEYS).isdisjoint(new) for new in values.values())}" for tool, values in results.items()),
           f"of {len(vms)} VMs", flush=True)
     return {tool: {vm: {**vm.current, **values.get(vm.name, {})} for vm in vms} for tool, values in results.items()}
 
@@ -125,18 +128,21 @@ def round_memory(size):
     return math.ceil(size / step) * step
 
 
-def model(vm, request_margin=15, limit_margin=25, days=14, rank=95, limit_floor_mib=64):
-    """kapr's rules for a Burstable container without a CPU limit, OOM kills or throttling.
+def model(vm, request_margin=15, limit_margin=25, days=14, rank=95, limit_floor_mib=64, lower_limits=True):
+    """kapr's rules, by default with --lower-limits, for a Burstable container without a CPU limit, OOM kills or throttling.
 
     Unlike kapr, it also lowers a memory limit on less than 6 days of data, to show why kapr does not."""
-    def value(current, usage, margin, round_up, floor):
+    def value(current, usage, margin, round_up, floor, recent=0):
+        floor = max(floor, round_up(recent * (100 + margin) / 100))
         proposed = max(round_up(usage * (100 + margin) / 100), min(floor, current))
         return current if abs(proposed - current) < current / 10 and usage <= current else proposed
 
     cpu, steady, peak = fit_usage(vm, days, rank)
-    limit = value(vm.current["limits.memory"], peak, limit_margin, round_memory, limit_floor_mib * MIB)
-    request = value(vm.current["requests.memory"], steady, request_margin, round_memory, 32 * MIB)
-    millicores = value(vm.current["requests.cpu"] * 1000, cpu, request_margin, round_cpu, 10)
+    recent_cpu, recent_memory = (percentile(usage[FIT - DAY // 4:FIT], 84) for usage in (vm.cpu, vm.memory))
+    limit = value(vm.current["limits.memory"], peak, limit_margin, round_memory,
+                  limit_floor_mib * MIB if lower_limits else vm.current["limits.memory"])
+    request = value(vm.current["requests.memory"], steady, request_margin, round_memory, 32 * MIB, recent_memory)
+    millicores = value(vm.current["requests.cpu"] * 1000, cpu, request_margin, round_cpu, 10, round(recent_cpu * 1000))
     return dict(zip(KEYS, (millicores / 1000, min(request, limit - MIB), limit)))
 
 
@@ -187,14 +193,15 @@ def main():
     for tool, values in results.items():
         print_row(tool, values)
     print_row("model of KRR", {vm: krr_model(vm) for vm in vms})
-    print_row("model of kapr", {vm: model(vm) for vm in vms})
+    print_row("model of kapr", {vm: model(vm, lower_limits=False) for vm in vms})
+    print_row(f"model of {LOWERING}", {vm: model(vm) for vm in vms})
     sweep = {"request_margin": (0, 30, 50), "limit_margin": (0, 15, 35, 50, 100), "days": (1, 3, 7), "rank": (90, 99),
              "limit_floor_mib": (32, 128, 256, 512)}
     for parameter, settings in sweep.items():
         for setting in settings:
             print_row(f"{parameter} {setting}", {vm: model(vm, **{parameter: setting}) for vm in vms})
     if results:
-        print_model_error(results["kapr"])
+        print_model_error(results[LOWERING])
 
 
 if __name__ == "__main__":

@@ -29,11 +29,11 @@ def kubectl(*args, stdin=None):
     return subprocess.run(command, input=stdin, text=True, check=True, stdout=subprocess.PIPE).stdout
 
 
-def create_deployments(namespace, resources_by_name, replicas):
+def create_deployments(namespace, resources_by_name, replicas, pod_fields=None, container_fields=None):
     """Creates the Deployments that do not exist yet, and waits until all pods are ready."""
     def deployment(name, resources):
-        container = {"name": "app", "image": "example.com/app:1", "resources": resources}
-        pod = {"containers": [container], "nodeSelector": {"type": "fleet"}}
+        container = {"name": "app", "image": "example.com/app:1", "resources": resources, **(container_fields or {})}
+        pod = {"containers": [container], "nodeSelector": {"type": "fleet"}, **(pod_fields or {})}
         return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": namespace},
                 "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}},
                          "template": {"metadata": {"labels": {"app": name}}, "spec": pod}}}
@@ -47,10 +47,18 @@ def create_deployments(namespace, resources_by_name, replicas):
         items.insert(0, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}})
         kubectl("apply", "--server-side", "-f-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
     deadline = time.monotonic() + 900
-    while sum(map(int, deployments("status.readyReplicas"))) < replicas * len(resources_by_name):
+    while sum(map(int, deployments("status.readyReplicas"))) < replicas * len(existing | set(resources_by_name)):
         if time.monotonic() > deadline:
             sys.exit(f"the pods in namespace {namespace} did not become ready")
         time.sleep(5)
+
+
+def running_pods(namespace: str) -> dict[str, list[str]]:
+    """The names of each Deployment's pods. kapr skips a workload whose history has none of them."""
+    pods: dict[str, list[str]] = {}
+    for name in kubectl("get", "pods", "-n", namespace, "-o=jsonpath={.items[*].metadata.name}").split():
+        pods.setdefault(name.rsplit("-", 2)[0], []).append(name)
+    return pods
 
 
 class Prometheus:
@@ -113,7 +121,7 @@ def quantity(text):
 
 
 def run_kapr(url, namespace, *flags):
-    """Returns the values by workload, as {"limits.memory": bytes, "requests.cpu": cores, ...}, and the usage."""
+    """Returns the values by workload, as {"limits.memory": bytes, "requests.cpu": cores, "peak": bytes, ...}, and the usage."""
     output, usage = measure([required_env("KAPR_BENCH_BINARY"), "recommend", "-n", namespace,
                              f"--prometheus-url={url}", "-o=json", *flags])
     values = {}
@@ -122,6 +130,7 @@ def run_kapr(url, namespace, *flags):
             values[workload["workload"]["name"]] = {
                 f"{kind}.{resource}": quantity(value) for kind, resources in container["recommended"].items()
                 for resource, value in resources.items()}
+            values[workload["workload"]["name"]]["peak"] = container["usage"]["memoryPeak"]
     return values, usage
 
 

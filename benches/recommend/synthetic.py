@@ -12,12 +12,13 @@ import tsdb
 SCRAPE_SECONDS = 30
 SAMPLES_PER_HOUR = 3600 // SCRAPE_SECONDS
 HISTORY_HOURS = 14 * 24
-# Samples continue into the future, so that the data can be reused.
-FUTURE_HOURS = 12
+# Samples continue into the future, so that they last for all rounds.
+FUTURE_HOURS = 3
 REPLICAS = 2
 # Pods share this many usage profiles. Prometheus still stores and decodes a copy for each.
 PROFILES = 16
 MIB = 1 << 20
+PAGE_CACHE = 16 * MIB
 RESOURCES = {"requests": {"cpu": "1", "memory": "1Gi"}, "limits": {"cpu": "2", "memory": "2Gi"}}
 
 
@@ -51,7 +52,8 @@ def cadvisor_labels(namespace, pod, rng):
 class History:
     """The history of `workloads` Deployments up to `now`. `series` fills `peaks`, in bytes by workload."""
 
-    def __init__(self, namespace, workloads, now):
+    def __init__(self, namespace, workloads, now, running_pods):
+        self.running_pods = running_pods
         self.namespace, self.workloads, self.peaks = namespace, workloads, {}
         self.first_hour = int(now) // 3600 - HISTORY_HOURS
         self.hours = HISTORY_HOURS + FUTURE_HOURS + 1
@@ -82,6 +84,8 @@ class History:
             "container_cpu_cfs_throttled_periods_total": (int(level > 1.7) for level in load),
         }
         metrics = {name: self.chunks(list(itertools.accumulate(steps))) for name, steps in increases.items()}
+        metrics["container_memory_rss"] = self.chunks([size - PAGE_CACHE for size in working_set])
+        metrics["container_memory_cache"] = self.constant(PAGE_CACHE)
         return {**metrics, "container_memory_working_set_bytes": self.chunks(working_set)}, working_set
 
     def series(self):
@@ -97,6 +101,9 @@ class History:
         for start, end in (0, rollout_hour), (rollout_hour, self.hours):
             replicaset = generated_name(workload, 10, rng)
             pods = [generated_name(replicaset, 5, rng) for _ in range(REPLICAS)]
+            if start:
+                pods = self.running_pods[workload]
+                replicaset = pods[0].rsplit("-", 1)[0]
             yield from owner_series(self.namespace, workload, replicaset, pods, self.constant(1)[start:end])
             for replica, pod in enumerate(pods):
                 metrics, working_set = self.profile(number % PROFILES)

@@ -30,7 +30,7 @@ pub use self::eviction::client::KubeLifecycle;
 pub use kube_cluster::KubeCluster;
 
 /// The default of `--field-manager`.
-pub(crate) const FIELD_MANAGER: &str = "kubectl-kapr";
+pub(crate) const FIELD_MANAGER: &str = crate::core::model::pod::FIELD_MANAGER;
 
 /// The default field manager for workloads. Flux reverts fields owned by managers whose name starts with `kubectl`.
 pub(crate) const WORKLOAD_MANAGER: &str = "kapr";

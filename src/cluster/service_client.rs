@@ -1,6 +1,7 @@
 //! HTTP access to in-cluster Services, through the API server's service proxy or a port-forward.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -10,6 +11,10 @@ use hyper_util::rt::TokioIo;
 use k8s_openapi::api::core::v1::{Pod, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
 
 use super::ClusterError;
 use super::client::connection::Connection;
@@ -62,12 +67,14 @@ impl ServiceClient {
     }
 
     /// Sends a request through a port-forward to one of the Service's running pods. `service_port` is a name or a
-    /// number, and may be omitted if the Service has only one port.
+    /// number, and may be omitted if the Service has only one port. With `tls`, the certificate must be for
+    /// `SERVICE.NAMESPACE.svc`.
     pub(crate) async fn through_port_forward(
         &self,
         namespace: &str,
         service: &str,
         service_port: Option<&str>,
+        tls: Option<ClientConfig>,
         mut request: http::Request<Vec<u8>>,
     ) -> Result<ServiceResponse, ServiceError> {
         let (pod, port) = self.resolve_backend(namespace, service, service_port).await?;
@@ -78,6 +85,10 @@ impl ServiceClient {
             .ok_or_else(|| ServiceError::Unreachable("the port-forward opened no stream".to_owned()))?;
         let host = http::HeaderValue::from_str(&format!("localhost:{port}"));
         request.headers_mut().extend(host.ok().map(|host| (http::header::HOST, host)));
+        let stream = match tls {
+            Some(config) => start_tls(config, format!("{service}.{namespace}.svc"), stream).await?,
+            None => Box::new(stream),
+        };
         let unreachable_error =
             |error: hyper::Error| ServiceError::Unreachable(format!("pod {pod}, port {port}: {error}"));
         let (mut sender, connection) =
@@ -143,6 +154,21 @@ impl ServiceClient {
         })?;
         Ok((pod.metadata.name.unwrap_or_default(), number))
     }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+async fn start_tls(
+    config: ClientConfig,
+    host: String,
+    stream: impl Stream + 'static,
+) -> Result<Box<dyn Stream>, ServiceError> {
+    let failed = |error: &dyn std::fmt::Display| ServiceError::Unreachable(format!("TLS to {host}: {error}"));
+    let name = ServerName::try_from(host.clone()).map_err(|error| failed(&error))?;
+    let stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| failed(&error))?;
+    Ok(Box::new(stream))
 }
 
 fn target_port(pod: &DynamicObject, port: &ServicePort) -> Option<u16> {

@@ -9,13 +9,16 @@ use serde_json::Value;
 
 use super::error_class::ApiErrorClass;
 use super::json_api::{core_requests, resolve_workload_ref, send_json, send_json_opt, workload_requests};
+use super::resources::node_autoscalers;
 use super::wire::convert::pod_view;
 use super::wire::partial_pod::PartialPod;
 use super::{ClusterError, KubeCluster, WriteMode, errors};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::startup::preflight::{TrialContext, claim_names};
-use crate::core::startup::trial::{Action, Request, Response, TRIAL, load_balancer_gate, manifest, pod_name};
+use crate::core::startup::trial::{
+    Action, Request, Response, TRIAL, exceeds_quota, load_balancer_gate, manifest, pod_name,
+};
 
 impl KubeCluster {
     /// Performs one request. Writes are not retried.
@@ -56,11 +59,68 @@ impl KubeCluster {
                 match pod.filter(|pod| pod["metadata"]["labels"][TRIAL] == *request.workload_uid) {
                     None => Ok(Response::NotFound),
                     Some(pod) if pod["metadata"]["deletionTimestamp"].is_string() => Ok(Response::Terminating),
-                    Some(pod) if request.action == Action::GetTrial => self.pod_response(&pod),
+                    Some(pod) if request.action == Action::GetTrial => self.pod_response(&pod).await,
                     Some(pod) => self.delete_pod(&request.workload, &trial_name, pod["metadata"]["uid"].as_str()).await,
                 }
             }
         }
+    }
+
+    /// The Leases in the workload's namespace; none if they cannot be listed.
+    pub(crate) async fn leases(&self, workload: &WorkloadRef) -> Vec<Value> {
+        let path = format!("/apis/coordination.k8s.io/v1/namespaces/{}/leases", workload.namespace);
+        let list = send_json(&self.read, kube::core::Request::new(path).list(&ListParams::default())).await;
+        list.ok().and_then(|list| list["items"].as_array().cloned()).unwrap_or_default()
+    }
+
+    /// Why a trial pod with these values is unsafe or would not be admitted. Sends only a dry run.
+    pub(crate) async fn trial_rejection(
+        &self,
+        workload: &WorkloadRef,
+        context: &TrialContext,
+        values: &ContainerResources,
+    ) -> Option<String> {
+        match self.checked_manifest(workload, context, values, Duration::from_secs(1)).await {
+            Ok(checked) => checked.err(),
+            Err(error) => match error_response(&error, Response::Retry) {
+                Response::Rejected(message) if exceeds_quota(&message) && self.has_trial_pods(workload).await => None,
+                Response::Rejected(message) => Some(message),
+                _ => None,
+            },
+        }
+    }
+
+    async fn has_trial_pods(&self, workload: &WorkloadRef) -> bool {
+        let list = core_requests(workload, "pods").list(&ListParams::default().labels(TRIAL).limit(1));
+        send_json(&self.read, list).await.is_ok_and(|pods| pods["items"][0].is_object())
+    }
+
+    /// The trial pod's manifest, or why it must not be created.
+    async fn checked_manifest(
+        &self,
+        workload: &WorkloadRef,
+        context: &TrialContext,
+        values: &ContainerResources,
+        deadline: Duration,
+    ) -> kube::Result<Result<Value, String>> {
+        if let Some(blocker) = context.blocker(workload.kind, values) {
+            return Ok(Err(blocker.message(workload)));
+        }
+        let Some(pod) = manifest(workload, &context.workload, values, deadline) else {
+            return Ok(Err(format!("cannot parse the pod template of {workload}")));
+        };
+        // Admission webhooks add readiness gates, so only a dry run reveals them.
+        Ok(match load_balancer_gate(&self.create_pod(workload, &pod, WriteMode::DryRun).await?) {
+            Some(gate) => Err(format!(
+                "a load balancer would send traffic to the trial pod (readiness gate {gate}); use --verify-startup=replace"
+            )),
+            None => Ok(pod),
+        })
+    }
+
+    async fn create_pod(&self, workload: &WorkloadRef, pod: &Value, mode: WriteMode) -> kube::Result<Value> {
+        let params = PostParams { dry_run: mode == WriteMode::DryRun, field_manager: Some(self.field_manager.clone()) };
+        send_json(&self.write, core_requests(workload, "pods").create(&params, pod.to_string().into_bytes())).await
     }
 
     async fn create_trial(
@@ -71,27 +131,25 @@ impl KubeCluster {
     ) -> kube::Result<Response> {
         // Check for blockers again, because `resume` skips this preflight check.
         let context = self.read_trial_context(workload).await?;
-        if let Some(blocker) = context.blocker(workload.kind, values) {
-            return Ok(Response::Rejected(blocker.message(workload)));
-        }
-        let Some(pod) = manifest(workload, &context.workload, values, deadline) else {
-            return Ok(Response::Rejected(format!("cannot parse the pod template of {workload}")));
+        let pod = match self.checked_manifest(workload, &context, values, deadline).await? {
+            Ok(pod) => pod,
+            Err(reason) => return Ok(Response::Rejected(reason)),
         };
-        let create = |mode: WriteMode| {
-            let dry_run = mode == WriteMode::DryRun;
-            let params = PostParams { dry_run, field_manager: Some(self.field_manager.clone()) };
-            send_json(&self.write, core_requests(workload, "pods").create(&params, pod.to_string().into_bytes()))
-        };
-        // Admission webhooks add readiness gates, so only a dry run reveals them.
-        if let Some(gate) = load_balancer_gate(&create(WriteMode::DryRun).await?) {
-            return Ok(Response::Rejected(format!(
-                "a load balancer would send traffic to the trial pod (readiness gate {gate}); use --verify-startup=replace"
-            )));
-        }
-        match create(WriteMode::Real).await {
-            Ok(pod) => self.pod_response(&pod),
+        match self.create_pod(workload, &pod, WriteMode::Real).await {
+            Ok(pod) => self.pod_response(&pod).await,
             Err(error) => Ok(error_response(&error, Response::Lost)),
         }
+    }
+
+    /// Whether the scheduler preempts for the pod, or a node autoscaler may add a node for it.
+    async fn may_get_node(&self, pod: &Value) -> bool {
+        let created = pod["metadata"]["creationTimestamp"].as_str().and_then(|text| text.parse().ok());
+        let params = ListParams::default().labels("karpenter.sh/nodepool").limit(1);
+        let karpenter_nodes =
+            async { send_json(&self.read, kube::core::Request::new("/api/v1/nodes").list(&params)).await };
+        pod["status"]["nominatedNodeName"].is_string()
+            || node_autoscalers::of_cluster(&self.read, created.unwrap_or_default()).await.is_some()
+            || karpenter_nodes.await.is_ok_and(|nodes| nodes["items"][0].is_object())
     }
 
     async fn delete_pod(&self, workload: &WorkloadRef, name: &str, uid: Option<&str>) -> kube::Result<Response> {
@@ -101,7 +159,7 @@ impl KubeCluster {
         Ok(deleted.map_or(Response::NotFound, |_| Response::Terminating))
     }
 
-    fn pod_response(&self, pod: &Value) -> kube::Result<Response> {
+    async fn pod_response(&self, pod: &Value) -> kube::Result<Response> {
         let condition_field = |kind: &str, status: &str, field: &str| {
             let condition = pod["status"]["conditions"]
                 .as_array()?
@@ -115,8 +173,9 @@ impl KubeCluster {
             return Ok(Response::Disrupted(reason));
         }
         let unschedulable = condition_field("PodScheduled", "False", "message");
+        let awaits_node = unschedulable.is_some() && self.may_get_node(pod).await;
         let view = pod_view(&PartialPod::deserialize(pod).map_err(kube::Error::SerdeError)?, &self.interner);
-        Ok(view.map_or(Response::NotFound, |pod| Response::Found { pod: Box::new(pod), unschedulable }))
+        Ok(view.map_or(Response::NotFound, |pod| Response::Found { pod: Box::new(pod), unschedulable, awaits_node }))
     }
 }
 

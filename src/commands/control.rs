@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::args::analysis::PrometheusFlags;
 use super::args::fleet::FleetArgs;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags};
+use super::args::prometheus::PrometheusFlags;
 use super::args::recommendation::SourceArgs;
 use super::args::workload::{parse, parse_all};
 use super::fleet;
@@ -204,7 +204,7 @@ impl<'a> ControlRequest<'a> {
         let mut metrics = None;
         if self.action.needs_metrics(run) {
             let mut analysis = run.started.policy.analysis.clone();
-            let from_flags = self.prometheus.and_then(PrometheusFlags::source);
+            let from_flags = self.prometheus.map(|flags| flags.for_resume(&analysis.prometheus)).transpose()?.flatten();
             if let Some(from_flags) = &from_flags {
                 analysis.prometheus = analysis.prometheus.merged_for_resume(from_flags);
             }

@@ -1,8 +1,10 @@
 //! `kubectl kapr export`: prints a recommendation as a patch or as Helm values.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use tokio::time::timeout;
 
 use super::args::global::{KubeFlags, OutputFlags};
 use super::args::recommendation::SourceArgs;
@@ -16,10 +18,15 @@ use super::validated_values::{drop_injected_sidecars, validated_values, warn_if_
 use crate::core::exit::Exit;
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::revision::Revision;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::error::{CommandError, CommandResult};
-use crate::manifest::export::{Export, TemplateLayout, UnchangedContainers, component, yaml};
+use crate::manifest::export::{
+    Export, TemplateLayout, UnchangedContainers, accepts_partial_apply, component, field_manager, yaml,
+};
 use crate::manifest::inject::{Injection, fit_to_manifest};
+use crate::manifest::tree;
+use crate::manifest::workloads::WorkloadIndex;
 use crate::render::term::mode::Mode;
 use crate::source::SourceScope;
 
@@ -27,7 +34,7 @@ use crate::source::SourceScope;
 ///
 /// Without -f or --set, prints the values of the workload's last validated run. Changes nothing. With -f or --set it
 /// needs no cluster access, except that `json6902` reads the container order from the workload unless --manifest is
-/// given.
+/// given. `ssa` reads the workload if it can, to choose a command that removes no field.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::EXPORT)]
 pub struct ExportArgs {
@@ -60,6 +67,9 @@ pub enum Format {
     /// A recommendation file for `inject`, `plan` and `rollout`
     Recommendation,
 }
+
+/// How long `ssa` waits for an answer from a cluster that it can do without.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A recommendation to print.
 struct ExportItem {
@@ -94,23 +104,51 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
         let message = format!("in this format the patch would replace all containers of {workload}");
         return Err(CommandError::usage(message).hint("--format=json6902 changes only the values"));
     }
-    for item in &mut items {
-        if let Some(session) = session.as_ref().filter(|_| args.format != Format::Recommendation) {
-            drop_injected_sidecars(session, &mut item.recommendation).await?;
+    check_values_paths(&values_paths, &items)?;
+    let mut namesakes = namesakes(&items);
+    // A recommendation file does not depend on the template.
+    if args.format != Format::Recommendation {
+        if let Some(session) = &session {
+            for item in &mut items {
+                drop_injected_sidecars(session, &mut item.recommendation).await?;
+                if args.manifest.is_none() {
+                    item.template = Some(layout_from_cluster(session, &item.recommendation).await?);
+                }
+            }
         }
-        item.template = match (&args.manifest, &session) {
-            // This format does not depend on the template.
-            _ if args.format == Format::Recommendation => None,
-            (Some(file), _) => Some(layout_from_file(file, item, kube.namespace.is_none())?),
-            (None, Some(session)) => Some(layout_from_cluster(session, &item.recommendation).await?),
-            (None, None) => None,
-        };
+        if let Some(file) = &args.manifest {
+            read_layouts(file, args.format, &mut items, &mut namesakes, kube.namespace.is_none())?;
+        }
     }
     if args.format == Format::Kustomize && items.iter().any(|item| item.template.is_none()) {
         write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
-    print(&render(args.format, &items, &values_paths))?;
+    let applicable =
+        if args.format == Format::Ssa { applicable(session, kube, output, &items).await } else { BTreeSet::new() };
+    print(&render(args.format, &items, &values_paths, &namesakes, &applicable))?;
     Ok(Exit::Done)
+}
+
+/// The workloads from which a server-side apply removes nothing. Only the live object tells, and not its manifest.
+async fn applicable(
+    session: Option<Session>,
+    kube: &KubeFlags,
+    output: &OutputFlags,
+    items: &[ExportItem],
+) -> BTreeSet<WorkloadRef> {
+    let session = match session {
+        Some(session) => Some(session),
+        None => timeout(LOOKUP_TIMEOUT, Session::open(kube, output, "export")).await.ok().and_then(Result::ok),
+    };
+    let mut workloads = BTreeSet::new();
+    let Some(session) = session else { return workloads };
+    for workload in items.iter().map(|item| &item.recommendation.workload) {
+        let Ok(live) = timeout(LOOKUP_TIMEOUT, session.cluster.manifest(workload)).await else { break };
+        if live.ok().flatten().is_some_and(|live| accepts_partial_apply(&live)) {
+            workloads.insert(workload.clone());
+        }
+    }
+    workloads
 }
 
 async fn from_sources(
@@ -151,22 +189,55 @@ async fn from_validated_run(args: &ExportArgs, session: &Session) -> CommandResu
     Ok(ExportItem { recommendation, recommender_options: None, header_lines, template: None })
 }
 
-/// Reads the template layout from `--manifest`. Also reduces a recommender's output in `item` to the values that apply
-/// to that manifest.
-fn layout_from_file(file: &str, item: &mut ExportItem, any_namespace: bool) -> CommandResult<TemplateLayout> {
-    let text = read_input(file)?;
-    let injection = Injection {
-        recommendation: &item.recommendation,
-        any_namespace,
-        recommender_options: item.recommender_options.as_ref(),
-    };
-    if let Some(fitted) = fit_to_manifest(&text, &injection).map_err(|error| diagnostic(error, file, &text))? {
-        item.recommendation = fitted;
+/// Rejects a `--values-path` that would be ignored, which would put the values under another container's key.
+fn check_values_paths(values_paths: &BTreeMap<String, String>, items: &[ExportItem]) -> CommandResult<()> {
+    let present =
+        items.iter().flat_map(|item| item.recommendation.containers().keys().cloned()).collect::<BTreeSet<_>>();
+    let Some(unknown) = values_paths.keys().find(|name| !present.contains(*name)) else { return Ok(()) };
+    let names = present.into_iter().collect::<Vec<_>>().join(", ");
+    Err(CommandError::usage(format!("--values-path: no recommendation has a container {unknown:?}"))
+        .hint(format!("the containers are {names}")))
+}
+
+/// The workloads that share their kind and name with one in another namespace.
+fn namesakes(items: &[ExportItem]) -> BTreeSet<WorkloadRef> {
+    let mut by_name = BTreeMap::<_, Vec<_>>::new();
+    for workload in items.iter().map(|item| &item.recommendation.workload) {
+        by_name.entry((workload.kind, &workload.name)).or_default().push(workload.clone());
     }
-    let recommendation = &item.recommendation;
-    let layout =
-        TemplateLayout::find(&text, recommendation, any_namespace).map_err(|error| diagnostic(error, file, &text))?;
-    layout.ok_or_else(|| CommandError::usage(format!("{file} has no manifest of {}", recommendation.workload)))
+    by_name.into_values().filter(|workloads| workloads.len() > 1).flatten().collect()
+}
+
+/// Reads each item's template layout from `--manifest`, and reduces a recommender's output to the values that apply to
+/// that manifest. Adds the workloads whose name the file also has in another namespace to `namesakes`.
+fn read_layouts(
+    file: &str,
+    format: Format,
+    items: &mut [ExportItem],
+    namesakes: &mut BTreeSet<WorkloadRef>,
+    any_namespace: bool,
+) -> CommandResult<()> {
+    let text = read_input(file)?;
+    let located = |error| diagnostic(error, file, &text);
+    let documents = tree::parse(&text).map_err(located)?;
+    let index = WorkloadIndex::new(&documents);
+    for item in items {
+        let workload = item.recommendation.workload.clone();
+        let node = index.find(&workload, any_namespace);
+        let node = node.ok_or_else(|| CommandError::usage(format!("{file} has no manifest of {workload}")))?;
+        let has_namespace = node.namespace == Some(&workload.namespace);
+        if has_namespace && index.named(&workload).len() > 1 {
+            namesakes.insert(workload);
+        } else if !has_namespace && format == Format::Kustomize && namesakes.contains(&workload) {
+            let message = format!("{file} has no manifest of {workload} with the namespace {}", workload.namespace);
+            return Err(CommandError::usage(message).hint("export one namespace at a time, with -n"));
+        }
+        let recommender_options = item.recommender_options.as_ref();
+        let injection = Injection { recommendation: &item.recommendation, any_namespace, recommender_options };
+        item.recommendation = fit_to_manifest(node, &injection).map_err(located)?;
+        item.template = Some(TemplateLayout::of(node, &item.recommendation).map_err(located)?);
+    }
+    Ok(())
 }
 
 async fn layout_from_cluster(session: &Session, recommendation: &Recommendation) -> CommandResult<TemplateLayout> {
@@ -198,7 +269,25 @@ pub(crate) fn parse_values_paths(args: &[String]) -> CommandResult<BTreeMap<Stri
     args.iter().map(parse_one).collect()
 }
 
-fn render(format: Format, items: &[ExportItem], values_paths: &BTreeMap<String, String>) -> String {
+/// `is_applicable`: a server-side apply is safe for every workload of the output, all of which it would apply.
+fn ssa_usage(is_applicable: bool, patch_command: &str, manager: &str) -> String {
+    if is_applicable {
+        return format!("kubectl apply --server-side --force-conflicts --field-manager={manager} -f FILE");
+    }
+    format!(
+        "{patch_command} --field-manager={manager} --patch-file FILE\n\
+         Save this document alone as FILE. A server-side apply could remove fields:\n\
+         kapr could not rule out that client-side apply manages a workload."
+    )
+}
+
+fn render(
+    format: Format,
+    items: &[ExportItem],
+    values_paths: &BTreeMap<String, String>,
+    namesakes: &BTreeSet<WorkloadRef>,
+    applicable: &BTreeSet<WorkloadRef>,
+) -> String {
     let exports = items.iter().map(|item| Export {
         recommendation: &item.recommendation,
         template: item.template.as_ref(),
@@ -209,8 +298,10 @@ fn render(format: Format, items: &[ExportItem], values_paths: &BTreeMap<String, 
         let usage = "Save this as kustomization.yaml in a directory, and list that directory under components:.";
         let header = exports.iter().flat_map(|export| export.header_lines.to_vec()).collect::<Vec<_>>();
         let comment = exports.first().map(|first| Export { header_lines: &header, ..*first }.header(usage));
-        return comment.unwrap_or_default() + &yaml(&component(&exports));
+        return comment.unwrap_or_default() + &yaml(&component(&exports, namesakes));
     }
+    let manager = if format == Format::Ssa { field_manager(&exports) } else { String::new() };
+    let is_applicable = items.iter().all(|item| applicable.contains(&item.recommendation.workload));
     let texts = exports.iter().map(|export| {
         let workload = &export.recommendation.workload;
         let patch_command = format!("kubectl patch {workload} -n {}", workload.namespace);
@@ -220,7 +311,7 @@ fn render(format: Format, items: &[ExportItem], values_paths: &BTreeMap<String, 
             }
             (Format::HelmValues, _) => ("helm upgrade … --values FILE".to_owned(), export.helm_values(values_paths)),
             (Format::Ssa, _) => (
-                "kubectl apply --server-side --force-conflicts -f FILE".to_owned(),
+                ssa_usage(is_applicable, &patch_command, &manager),
                 export.strategic_merge_patch(UnchangedContainers::Omitted),
             ),
             (Format::Recommendation, _) => {

@@ -129,6 +129,12 @@ async fn discover_prometheus(session: &Session, specs: &mut [RunSpec]) -> Comman
     for spec in specs.iter_mut().filter(|spec| needs_prometheus(spec)) {
         *spec = session.preflight().with_prometheus(spec, "the Job", &mut notices).await?;
     }
+    for spec in specs.iter_mut().filter(|spec| spec.policy.verify) {
+        match session.preflight().with_prometheus(spec, "the analysis", &mut notices).await {
+            Ok(found) => *spec = found,
+            Err(error) => warn(&[format!("{}: metrics will not be checked: {error}", spec.recommendation.workload)]),
+        }
+    }
     Ok(notices)
 }
 
@@ -154,7 +160,7 @@ fn rbac_yaml(specs: &[RunSpec], account: &str) -> String {
         let mut features = vec![RbacFeature::Rollout];
         let evicts = policy.evicts() || policy.verify_startup == Some(StartupMode::Replace);
         features.extend(evicts.then_some(RbacFeature::Evict));
-        features.extend(policy.verify_startup.map(|_| RbacFeature::VerifyStartup));
+        features.extend((policy.verify || policy.verify_startup.is_some()).then_some(RbacFeature::VerifyStartup));
         features.extend(match policy.persist {
             Persist::None => None,
             Persist::Adopt => Some(RbacFeature::Adopt),

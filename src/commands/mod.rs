@@ -246,7 +246,7 @@ async fn dispatch(cli: Cli) -> CommandResult {
         Command::Abort(args) => ControlRequest::new(ControlAction::Abort, &args.common).run(&kube, &output).await,
         Command::Adopt(args) => Box::pin(adopt::run(&args, &kube, &output)).await,
         Command::Evict(args) => Box::pin(eviction::run(&args, &open("evict").await?)).await,
-        Command::Respond(args) => Box::pin(respond::run(&args, &open("respond").await?)).await,
+        Command::Respond(args) => Box::pin(respond::run(&args, &kube, &open("respond").await?)).await,
         Command::Persist(args) => persist::run(&args, &open("persist").await?).await,
         Command::Revision(args) => revision::run(&args, &offline_source_scope(&kube)?, Session::mode_of(&output)).await,
         Command::Job(args) => job::run(&args, open("job").await?).await,
@@ -275,11 +275,13 @@ async fn dispatch(cli: Cli) -> CommandResult {
 /// The default namespace and context without connecting: `-n`, then the kubeconfig, then `default`. Without `-n`, an
 /// unreadable kubeconfig is an error, because the namespace is part of the revision.
 pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScope> {
-    use crate::cluster::client::kubeconfig::{choose, load};
+    use crate::cluster::client::kubeconfig::{choose, context_namespace, load};
     let options = kube.connect_options();
     let selects_entry = options.context.is_some() || options.cluster.is_some() || options.user.is_some();
     let needs_kubeconfig = options.namespace.is_none();
-    let selected = match load(&options, &environment::for_connections()).map(|loaded| choose(&loaded, &options)) {
+    let loaded = load(&options, &environment::for_connections());
+    let context_namespace = loaded.as_ref().ok().and_then(|loaded| context_namespace(loaded, &options));
+    let selected = match loaded.map(|loaded| choose(&loaded, &options)) {
         // The kubeconfig cannot be loaded.
         Err(error) if needs_kubeconfig => return Err(error.into()),
         // It was loaded, but the selection by --context, --cluster or --user failed.
@@ -287,8 +289,12 @@ pub(crate) fn offline_source_scope(kube: &KubeFlags) -> CommandResult<SourceScop
         // Ignore any other error: the namespace is then `-n` or `default`.
         result => result.ok().and_then(Result::ok),
     };
-    let context_namespace = || selected.as_ref().and_then(|selected| selected.namespace.clone());
-    let namespace = options.namespace.clone().or_else(context_namespace).unwrap_or_else(|| "default".to_owned());
+    let namespace = options
+        .namespace
+        .clone()
+        .or(context_namespace)
+        .or_else(|| environment::for_connections().pod_namespace())
+        .unwrap_or_else(|| "default".to_owned());
     let context = options.context.clone().or_else(|| selected.and_then(|selected| selected.context));
     Ok(SourceScope { namespace, is_namespace_given: options.namespace.is_some(), context })
 }

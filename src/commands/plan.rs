@@ -6,11 +6,11 @@ use clap::Args;
 
 use super::args::fleet::FleetArgs;
 use super::args::formats;
-use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags};
+use super::args::global::{DEFAULT_HEADING, KubeFlags, OutputFlags, OutputFormat};
 use super::args::recommendation::RecommendationArgs;
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::fleet;
-use super::pipeline::{Clusters, Operation, Target};
+use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::session::{Session, inform, print};
 use super::ui::printer::show;
 use super::ui::progress;
@@ -58,16 +58,32 @@ pub(crate) async fn run(args: PlanArgs, kube: &KubeFlags, output: &OutputFlags) 
     let args = RolloutArgs { recommendation, fleet, history, dry_run: DryRun::Server, ..RolloutArgs::default() };
     let clusters = Clusters::connect(args.fleet(), kube, output, "plan").await?;
     let (targets, coverage) = args.resolve(&clusters).await?;
-    let summary = if args.fleet.is_set() {
-        Box::pin(fleet::plan(targets, &clusters, fleet::Options::rollout(&args, &coverage))).await?
-    } else {
-        print_each(&targets).await?
-    };
+    let summary = Box::pin(print_plan(&args, targets, &clusters, &coverage)).await?;
     Ok(match exit_code {
         true if summary.is_refused => Exit::Refused,
         true if summary.has_changes => Exit::ChangesPending,
         _ => Exit::Done,
     })
+}
+
+/// Prints a table for several workloads, or each workload's plan for one, for `-o wide` and for data formats.
+pub(crate) async fn print_plan(
+    args: &RolloutArgs,
+    targets: Vec<Target<'_>>,
+    clusters: &Clusters,
+    coverage: &Coverage,
+) -> CommandResult<PlanSummary> {
+    let is_table = targets.len() > 1 && clusters.sessions[0].output.output == OutputFormat::default();
+    let implied =
+        args.with_implied_fleet(targets.iter().filter_map(Target::spec)).filter(|_| is_table || args.fleet.is_set());
+    let args = implied.as_ref().unwrap_or(args);
+    if args.fleet.is_set() {
+        fleet::plan(targets, clusters, fleet::Options::rollout(args, coverage)).await
+    } else if is_table {
+        fleet::sequence::plan(targets, clusters, args.survey_depth()).await
+    } else {
+        print_each(&targets).await
+    }
 }
 
 /// The usage history of a target's containers. Empty if none was requested.
@@ -108,42 +124,43 @@ fn shares_prometheus(first: &RunSpec, other: &RunSpec) -> bool {
     *source == other.policy.analysis.prometheus && (source.is_configured() || is_same_namespace)
 }
 
-/// The read-only part of preflight, for a plan or a fleet's survey. It includes the server dry run only for
-/// `--dry-run=server`; a real run sends its own when it starts.
+/// The read-only part of preflight, for a plan or a fleet's survey.
 pub(crate) async fn read_only_preflight(
     session: &Session,
     args: &RolloutArgs,
     spec: &RunSpec,
     history: HistoryResult,
+    depth: PreflightDepth,
 ) -> Result<PreflightReport, PreflightFailure> {
     let (preflight, mode) = (session.preflight(), session.mode());
-    let depth = if args.dry_run == DryRun::Server { PreflightDepth::Plan } else { PreflightDepth::Client };
     let mut report = progress::during(mode, "planning", None, preflight.check(spec, depth)).await?;
     if spec.policy.queries_prometheus()
         && let Err(error) = validate_address(&spec.policy.analysis.prometheus)
     {
         report.analysis_check = Err(PreflightError::MetricsUnavailable(error.to_string()));
     }
+    if spec.policy.verify && args.dry_run == DryRun::Client {
+        report.input_warnings.push("a client dry run does not show the checks of --verify; `plan` does".to_owned());
+    }
     match history {
+        Ok(_) if depth == PreflightDepth::Run => {}
         Ok(history) => report.usage_history = history,
         Err(error) if args.history.is_some() => return Err(PreflightFailure::Refused(error)),
         // Only a warning: the run that requires the history may reach a Prometheus that this command cannot.
         Err(error) => report.input_warnings.push(format!("usage history is unavailable: {error}")),
     }
-    if args.dry_run != DryRun::None {
-        inform(&report.notices);
-        session.warn(&report.input_warnings);
-    }
     Ok(report)
 }
 
 /// Prints the full plan of each rollout.
-pub(crate) async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
+async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
     let mut summary = PlanSummary::default();
     let histories = read_histories(targets).await;
     for (index, (Target { session, operation }, history)) in targets.iter().zip(histories).enumerate() {
         let Operation::Rollout(args, spec) = operation else { continue };
-        let report = read_only_preflight(session, args, spec, history).await?;
+        let report = read_only_preflight(session, args, spec, history, args.survey_depth()).await?;
+        inform(&report.notices);
+        session.warn(&report.check_warnings());
         summary.is_refused |= !report.errors(spec).is_empty();
         summary.has_changes |= report.plan.has_changes();
         if index > 0 && session.output.output.name() == "yaml" {

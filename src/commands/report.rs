@@ -1,10 +1,11 @@
 //! `kubectl kapr report`: a shareable report of recorded runs.
 
-use clap::{ArgGroup, Args};
+use clap::Args;
 use futures::stream::{self, StreamExt as _};
 
 use super::args::formats;
 use super::args::global::OutputFormat;
+use super::args::prices::PriceFlags;
 use super::args::workload::OptionalWorkloadArg;
 use super::session::{Session, print};
 use super::status::history::{WorkloadRecord, read_workload_record};
@@ -13,11 +14,10 @@ use super::ui::printer::document;
 use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::commands::environment::{self, Stream};
-use crate::core::analysis::decimal::Decimal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
 use crate::core::model::workload::WorkloadRef;
-use crate::core::report::{LiveWorkload, Prices, Report, ReportInputs, ReportScope, RunReport};
+use crate::core::report::{LiveWorkload, Report, ReportInputs, ReportScope, RunReport};
 use crate::engine::final_check;
 use crate::error::{CommandError, CommandResult};
 use crate::render::report;
@@ -30,7 +30,6 @@ use crate::store::RecordOwner;
 /// markdown, json and yaml have the same content. Changes nothing.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = super::help::examples::REPORT)]
-#[command(group = ArgGroup::new("price").args(["cpu_price", "memory_price"]).multiple(true).requires("currency"))]
 pub struct ReportArgs {
     #[command(flatten)]
     pub workload: OptionalWorkloadArg,
@@ -40,27 +39,8 @@ pub struct ReportArgs {
     /// Report workloads across all namespaces
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// Monthly price of one core
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_price)]
-    pub cpu_price: Option<Decimal>,
-    /// Monthly price of one GiB of memory
-    #[arg(long, value_name = "AMOUNT", value_parser = parse_price)]
-    pub memory_price: Option<Decimal>,
-    /// Currency name or symbol to show with the prices
-    #[arg(long, value_name = "NAME", value_parser = parse_currency, requires = "price")]
-    pub currency: Option<String>,
-}
-
-fn parse_price(text: &str) -> Result<Decimal, String> {
-    let price = text.parse::<Decimal>().ok().filter(|price| *price >= Decimal::ZERO && !text.ends_with('%'));
-    price.ok_or_else(|| "expected an amount of money, such as 25 or 3.50".to_owned())
-}
-
-/// Accepts only names such as `EUR`, `$` or `€`, because they are written into the report unescaped.
-fn parse_currency(text: &str) -> Result<String, String> {
-    let is_allowed = |c: char| c.is_alphabetic() || "$€£¥₹₩₺₽₴₪".contains(c);
-    let is_name = (1..=8).contains(&text.chars().count()) && text.chars().all(is_allowed);
-    if is_name { Ok(text.to_owned()) } else { Err("expected a short name, such as EUR".to_owned()) }
+    #[command(flatten)]
+    pub prices: PriceFlags,
 }
 
 /// Maximum workloads read concurrently.
@@ -155,8 +135,7 @@ fn build_report(
     runs: Vec<RunReport>,
     unread: Vec<(WorkloadRef, String)>,
 ) -> Report {
-    let (cpu, memory) = (args.cpu_price, args.memory_price);
-    let prices = args.currency.clone().map(|currency| Prices { cpu, memory, currency });
+    let prices = args.prices.prices();
     let context = session.connection.context.clone();
     Report { generated_at: session.clock.now(), context, scope, prices, runs, unread }
 }

@@ -5,10 +5,13 @@ use jiff::Timestamp;
 use tokio::sync::watch;
 
 use super::args::formats;
+use super::args::global::KubeFlags;
+use super::environment;
 use super::session::Session;
 use super::ui::screen::Screen;
 use super::ui::signals::{self, Signals};
 use crate::cluster::KubeLifecycle;
+use crate::cluster::client::kubeconfig::overlay;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::assignments::{KubeAssignments, responder_permissions};
 use crate::core::exit::Exit;
@@ -18,7 +21,7 @@ use crate::core::respond::event::Event;
 use crate::core::run::event::Level;
 use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::{CommandError, CommandResult};
-use crate::hook::{Command, Endpoint, Hook};
+use crate::hook::{Command, Endpoint, Hook, Kubeconfig};
 use crate::render::respond::reporter;
 
 /// Act as an eviction responder: run a command before a pod is evicted
@@ -76,13 +79,16 @@ fn is_within(domain: &str, parent: &str) -> bool {
     domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-pub(crate) async fn run(args: &RespondArgs, session: &Session) -> CommandResult {
+pub(crate) async fn run(args: &RespondArgs, kube: &KubeFlags, session: &Session) -> CommandResult {
     formats::validate(&session.output.output, "respond")?;
     if let Some(url) = &args.http {
         let endpoint = Endpoint::new(url).map_err(|error| CommandError::new(Exit::Usage, error))?;
         return respond(args, session, &endpoint).await;
     }
-    respond(args, session, &Command(args.exec.clone().unwrap_or_default())).await
+    let overlay::Overlay { context, document, files, is_required } =
+        overlay::of(&kube.connect_options(), &environment::for_connections())?;
+    let kubeconfig = Some(Kubeconfig { context, overlay: document, files, is_required });
+    respond(args, session, &Command { line: args.exec.clone().unwrap_or_default(), kubeconfig }).await
 }
 
 async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> CommandResult {
@@ -95,6 +101,11 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     // An empty namespace checks the permissions cluster-wide.
     let scope = namespace.as_deref().unwrap_or_default();
     session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
+    if !args.selector.is_empty()
+        && let Some(reason) = lifecycle.selector_error(&session.connection.namespace, &args.selector).await
+    {
+        return Err(CommandError::usage(format!("invalid selector {:?}: {reason}", args.selector)));
+    }
     let screen = session.screen(reporter);
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
     let signals = signals::current()?;

@@ -114,7 +114,7 @@ fn startup_message(address: &str, kubeconfig: &Path, has_default_workloads: bool
     let commands = if has_default_workloads {
         "kubectl get pods -n shop\n    kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m --pause 5s\n    \
          kubectl kapr rollout deployment/web -n shop --set limits.memory=160Mi \\\n        \
-         --pause 5s --analyze auto --lookback 15s --collection-lag 2s\n    kubectl kapr recommend -n shop"
+         --pause 5s --verify --lookback 15s --collection-lag 2s\n    kubectl kapr recommend -n shop"
     } else {
         "kubectl get pods -A"
     };

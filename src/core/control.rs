@@ -219,6 +219,7 @@ pub(crate) mod tests {
             history: Vec::new(),
             has_pod_level_resources: false,
             job: None,
+            not_checked: Vec::new(),
             template: [].into(),
             version: "0".into(),
         };

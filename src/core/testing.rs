@@ -57,6 +57,7 @@ pub(crate) fn container(desired: Resources) -> ContainerView {
         restarts_on: RestartsOn::default(),
         fractions: FractionalBytes::default(),
         is_boosted: false,
+        has_claimed_limits: false,
         restart_count: 0,
         state: ContainerState::Running { since: None, ready: true },
         previous_termination: None,
@@ -79,6 +80,7 @@ pub(crate) fn run_started() -> RunStarted {
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        not_checked: Vec::new(),
         template: ContainerResources::new(),
         version: "0".into(),
     }
@@ -168,6 +170,8 @@ pub(crate) fn preflight_report(workload: WorkloadView, pods: &[PodView], spec: &
         resolved_analysis: None,
         notices: Vec::new(),
         input_warnings: Vec::new(),
+        chosen_startup: None,
+        not_checked: Vec::new(),
     }
 }
 

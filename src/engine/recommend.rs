@@ -1,70 +1,136 @@
 //! The cluster reads of `recommend`. Each recommendation goes through the same preflight as a plan.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::{join_all, try_join_all};
+use serde_json::Value;
+
 use super::preflight::{PreflightDepth, PreflightFailure, PreflightRunner};
+use crate::cluster::ClusterError;
 use crate::cluster::resources::hpas::list_hpas;
-use crate::core::model::workload::{ConflictingController, WorkloadRef};
-use crate::core::recommend::{Candidate, Constraints, Margins, SkipReason, WorkloadRecommendation};
+use crate::cluster::resources::{other_pods, pod_config};
+use crate::core::journal::Record;
+use crate::core::model::operator_owner::OperatorOwner;
+use crate::core::model::pod::{PodPhase, PodView};
+use crate::core::model::resources::Amounts;
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::runtime::{Heap, config_map_names, configured_heaps, containers_of, memory_volume_sizes};
+use crate::core::recommend::{Candidate, Constraints, Options, SkipReason, WorkloadRecommendation, requests_of};
 use crate::core::usage::WorkloadUsage;
 use crate::store::StoreError;
 
+/// The number of a workload's pod templates whose heap settings are read.
+const MAX_TEMPLATES: usize = 4;
+
+/// The limit on concurrent reads of pods.
+const CONCURRENCY: usize = 16;
+
 impl PreflightRunner<'_> {
-    pub async fn candidate(&self, reference: &WorkloadRef) -> Result<Candidate, PreflightFailure> {
+    /// The workload with its pods and HPAs, and a note if the HPAs cannot be read.
+    pub async fn candidate(&self, reference: &WorkloadRef) -> Result<(Candidate, Option<String>), PreflightFailure> {
         let workload = self.workload(reference).await?;
-        let pods = self.cluster.cached_pods(&workload).await?;
-        Ok(Candidate::new(workload, pods))
+        let (pods, hpas) =
+            tokio::join!(self.cluster.cached_pods(&workload), list_hpas(&self.connection.read, reference));
+        let mut candidate = Candidate::new(workload, pods?);
+        let note = hpas.map(|hpas| candidate.add_hpas(hpas)).err().map(|error| format!("not checked: {error}"));
+        Ok((candidate, note))
+    }
+
+    pub(crate) async fn cron_jobs(
+        &self,
+        namespace: Option<&str>,
+        selector: &str,
+    ) -> Result<Vec<Candidate>, ClusterError> {
+        let cron_jobs = other_pods::cron_jobs(&self.connection.read, namespace, selector).await?.into_iter();
+        Ok(cron_jobs.map(|job| Candidate::cron_job(job.namespace, job.name, job.resources, job.template)).collect())
+    }
+
+    /// Sorts the running pods that belong to none of `known`: a candidate for those that an operator owns directly, and
+    /// the total requests of the rest.
+    pub(crate) async fn other_pods(
+        &self,
+        namespace: Option<&str>,
+        selector: &str,
+        known: &[Candidate],
+    ) -> Result<(Vec<Candidate>, Amounts), ClusterError> {
+        let known = known.iter().flat_map(Candidate::pods).map(|pod| &pod.uid).collect::<BTreeSet<_>>();
+        let mut by_owner = BTreeMap::<_, Vec<PodView>>::new();
+        for (namespace, pod) in self.cluster.all_pods(namespace, selector).await? {
+            if pod.phase == PodPhase::Running && !known.contains(&pod.uid) {
+                by_owner.entry((namespace, pod.owner_uid.clone())).or_default().push(pod);
+            }
+        }
+        let (mut candidates, mut rest) = (Vec::new(), Vec::new());
+        for chunk in by_owner.iter().collect::<Vec<_>>().chunks(CONCURRENCY) {
+            let reads = chunk
+                .iter()
+                .map(|((namespace, _), pods)| pod_config::pod(&self.connection.read, namespace, &pods[0].name));
+            for (((namespace, owner_uid), pods), manifest) in chunk.iter().zip(try_join_all(reads).await?) {
+                match manifest.filter(|_| owner_uid.is_some()).and_then(|pod| OperatorOwner::of(&pod["metadata"])) {
+                    Some(owner) => candidates.extend(Candidate::of_operator(namespace, &owner, pods)),
+                    None => rest.extend(*pods),
+                }
+            }
+        }
+        Ok((candidates, requests_of(rest)))
     }
 
     pub async fn recommend(
         &self,
-        mut candidate: Candidate,
+        candidate: &Candidate,
         usage: &WorkloadUsage,
-        margins: Margins,
+        options: Options,
     ) -> Result<WorkloadRecommendation, PreflightFailure> {
-        let reference = &candidate.workload.reference;
-        let (hpas, limit_ranges, record) = tokio::join!(
-            list_hpas(&self.connection.read, reference),
-            self.cluster.limit_ranges(&reference.namespace),
-            self.record(&candidate.workload, PreflightDepth::Recommendation)
-        );
-        let (stored, _warnings) = match record {
+        let record = async {
+            let Some(workload) = candidate.workload() else { return Ok(Record::default()) };
+            self.record(workload, PreflightDepth::Recommendation).await.map(|(stored, _warnings)| stored.record)
+        };
+        let (limit_ranges, record) = tokio::join!(self.cluster.limit_ranges(&candidate.subject.namespace), record);
+        let record = match record {
             Err(error @ StoreError::Unreadable { .. }) => {
-                let reason = SkipReason::UnreadableRecord(error.to_string());
-                let pod_count = 0;
-                return Ok(WorkloadRecommendation::new(reference.clone(), pod_count, Some(reason)));
+                return Ok(WorkloadRecommendation::new(
+                    candidate,
+                    Some(SkipReason::UnreadableRecord(error.to_string())),
+                ));
             }
             record => record?,
         };
-        let read_errors = [hpas.as_ref().err(), limit_ranges.as_ref().err()].into_iter().flatten();
-        let notes = read_errors.map(|error| format!("not checked: {error}")).collect::<Vec<_>>();
-        candidate.workload.conflicting_controllers.extend(hpas.into_iter().flatten().map(ConflictingController::Hpa));
-        let constraints = Constraints {
-            margins,
-            record: &stored.record,
-            limit_ranges: limit_ranges.unwrap_or_default(),
-            heaps: &[],
-            server_minor: self.version.minor,
-        };
-        let mut recommendation = self.draft_and_verify(&candidate, usage, &constraints).await?;
-        recommendation.notes.extend(notes);
-        Ok(recommendation)
+        let mut unread = Vec::from_iter(limit_ranges.as_ref().err().map(ToString::to_string));
+        let (limit_ranges, server_minor) = (limit_ranges.unwrap_or_default(), self.version.minor);
+        let constraints =
+            Constraints { options, record: &record, limit_ranges, heaps: &[], memory_volumes: &[], server_minor };
+        let mut draft = candidate.recommend(usage, &constraints);
+        if draft.depends_on_manifests() {
+            match self.manifests(candidate).await {
+                Ok(manifests) => {
+                    let heaps = &self.heaps(candidate, &manifests).await;
+                    let memory_volumes = &manifests.iter().flat_map(memory_volume_sizes).collect::<Vec<_>>();
+                    draft = candidate.recommend(usage, &Constraints { heaps, memory_volumes, ..constraints });
+                }
+                Err(error) => unread.push(format!("heap settings and memory-backed volumes: {error}")),
+            }
+        }
+        if let Some(spec) = draft.run_spec() {
+            draft = draft.verified(&self.check(&spec, PreflightDepth::Recommendation).await?, &spec);
+        }
+        draft.notes.extend(unread.iter().map(|error| format!("not checked: {error}")));
+        Ok(draft)
     }
 
-    /// Drafts a recommendation and runs preflight on it. Only preflight reads heap settings, so the draft is then
-    /// revised with them and checked again if it changed.
-    async fn draft_and_verify(
-        &self,
-        candidate: &Candidate,
-        usage: &WorkloadUsage,
-        constraints: &Constraints<'_>,
-    ) -> Result<WorkloadRecommendation, PreflightFailure> {
-        let draft = candidate.recommend(usage, constraints);
-        let Some(spec) = draft.run_spec() else { return Ok(draft) };
-        let report = self.check(&spec, PreflightDepth::Recommendation).await?;
-        let revised = candidate.recommend(usage, &Constraints { heaps: &report.heap_checks, ..*constraints });
-        Ok(match revised.run_spec() {
-            None => revised,
-            Some(same) if same.recommendation == spec.recommendation => revised.verified(&report, &spec),
-            Some(spec) => revised.verified(&self.check(&spec, PreflightDepth::Recommendation).await?, &spec),
-        })
+    /// One pod of each template, or the template of a `CronJob`.
+    async fn manifests(&self, candidate: &Candidate) -> Result<Vec<Value>, ClusterError> {
+        let namespace = &candidate.subject.namespace;
+        let pods = candidate.pods().iter().map(|pod| (&pod.template_hash, &*pod.name)).collect::<BTreeMap<_, _>>();
+        let reads =
+            pods.values().take(MAX_TEMPLATES).map(|name| pod_config::pod(&self.connection.read, namespace, name));
+        let pods = join_all(reads).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        Ok(pods.into_iter().flatten().chain(candidate.job_template().cloned()).collect())
+    }
+
+    /// The heap settings by container.
+    async fn heaps(&self, candidate: &Candidate, manifests: &[Value]) -> Vec<(String, Heap)> {
+        let names = manifests.iter().flat_map(containers_of).flat_map(config_map_names).collect();
+        let maps = self.config_maps(&candidate.subject.namespace, names).await;
+        manifests.iter().flat_map(|manifest| configured_heaps(manifest, &maps)).collect()
     }
 }

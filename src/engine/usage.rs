@@ -5,12 +5,16 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use jiff::Timestamp;
 use tokio::sync::Semaphore;
 
 use super::preflight::PreflightRunner;
 use crate::core::analysis::selector::SelectorScope;
+use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::PrometheusSource;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::PreflightError;
 use crate::core::usage::{Period, UsageHistory, UsageReader, UsageTarget, WorkloadUsage};
@@ -19,12 +23,15 @@ use crate::metrics::{Metrics as _, MetricsError, MetricsErrorKind, Prometheus, c
 /// The limit on concurrent history queries, each of which may scan weeks of data.
 const CONCURRENCY: usize = 4;
 
+/// The limit on concurrent reads of workloads.
+const CONCURRENT_READS: usize = 16;
+
 /// The permits that apply the limit across the concurrent runs of a fleet.
 pub const fn query_permits() -> Semaphore {
     Semaphore::const_new(CONCURRENCY)
 }
 
-/// Receives the number of finished queries and the total, which grows when a query is split.
+/// Receives the number of finished queries and the total, which grows with split and follow-up queries.
 pub(crate) type QueryProgress<'a> = &'a (dyn Fn(usize, usize) + Sync);
 
 impl PreflightRunner<'_> {
@@ -37,31 +44,43 @@ impl PreflightRunner<'_> {
         progress: QueryProgress<'_>,
     ) -> Result<Vec<Vec<UsageHistory>>, PreflightError> {
         let Some(source) = specs.first().map(|spec| &spec.policy.analysis.prometheus) else { return Ok(Vec::new()) };
-        let targets = specs.iter().map(|spec| UsageTarget::for_history(spec.recommendation.workload.clone()));
-        let usage = self.usage(source, &targets.collect::<Vec<_>>(), span, notices, progress).await?;
+        let mut targets = Vec::new();
+        for chunk in specs.chunks(CONCURRENT_READS) {
+            targets.extend(join_all(chunk.iter().map(|spec| self.history_target(&spec.recommendation.workload))).await);
+        }
+        let only = if let [spec] = specs { Some(&spec.recommendation.workload) } else { None };
+        let usage = self.usage(source, &targets, only, span, notices, progress).await?;
         let histories = |(spec, usage): (&&RunSpec, WorkloadUsage)| {
             spec.recommendation.containers().iter().map(|(name, target)| usage.history(name, target)).collect()
         };
         Ok(specs.iter().zip(usage).map(histories).collect())
     }
 
-    /// The usage of each target over the `span` that ends now. A discovered Prometheus is named in `notices`.
+    /// A failed read leaves the pods unknown. The caller's preflight makes the same reads, and reports the error.
+    async fn history_target(&self, reference: &WorkloadRef) -> UsageTarget {
+        let target = UsageTarget::for_history(reference);
+        let Ok(Some(workload)) = self.cluster.get_cached(reference).await else { return target };
+        let pods = self.cluster.cached_pods(&workload).await.unwrap_or_default();
+        target.with_pods(pods.iter().filter(|pod| workload.owns(pod)))
+    }
+
+    /// The usage of each target over the `span` that ends now. A discovered Prometheus is named in `notices`. `only` is
+    /// the workload, if it is the only target.
     pub async fn usage(
         &self,
         source: &PrometheusSource,
         targets: &[UsageTarget],
+        only: Option<&WorkloadRef>,
         span: Duration,
         notices: &mut Vec<String>,
         progress: QueryProgress<'_>,
     ) -> Result<Vec<WorkloadUsage>, PreflightError> {
         let period = Period::new(self.clock.now(), span);
-        let mut workloads = targets.iter().filter(|target| !target.queries.is_empty()).map(|target| &target.workload);
-        let scope = match (workloads.next(), workloads.next()) {
-            (None, _) => return Ok(vec![WorkloadUsage::new(period); targets.len()]),
-            (Some(only), None) => SelectorScope::Workload(only),
-            // Discovery probes the whole namespace, because the first workload may have no series.
-            (Some(first), Some(_)) => SelectorScope::Namespace(&first.namespace),
+        let Some(first) = targets.iter().find(|target| !target.queries.is_empty()) else {
+            return Ok(vec![WorkloadUsage::new(period); targets.len()]);
         };
+        // With several targets, discovery probes the whole namespace, because the first may have no series.
+        let scope = only.map_or(SelectorScope::Namespace(&first.namespace), SelectorScope::Workload);
         let source = &self.find_prometheus(source, scope, "usage history", notices).await?;
         let reader = UsageReader::new(targets, source, period);
         let connect = |namespace: &str| connect(source, self.connection, namespace);
@@ -91,12 +110,18 @@ pub async fn read_usage(
             };
             let (expression, at) = reader.query(&batch);
             in_flight.push(async move {
+                // Held during the pause before a retry, so that a server that throttles gets fewer queries.
                 let _permit = permits.acquire().await;
-                (batch, client.instant_query(&expression, at).await)
+                (batch, query_with_retries(&client, &expression, at).await)
             });
         }
         progress(finished, finished + in_flight.len() + reader.pending());
-        let Some((batch, result)) = in_flight.next().await else { return Ok(reader.finish()) };
+        let Some((batch, result)) = in_flight.next().await else {
+            if reader.queue_follow_ups() {
+                continue;
+            }
+            return Ok(reader.finish());
+        };
         finished += 1;
         let error = match result {
             Ok(result) => {
@@ -118,5 +143,15 @@ pub async fn read_usage(
         } else {
             return Err(error);
         }
+    }
+}
+
+async fn query_with_retries(client: &Prometheus, expression: &str, at: Timestamp) -> Result<QueryResult, MetricsError> {
+    let mut retries = 0;
+    loop {
+        let result = client.instant_query(expression, at).await;
+        let Some(delay) = result.as_ref().err().and_then(|error| error.retry_delay(retries)) else { return result };
+        tokio::time::sleep(delay).await;
+        retries += 1;
     }
 }

@@ -4,13 +4,14 @@ use std::process::{ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use tempfile::TempPath;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::process::Child;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::lines::Lines;
-use super::{Hook, HookInput, HookLine, HookResult};
+use super::{Hook, HookInput, HookLine, HookResult, Kubeconfig};
 use crate::core::respond::task::HookOutcome;
 
 /// `EX_TEMPFAIL` from sysexits.h.
@@ -23,8 +24,12 @@ const GRACE_PERIOD: Duration = Duration::from_secs(10);
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shell command line.
-#[derive(Clone, Debug)]
-pub struct Command(pub String);
+#[derive(Clone)]
+pub struct Command {
+    pub line: String,
+    /// `None` leaves the inherited variables as they are.
+    pub kubeconfig: Option<Kubeconfig>,
+}
 
 impl Hook for Command {
     async fn run(
@@ -33,8 +38,8 @@ impl Hook for Command {
         output: mpsc::UnboundedSender<HookLine>,
         stop: oneshot::Receiver<()>,
     ) -> HookResult {
-        let mut child = match self.start(input) {
-            Ok(child) => child,
+        let (mut child, _kubeconfig_file) = match self.start(input) {
+            Ok(started) => started,
             Err(error) => {
                 let message = format!("the command could not be started: {error}");
                 return HookResult { outcome: HookOutcome::Retry, message };
@@ -81,15 +86,17 @@ impl Hook for Command {
 }
 
 impl Command {
-    fn start(&self, input: &HookInput) -> std::io::Result<Child> {
+    fn start(&self, input: &HookInput) -> std::io::Result<(Child, Option<TempPath>)> {
         let (shell, flag) = if cfg!(windows) { ("cmd", "/C") } else { ("sh", "-c") };
         let mut command = tokio::process::Command::new(shell);
-        command.arg(flag).arg(&self.0).envs(input.variables());
+        command.arg(flag).arg(&self.line).envs(input.variables());
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         // Keep the terminal's Ctrl-C from reaching the command; kapr decides when to stop it.
         #[cfg(unix)]
         command.process_group(0);
-        command.spawn()
+        let file = self.kubeconfig.as_ref().map(|kubeconfig| kubeconfig.apply(&mut command, &input.namespace));
+        let file = file.transpose()?.flatten();
+        Ok((command.spawn()?, file))
     }
 }
 

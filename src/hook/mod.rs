@@ -2,6 +2,7 @@
 
 mod command;
 mod http;
+mod kubeconfig;
 mod lines;
 
 use serde_json::{Value, json};
@@ -9,6 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::command::Command;
 pub use self::http::Endpoint;
+pub use self::kubeconfig::Kubeconfig;
 use crate::core::eviction::objects::{EvictionView, TargetPod};
 use crate::core::respond::task::HookOutcome;
 

@@ -1,14 +1,15 @@
 //! The output formats of `export`: a recommendation as a patch (for kustomize, `kubectl patch` or server-side apply),
 //! as Helm values, or as a recommendation file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use serde_json::{Value as Json, json};
+use sha2::{Digest as _, Sha256};
 
 use super::inject::checked_resources;
 use super::tree::{Node, Value, parse};
-use super::workloads::{container_named, containers, field, find_workload};
+use super::workloads::{WorkloadIndex, WorkloadNode, container_named, containers, field};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::Resources;
 use crate::core::model::workload::WorkloadRef;
@@ -38,9 +39,11 @@ impl TemplateLayout {
     /// Locates the recommended containers in the workload's manifest; `None` if the workload is not in the text.
     pub fn find(text: &str, recommendation: &Recommendation, any_namespace: bool) -> Result<Option<Self>, InputError> {
         let documents = parse(text)?;
-        let Some(workload) = find_workload(&documents, &recommendation.workload, any_namespace) else {
-            return Ok(None);
-        };
+        let workload = WorkloadIndex::new(&documents).find(&recommendation.workload, any_namespace);
+        workload.map(|workload| Self::of(workload, recommendation)).transpose()
+    }
+
+    pub(crate) fn of(workload: WorkloadNode<'_>, recommendation: &Recommendation) -> Result<Self, InputError> {
         let present = containers(&workload)?;
         let mut recommended = BTreeMap::new();
         for (name, values) in recommendation.containers() {
@@ -64,7 +67,7 @@ impl TemplateLayout {
             let names = items.iter().map(|item| item.get("name").and_then(Node::text).unwrap_or_default().to_owned());
             (list, names.collect())
         };
-        Ok(Some(Self { recommended, names_by_list: CONTAINER_LISTS.map(names).into() }))
+        Ok(Self { recommended, names_by_list: CONTAINER_LISTS.map(names).into() })
     }
 }
 
@@ -206,20 +209,42 @@ impl Export<'_> {
     }
 }
 
-/// A kustomize component with one patch per workload.
-pub fn component(exports: &[Export<'_>]) -> Json {
+/// A kustomize component with one patch per workload. A base often has no namespace, so a patch names one only for the
+/// workloads in `namesakes`, which share their kind and name with another.
+pub fn component(exports: &[Export<'_>], namesakes: &BTreeSet<WorkloadRef>) -> Json {
     let patches = exports.iter().map(|export| {
         let workload = &export.recommendation.workload;
-        json!({
-            "target": {"group": workload.kind.group(), "version": workload.kind.version(), "kind": workload.kind.name(), "name": workload.name},
-            "patch": yaml(&export.strategic_merge_patch(UnchangedContainers::Named)),
-        })
+        let kind = workload.kind;
+        let mut target =
+            json!({"group": kind.group(), "version": kind.version(), "kind": kind.name(), "name": workload.name});
+        if namesakes.contains(workload) {
+            target["namespace"] = json!(workload.namespace);
+        }
+        json!({"target": target, "patch": yaml(&export.strategic_merge_patch(UnchangedContainers::Named))})
     });
     json!({
         "apiVersion": "kustomize.config.k8s.io/v1alpha1",
         "kind": "Component",
         "patches": patches.collect::<Vec<_>>(),
     })
+}
+
+/// Whether a live workload, as JSON, is known not to be managed by client-side `kubectl apply`. kubectl gives the fields
+/// of such an apply to the next server-side manager, and then removes those that the applied file omits.
+pub fn accepts_partial_apply(workload: &str) -> bool {
+    serde_json::from_str::<Json>(workload).is_ok_and(|workload| {
+        workload["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].is_null()
+    })
+}
+
+/// The field manager for a server-side apply of these exports. An apply removes the fields that its manager set before
+/// and now omits, so each set of values has a manager of its own.
+pub fn field_manager(exports: &[Export<'_>]) -> String {
+    let mut digest = Sha256::new();
+    for export in exports {
+        digest.update(export.strategic_merge_patch(UnchangedContainers::Omitted).to_string());
+    }
+    digest.finalize().iter().take(5).fold("kapr-export-".to_owned(), |name, byte| format!("{name}{byte:02x}"))
 }
 
 /// The `requests` and `limits` maps, with quantities as strings.

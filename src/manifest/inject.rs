@@ -4,9 +4,7 @@
 
 use super::edit::{self, Edit, Writer, apply};
 use super::tree::parse;
-use super::workloads::{
-    ContainerNode, WorkloadNode, container_named, containers, find_workload, is_resource_list, workloads,
-};
+use super::workloads::{ContainerNode, WorkloadNode, container_named, containers, is_resource_list, workloads};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::WorkloadRef;
@@ -174,13 +172,11 @@ fn fitted_values(present: &[ContainerNode<'_>], injection: &Injection<'_>) -> Co
     options.adapt(target, &present.iter().map(current).collect())
 }
 
-/// The recommendation with its `fitted_values`; `None` if the workload is not in the text.
-pub(crate) fn fit_to_manifest(text: &str, injection: &Injection<'_>) -> Result<Option<Recommendation>, InputError> {
+/// The recommendation with its `fitted_values` for this manifest.
+pub(crate) fn fit_to_manifest(node: WorkloadNode<'_>, injection: &Injection<'_>) -> Result<Recommendation, InputError> {
     let workload = &injection.recommendation.workload;
-    let documents = parse(text)?;
-    let Some(node) = find_workload(&documents, workload, injection.any_namespace) else { return Ok(None) };
     let adapted = Recommendation::new(workload.clone(), fitted_values(&containers(&node)?, injection));
-    adapted.map(Some).map_err(|error| InputError::at(node.node.span, error.to_string()))
+    adapted.map_err(|error| InputError::at(node.node.span, error.to_string()))
 }
 
 /// The container's current resources. Fails if `values` would put a request above its limit.

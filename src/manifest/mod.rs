@@ -11,5 +11,5 @@ pub(crate) mod inject;
 pub(crate) mod job;
 pub(crate) mod kustomization;
 pub(crate) mod path;
-mod tree;
-mod workloads;
+pub(crate) mod tree;
+pub(crate) mod workloads;

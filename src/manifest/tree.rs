@@ -1,9 +1,9 @@
 //! A YAML tree with byte ranges, so that one node can be replaced without touching the rest.
 //!
 //! More lenient than the recommendation parser (`source/document.rs`), because manifests contain unrelated fields.
-//! Aliases and merge keys are not resolved; a caller that meets one on the path that it edits must fail.
+//! Merge keys, and aliases other than keys, are not resolved; a caller that meets one on the path that it edits must fail.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
@@ -148,6 +148,8 @@ struct Builder {
     root: Option<Node>,
     /// The stack of open collections.
     open: Vec<OpenCollection>,
+    /// The scalars that have an anchor, by its ID.
+    anchored_scalars: BTreeMap<usize, Value>,
     aliased_anchors: BTreeSet<usize>,
 }
 
@@ -170,7 +172,11 @@ impl Builder {
                 let plain = style == ScalarStyle::Plain && tag.is_none();
                 let null = plain && matches!(&*text, "" | "~" | "null" | "Null" | "NULL");
                 let scalar = || Value::Scalar { text: text.into_owned(), style: quotes(style) };
-                self.add(node(anchor, if null { Value::Null } else { scalar() }));
+                let value = if null { Value::Null } else { scalar() };
+                if anchor != 0 {
+                    self.anchored_scalars.insert(anchor, value.clone());
+                }
+                self.add(node(anchor, value));
             }
             Event::SequenceStart(style, anchor, _) => {
                 let flow = style == StructureStyle::Flow;
@@ -188,7 +194,9 @@ impl Builder {
             }
             Event::Alias(anchor) => {
                 self.aliased_anchors.insert(anchor);
-                self.add(node(0, Value::Alias));
+                let is_key = |open: &OpenCollection| matches!(open.node.value, Value::Map { .. }) && open.key.is_none();
+                let key = self.anchored_scalars.get(&anchor).filter(|_| self.open.last().is_some_and(is_key));
+                self.add(node(0, key.cloned().unwrap_or(Value::Alias)));
             }
             // Stream and document boundaries, and events of unused parser options.
             _ => {}

@@ -1,5 +1,7 @@
 //! Lookup of workloads and containers in YAML documents, in a `List`, and in the `ResourceList` of a KRM function.
 
+use std::collections::BTreeMap;
+
 use super::edit::reject_alias;
 use super::tree::{Document, Node};
 use crate::core::did_you_mean::nearest;
@@ -44,13 +46,29 @@ pub(crate) fn workloads(document: &Document) -> Vec<WorkloadNode<'_>> {
     workloads
 }
 
-/// The first manifest of `workload`.
-pub(crate) fn find_workload<'a>(
-    documents: &'a [Document],
-    workload: &WorkloadRef,
-    any_namespace: bool,
-) -> Option<WorkloadNode<'a>> {
-    documents.iter().flat_map(workloads).find(|node| node.is(workload, any_namespace))
+/// The workloads of a parsed text, by kind and name.
+pub(crate) struct WorkloadIndex<'a>(BTreeMap<(WorkloadKind, String), Vec<WorkloadNode<'a>>>);
+
+impl<'a> WorkloadIndex<'a> {
+    pub(crate) fn new(documents: &'a [Document]) -> Self {
+        let mut index = BTreeMap::<_, Vec<_>>::new();
+        for node in documents.iter().flat_map(workloads) {
+            index.entry((node.kind, node.name.to_owned())).or_default().push(node);
+        }
+        Self(index)
+    }
+
+    /// The manifests with the kind and name of `workload`, in any namespace.
+    pub(crate) fn named(&self, workload: &WorkloadRef) -> &[WorkloadNode<'a>] {
+        self.0.get(&(workload.kind, workload.name.clone())).map(Vec::as_slice).unwrap_or_default()
+    }
+
+    /// The manifest in the workload's namespace, or else the first that may be the workload's.
+    pub(crate) fn find(&self, workload: &WorkloadRef, any_namespace: bool) -> Option<WorkloadNode<'a>> {
+        let named = self.named(workload);
+        let exact = named.iter().find(|node| node.namespace == Some(&workload.namespace));
+        exact.or_else(|| named.iter().find(|node| node.is(workload, any_namespace))).copied()
+    }
 }
 
 fn collect<'a>(node: &'a Node, workloads: &mut Vec<WorkloadNode<'a>>) {

@@ -1,5 +1,5 @@
 //! Discovery of Prometheus-compatible servers: finds candidate Services by their labels, then queries each for the
-//! pods' series. Candidates are reached only through the API server's proxy, and never with credentials.
+//! pods' series. Candidates are reached through the API server's proxy or else a port-forward, never with credentials.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -73,6 +73,12 @@ const PRODUCTS: &[Product] = &[
         components: &["monitoring", "vmselect", ""],
         path_prefix: "/select/0/prometheus",
     },
+    Product {
+        name: "VictoriaMetrics",
+        apps: &["victoria-metrics-cluster"],
+        components: &["vmselect"],
+        path_prefix: "/select/0/prometheus",
+    },
 ];
 
 /// A Service that may be a Prometheus-compatible server.
@@ -82,6 +88,7 @@ struct PrometheusCandidate {
     /// The position of its component in the product's list.
     rank: usize,
     service: ServiceRef,
+    via: ServiceTransport,
 }
 
 /// Why discovery chose no server.
@@ -109,15 +116,48 @@ impl PrometheusCandidate {
         // An unnamed port is referenced by number.
         let port = Some(if port_name.is_empty() { number.to_string() } else { port_name.clone() });
         let (namespace, name) = (service.namespace.clone(), service.name.clone());
-        Some(Self { product, rank, service: ServiceRef { https: port_name.contains("https"), namespace, name, port } })
+        let service = ServiceRef { https: port_name.contains("https"), namespace, name, port };
+        Some(Self { product, rank, service, via: ServiceTransport::Proxy })
     }
 
     /// The flags that name this candidate.
     fn flags(&self) -> String {
+        let via = if self.via == ServiceTransport::PortForward { " --prometheus-via port-forward" } else { "" };
         match self.product.path_prefix {
-            "" => format!("--prometheus-service {}", self.service),
-            prefix => format!("--prometheus-service {} --prometheus-path {prefix}", self.service),
+            "" => format!("--prometheus-service {}{via}", self.service),
+            prefix => format!("--prometheus-service {}{via} --prometheus-path {prefix}", self.service),
         }
+    }
+
+    async fn query(
+        &self,
+        connection: &Connection,
+        selector: &SeriesSelector<'_>,
+        now: Timestamp,
+    ) -> Result<QueryResult, String> {
+        let queries = PROBE_METRICS.map(|metric| format!("{metric}{{{}}}", selector.matchers()));
+        let client = connect(&self.source(selector.source), connection, selector.namespace());
+        let client = client.map_err(|error| error.kind.to_string())?;
+        let response = tokio::time::timeout(PROBE_TIMEOUT, client.query_all(&queries, now)).await;
+        response.map_err(|_| "timed out".to_owned())?.map_err(|error| error.kind.to_string())
+    }
+
+    /// Queries through the proxy. If that fails, as where a firewall separates the API server from the pods, switches
+    /// to a port-forward that works.
+    async fn probe(
+        &mut self,
+        connection: &Connection,
+        selector: &SeriesSelector<'_>,
+        now: Timestamp,
+    ) -> Result<QueryResult, String> {
+        let response = self.query(connection, selector, now).await;
+        if response.is_ok() {
+            return response;
+        }
+        let forwarded = Self { via: ServiceTransport::PortForward, ..self.clone() };
+        let Ok(result) = forwarded.query(connection, selector, now).await else { return response };
+        *self = forwarded;
+        Ok(result)
     }
 
     /// The settings for querying this candidate. Of the user's settings, only those without credentials are kept:
@@ -127,7 +167,7 @@ impl PrometheusCandidate {
         headers.retain(|name, value| configured.headers.get(name) == Some(value));
         PrometheusSource {
             service: Some(self.service.clone()),
-            via: ServiceTransport::Proxy,
+            via: self.via,
             path_prefix: self.product.path_prefix.to_owned(),
             headers,
             labels: configured.labels.clone(),
@@ -151,7 +191,7 @@ pub(crate) async fn discover(
     selector: &SeriesSelector<'_>,
     now: Timestamp,
 ) -> Result<PrometheusSource, DiscoveryFailure> {
-    let candidates = candidates(services);
+    let mut candidates = candidates(services);
     let refuse = |reason: String| {
         Err(DiscoveryFailure { reason, candidates: candidates.iter().map(PrometheusCandidate::flags).collect() })
     };
@@ -164,14 +204,7 @@ pub(crate) async fn discover(
     if candidates.len() > MAX_CANDIDATES {
         return refuse(format!("too many Prometheus Services to probe ({})", candidates.len()));
     }
-    let queries = PROBE_METRICS.map(|metric| format!("{metric}{{{}}}", selector.matchers()));
-    let probe = async |candidate: &PrometheusCandidate| {
-        let client = connect(&candidate.source(selector.source), connection, selector.namespace());
-        let client = client.map_err(|error| error.kind.to_string())?;
-        let response = tokio::time::timeout(PROBE_TIMEOUT, client.query_all(&queries, now)).await;
-        response.map_err(|_| "timed out".to_owned())?.map_err(|error| error.kind.to_string())
-    };
-    let responses = join_all(candidates.iter().map(probe)).await;
+    let responses = join_all(candidates.iter_mut().map(|candidate| candidate.probe(connection, selector, now))).await;
     choose(&candidates, &responses).map(|candidate| candidate.source(selector.source))
 }
 
@@ -249,6 +282,8 @@ mod tests {
     #[case("ingester", "mimir/ingester", None)]
     #[case("single", "vmsingle/monitoring", Some(""))]
     #[case("select", "vmselect/monitoring", Some(" --prometheus-path /select/0/prometheus"))]
+    #[case("select", "victoria-metrics-cluster/vmselect", Some(" --prometheus-path /select/0/prometheus"))]
+    #[case("insert", "victoria-metrics-cluster/vminsert", None)]
     #[case("web", "web", None)]
     fn services_match_by_name_or_labels(#[case] name: &str, #[case] labels: &str, #[case] path: Option<&str>) {
         let flags = PrometheusCandidate::of(&service("monitoring", name, labels)).map(|candidate| candidate.flags());

@@ -39,6 +39,11 @@ pub enum MetricsErrorKind {
     /// 400, 401, 403.
     #[error("refused the request ({status}): {message}")]
     Forbidden { status: u16, message: String },
+    /// 401 for a token that a file or a command may renew.
+    #[error("refused the request (401): {0}")]
+    TokenRejected(String),
+    #[error("the command of --prometheus-token-command {0}: run it in a shell to see why")]
+    TokenCommand(String),
     /// 400 `bad_data`.
     #[error("rejected the query: {0}")]
     BadQuery(String),
@@ -69,6 +74,8 @@ impl MetricsErrorKind {
             | Self::NotPrometheus(text)
             | Self::NoApi(text)
             | Self::Forbidden { message: text, .. }
+            | Self::TokenRejected(text)
+            | Self::TokenCommand(text)
             | Self::BadQuery(text)
             | Self::Execution(text)
             | Self::Unavailable { message: text, .. }
@@ -109,6 +116,19 @@ impl MetricsError {
         }
     }
 
+    /// The pause before sending the same history query again, after it was retried `retries` times. `None` to give up.
+    /// The client itself retries 429 and 401.
+    pub(crate) fn retry_delay(&self, retries: u32) -> Option<Duration> {
+        let max_retries = match &self.kind {
+            _ if self.is_too_expensive() => 0,
+            MetricsErrorKind::Unavailable { status: 408 | 500.., .. } | MetricsErrorKind::Truncated(_) => 3,
+            // More often a wrong address than a dropped connection.
+            MetricsErrorKind::Unreachable(_) => 2,
+            _ => 0,
+        };
+        (retries < max_retries).then(|| Duration::from_secs(1 << retries))
+    }
+
     /// Whether a retry will not help.
     pub const fn is_permanent(&self) -> bool {
         match &self.kind {
@@ -125,9 +145,29 @@ impl MetricsError {
             | MetricsErrorKind::Timeout(_)
             | MetricsErrorKind::Truncated(_)
             | MetricsErrorKind::Partial
+            | MetricsErrorKind::TokenRejected(_)
+            | MetricsErrorKind::TokenCommand(_)
             | MetricsErrorKind::Execution(_)
             | MetricsErrorKind::Unavailable { .. }
             | MetricsErrorKind::Malformed(_) => false,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case::throttled(429, "too many outstanding requests", &[])]
+    #[case::bad_gateway(502, "no reason given", &[1, 2, 4])]
+    #[case::needs_a_smaller_query(503, "query timed out", &[])]
+    #[case::no_such_service(404, "not found", &[])]
+    fn retries_are_bounded(#[case] status: u16, #[case] message: &str, #[case] want: &[u64]) {
+        let error = MetricsError::new("store", MetricsErrorKind::Unavailable { status, message: message.to_owned() });
+        let delays = (0..10).map_while(|retries| error.retry_delay(retries)).map(|delay| delay.as_secs());
+        assert_eq!(delays.collect::<Vec<_>>(), want);
     }
 }

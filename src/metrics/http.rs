@@ -10,13 +10,10 @@ use futures::stream;
 use percent_encoding::percent_decode_str;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Identity, Url, redirect};
-use rustls::ClientConfig;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject as _;
 
 use super::error::{MetricsError, MetricsErrorKind};
 use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
-use crate::cluster::client::tls::{certificates, verifier};
+use super::{tls, token_command};
 use crate::core::analysis::source::PrometheusSource;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -51,7 +48,7 @@ impl HttpTransport {
                 self.client.post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded").body(query.form)
             }
         };
-        request = request.headers(headers(&self.source)?).headers(authorization(&self.source)?);
+        request = request.headers(headers(&self.source)?).headers(authorization(&self.source).await?);
         let response = request.send().await.map_err(|error| MetricsErrorKind::Unreachable(root_cause(&error)))?;
         let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
         let (status, content_type) = (response.status().as_u16(), content_type.unwrap_or_default().to_owned());
@@ -70,6 +67,10 @@ impl Transport for HttpTransport {
 
     fn secrets(&self) -> Vec<String> {
         secrets(&self.source)
+    }
+
+    fn renew_token(&self) -> bool {
+        renew_token(&self.source)
     }
 }
 
@@ -100,14 +101,15 @@ pub(super) fn headers(source: &PrometheusSource) -> Result<HeaderMap, MetricsErr
 }
 
 /// The `Authorization` header for a bearer token or basic authentication, if either is configured.
-pub(super) fn authorization(source: &PrometheusSource) -> Result<HeaderMap, MetricsErrorKind> {
-    let credentials = match (&source.bearer_token_file, &source.basic_user) {
-        (Some(file), _) => format!("Bearer {}", read_secret(file)?),
-        (None, Some(user)) => {
+pub(super) async fn authorization(source: &PrometheusSource) -> Result<HeaderMap, MetricsErrorKind> {
+    let credentials = match (&source.token_command, &source.bearer_token_file, &source.basic_user) {
+        (Some(command), _, _) => format!("Bearer {}", token_command::token(command).await?),
+        (None, Some(file), _) => format!("Bearer {}", read_secret(file)?),
+        (None, None, Some(user)) => {
             let password = source.basic_password_file.as_deref().map(read_secret).transpose()?.unwrap_or_default();
             format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
         }
-        (None, None) => return Ok(HeaderMap::new()),
+        (None, None, None) => return Ok(HeaderMap::new()),
     };
     let invalid =
         |_| MetricsErrorKind::Settings("the token file has characters that a header cannot contain".to_owned());
@@ -116,11 +118,19 @@ pub(super) fn authorization(source: &PrometheusSource) -> Result<HeaderMap, Metr
     Ok(HeaderMap::from_iter([(reqwest::header::AUTHORIZATION, value)]))
 }
 
+/// Discards the token of a command. Returns whether a command or a file may have a newer token.
+pub(super) fn renew_token(source: &PrometheusSource) -> bool {
+    source.token_command.as_deref().inspect(|command| token_command::expire(command)).is_some()
+        || source.bearer_token_file.is_some()
+        || !source.header_files.is_empty()
+}
+
 /// Every secret that is sent, including file contents, for redacting responses.
 pub(super) fn secrets(source: &PrometheusSource) -> Vec<String> {
     let files = source.header_files.values().chain(&source.bearer_token_file).chain(&source.basic_password_file);
     let mut secrets = source.secrets();
     secrets.extend(files.filter_map(|file| read_secret(file).ok()));
+    secrets.extend(source.token_command.iter().flat_map(|command| token_command::secrets(command)));
     // Basic credentials, from a file or from the URL, are sent in Base64, so that form is a secret too.
     if let (Some(user), Some(file)) = (&source.basic_user, &source.basic_password_file) {
         secrets.extend(read_secret(file).ok().map(|password| STANDARD.encode(format!("{user}:{password}"))));
@@ -142,40 +152,15 @@ fn client(source: &PrometheusSource) -> Result<Client, MetricsErrorKind> {
     // A redirect usually leads to a login page. Report it rather than follow it with the token.
     let mut builder =
         crate::http_client::builder(is_plain_http).redirect(redirect::Policy::none()).connect_timeout(CONNECT_TIMEOUT);
-    let identity = match (&source.client_certificate_file, &source.client_key_file) {
-        (Some(certificate), Some(key)) => Some((file_bytes(certificate)?, file_bytes(key)?)),
-        (None, None) => None,
-        (Some(_), None) | (None, Some(_)) => {
-            return Err(MetricsErrorKind::Settings("a client certificate and key must be given together".to_owned()));
-        }
-    };
-    if let Some(file) = source.ca_file.as_ref().filter(|_| !source.insecure_skip_tls_verify) {
-        return builder.tls_backend_preconfigured(tls_config_with_ca(file, identity)?).build().map_err(tls_error);
+    if let Some(config) = tls::config(source)? {
+        return builder.tls_backend_preconfigured(config).build().map_err(tls_error);
     }
-    if let Some((mut pem, key)) = identity {
+    if let Some((mut pem, key)) = tls::identity(source)? {
         pem.push(b'\n');
         pem.extend(key);
         builder = builder.identity(Identity::from_pem(&pem).map_err(tls_error)?);
     }
-    builder.tls_danger_accept_invalid_certs(source.insecure_skip_tls_verify).build().map_err(tls_error)
-}
-
-/// A TLS configuration that trusts `file`, which, as in a kubeconfig, may hold a CA or the server's own certificate.
-/// `identity` is the client certificate and key, in PEM.
-fn tls_config_with_ca(file: &str, identity: Option<(Vec<u8>, Vec<u8>)>) -> Result<ClientConfig, MetricsErrorKind> {
-    let tls_error = |error: rustls::Error| MetricsErrorKind::Settings(format!("TLS cannot be set up: {error}"));
-    let missing = |what: &str| MetricsErrorKind::Settings(format!("no {what}"));
-    let trusted = certificates(&file_bytes(file)?).ok_or_else(|| missing(&format!("certificate in {file}")))?;
-    let verifier = verifier(trusted).map_err(tls_error)?;
-    let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier);
-    let Some((certificate, key)) = identity else { return Ok(config.with_no_client_auth()) };
-    let chain = certificates(&certificate).ok_or_else(|| missing("certificate in the client certificate file"))?;
-    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| missing("private key in the client key file"))?;
-    config.with_client_auth_cert(chain, key).map_err(tls_error)
-}
-
-fn file_bytes(file: &str) -> Result<Vec<u8>, MetricsErrorKind> {
-    std::fs::read(file).map_err(|error| MetricsErrorKind::Settings(format!("cannot read {file}: {error}")))
+    builder.build().map_err(tls_error)
 }
 
 /// Reads a secret from a file. Errors omit the path, in case the secret itself was passed instead.

@@ -6,6 +6,8 @@ mod http;
 mod parse;
 mod prometheus;
 mod service;
+mod tls;
+mod token_command;
 pub(crate) mod trust;
 
 use futures::TryFutureExt as _;
@@ -43,10 +45,12 @@ pub trait Metrics: Send + Sync {
 
 /// Rejects an invalid or unsupported address. Reads no files and sends no request, so a dry run can use it.
 pub(crate) fn validate_address(source: &PrometheusSource) -> Result<(), MetricsError> {
+    let has_trust = source.ca_file.is_some() || source.insecure_skip_tls_verify;
     let result = match (&source.url, &source.service) {
         (Some(url), _) => http::parse_url(url).map(drop),
-        (None, Some(service)) if service.https && source.via == ServiceTransport::PortForward => {
-            let message = "port-forward supports only plain HTTP: use the API server's service proxy or a URL";
+        (None, Some(service)) if service.https && source.via == ServiceTransport::PortForward && !has_trust => {
+            let message =
+                "no public CA signs the certificate of a Service: pass --prometheus-ca-file with the CA that does";
             Err(MetricsErrorKind::Settings(message.to_owned()))
         }
         (None, _) => Ok(()),

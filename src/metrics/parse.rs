@@ -230,7 +230,7 @@ impl RawSeries {
         }
         result.series.push(Series { labels, summary });
         if options.keeps_points {
-            result.points.push(self.values.iter().map(|point| point.0).collect());
+            result.points.push(self.values.iter().chain(&self.value).map(|point| point.0).collect());
         }
     }
 }

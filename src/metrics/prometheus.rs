@@ -29,6 +29,12 @@ const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// arrives first.
 const SERVER_TIMEOUT: &str = "25s";
 
+/// With pauses from 1 to 16 seconds. A server that throttles is healthy, and its queue drains.
+const MAX_THROTTLED_RETRIES: u32 = 5;
+
+/// Thanos sends the informational notes of `PromQL` as warnings, although nothing is missing from the result.
+const INFO_PREFIX: &str = "PromQL info:";
+
 /// Capacity of the channel between the connection and the parser.
 const CHANNEL_CAPACITY: usize = 8;
 
@@ -74,6 +80,11 @@ pub trait Transport: Send + Sync {
     fn secrets(&self) -> Vec<String> {
         Vec::new()
     }
+
+    /// Discards a token that the server has rejected. Returns whether the next request may have another one.
+    fn renew_token(&self) -> bool {
+        false
+    }
 }
 
 /// A client for a Prometheus-compatible server.
@@ -106,9 +117,7 @@ impl Prometheus {
     }
 
     async fn query(&self, query: &str, at: Option<Timestamp>) -> Result<QueryResult, MetricsError> {
-        let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form(query, at)));
-        let response = request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT)));
-        let mut result = response
+        let mut result = (self.exchange_with_retries(&form(query, at)).await)
             .map_err(|error_kind| MetricsError::new(&self.name, error_kind.redacted(&self.transport.secrets())))?;
         // Read the secret files only if there are warnings to redact.
         if !result.warnings.is_empty() {
@@ -116,6 +125,26 @@ impl Prometheus {
             result.warnings.iter_mut().for_each(|text| redact(text, &secrets));
         }
         Ok(result)
+    }
+
+    /// Retries a throttled query with backoff, and a rejected one once with a new token.
+    async fn exchange_with_retries(&self, form: &str) -> Result<QueryResult, MetricsErrorKind> {
+        let (mut throttled, mut has_renewed) = (0, false);
+        loop {
+            let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form.to_owned()));
+            match request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT))) {
+                Err(MetricsErrorKind::Unavailable { status: 429, .. }) if throttled < MAX_THROTTLED_RETRIES => {
+                    tokio::time::sleep(Duration::from_secs(1 << throttled)).await;
+                    throttled += 1;
+                }
+                Err(MetricsErrorKind::Forbidden { status: 401, message }) if self.transport.renew_token() => {
+                    if std::mem::replace(&mut has_renewed, true) {
+                        return Err(MetricsErrorKind::TokenRejected(message));
+                    }
+                }
+                response => return response,
+            }
+        }
     }
 
     async fn exchange(&self, mut form: String) -> Result<QueryResult, MetricsErrorKind> {
@@ -213,7 +242,8 @@ async fn read_success(response: QueryResponse, options: &ParseOptions) -> Result
     }
 }
 
-fn query_result(body: Body) -> Result<QueryResult, MetricsErrorKind> {
+fn query_result(mut body: Body) -> Result<QueryResult, MetricsErrorKind> {
+    body.result.warnings.retain(|warning| !warning.starts_with(INFO_PREFIX));
     match body.status.as_str() {
         "success" if body.is_partial => Err(MetricsErrorKind::Partial),
         "success" => Ok(body.result),
@@ -254,7 +284,8 @@ async fn read_error(response: QueryResponse) -> MetricsErrorKind {
         422 => MetricsErrorKind::Execution(message),
         // Not a query error: a multi-tenant proxy returns 400 for a request without a namespace.
         400 if !content_type.starts_with("text/html") => MetricsErrorKind::Forbidden { status, message },
-        _ if content_type.starts_with("text/html") && status < 500 => {
+        // A proxy may throttle with an error page.
+        _ if content_type.starts_with("text/html") && status < 500 && status != 429 => {
             MetricsErrorKind::NotPrometheus("a web page".to_owned())
         }
         _ => MetricsErrorKind::Unavailable { status, message },

@@ -4,8 +4,9 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 
 use super::error::MetricsErrorKind;
-use super::http::{authorization, headers, secrets};
+use super::http::{authorization, headers, renew_token, secrets};
 use super::prometheus::{Method, QUERY_PATH, QueryRequest, QueryResponse, Transport};
+use super::tls;
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::{ServiceClient, ServiceError, ServiceResponse};
 use crate::core::analysis::source::{PrometheusSource, ServiceRef, ServiceTransport};
@@ -32,8 +33,9 @@ impl InClusterTransport {
                 self.client.through_proxy(http_request(&query, &proxy, &self.source)?).await
             }
             ServiceTransport::PortForward => {
-                let request = port_forward_request(&query, &self.source)?;
-                self.client.through_port_forward(namespace, name, port.as_deref(), request).await
+                let request = port_forward_request(&query, &self.source).await?;
+                let tls = if *https { tls::config(&self.source)? } else { None };
+                self.client.through_port_forward(namespace, name, port.as_deref(), tls, request).await
             }
         };
         let ServiceResponse { status, content_type, body } = response.map_err(into_error_kind)?;
@@ -50,15 +52,19 @@ impl Transport for InClusterTransport {
     fn secrets(&self) -> Vec<String> {
         secrets(&self.source)
     }
+
+    fn renew_token(&self) -> bool {
+        self.source.via == ServiceTransport::PortForward && renew_token(&self.source)
+    }
 }
 
 /// Unlike the API server's proxy, a port-forward passes `Authorization` on to the server.
-fn port_forward_request(
+async fn port_forward_request(
     query: &QueryRequest,
     source: &PrometheusSource,
 ) -> Result<http::Request<Vec<u8>>, MetricsErrorKind> {
     let mut request = http_request(query, "", source)?;
-    request.headers_mut().extend(authorization(source)?);
+    request.headers_mut().extend(authorization(source).await?);
     Ok(request)
 }
 
@@ -92,8 +98,8 @@ fn into_error_kind(error: ServiceError) -> MetricsErrorKind {
 mod tests {
     use super::*;
 
-    #[test]
-    fn only_a_port_forward_sends_the_token() {
+    #[tokio::test]
+    async fn only_a_port_forward_sends_the_token() {
         let token = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&token, "dummy\n").unwrap();
         let source = PrometheusSource {
@@ -101,7 +107,7 @@ mod tests {
             ..PrometheusSource::default()
         };
         let query = QueryRequest { method: Method::Get, form: String::new() };
-        assert_eq!(port_forward_request(&query, &source).unwrap().headers()["authorization"], "Bearer dummy");
+        assert_eq!(port_forward_request(&query, &source).await.unwrap().headers()["authorization"], "Bearer dummy");
         // The API server would treat the header as the client's Kubernetes credentials.
         assert!(http_request(&query, "/proxy", &source).unwrap().headers().is_empty());
     }

@@ -45,7 +45,12 @@ pub(crate) fn credential_uses(
         let secrets = settings.headers.iter().filter(move |(name, value)| redacted.get(*name) != Some(value));
         secrets.map(|(name, _)| (format!("the header {name}"), name.to_lowercase()))
     });
-    let uses = files.chain(headers).map(|(credential, key)| {
+    // A command always comes from this user, but a record may name its destination.
+    let command = source
+        .token_command
+        .iter()
+        .map(|command| ("the token of --prometheus-token-command".to_owned(), format!("command {command}")));
+    let uses = files.chain(headers).chain(command).map(|(credential, key)| {
         let digest = hex_digest(format!("{route} {key:?}"), 64);
         CredentialUse { credential, destination: destination.clone(), digest }
     });
@@ -95,6 +100,7 @@ pub(crate) fn flags(source: &PrometheusSource) -> Vec<String> {
     }
     flags.extend(source.basic_user.iter().map(|user| flag("user", user)));
     flags.extend(credential_files(&source).map(|(flag, file)| flag + file));
+    flags.extend(source.token_command.iter().map(|_| flag("token-command", "COMMAND")));
     flags.extend(source.ca_file.iter().map(|file| flag("ca-file", file)));
     flags.extend(source.insecure_skip_tls_verify.then(|| "--prometheus-insecure-skip-tls-verify".to_owned()));
     flags.extend(source.headers.iter().map(|(name, value)| flag("header", &format!("{name}={value}"))));

@@ -67,7 +67,7 @@ impl Reporter for AdoptReporter {
                 }
                 // The checks are those of the run's own pods, and would contradict a failure on newer ones.
                 if result.outcome != Outcome::Partial(Goal::Validated) {
-                    self.log(&checks::lines(result.checks).join(", "));
+                    self.log(&checks::lines(result.checks, &result.check_scope).join(", "));
                 }
                 if let Some(warning) = checks::startup_warning(result) {
                     self.log(&format!("Warning: {warning}"));
@@ -79,11 +79,11 @@ impl Reporter for AdoptReporter {
                     }
                 }
                 // `result.next` includes `commit` only if the values did not come from a manifest.
-                if let Some(commit) = result.next.iter().find(|next| next.starts_with("kubectl kapr commit ")) {
+                if let Some(commit) = result.next.iter().find(|next| next.verb == "commit") {
                     self.log(
                         "applying a manifest with the old values would replace the pods. If git does not have the new values yet:",
                     );
-                    self.suggest(commit);
+                    self.suggest(&commit.to_string());
                 }
             }
             _ => {}

@@ -7,6 +7,7 @@ use super::rollout::checks;
 use super::term::text;
 use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::journal::{Record, StepRecord, Validated};
 use crate::core::model::workload::WorkloadRef;
 
@@ -25,6 +26,7 @@ pub(crate) struct CommitEvidence {
     /// One line per step and per evaluator.
     steps: Vec<String>,
     checks: Checks,
+    check_scope: CheckScope,
 }
 
 impl CommitEvidence {
@@ -46,6 +48,7 @@ impl CommitEvidence {
             by: text::sanitize(validated.by).into_owned(),
             at: validated.at,
             checks: summary.as_ref().map(Checks::of).unwrap_or_default().rechecked(unhealthy),
+            check_scope: CheckScope::of(validated.started, steps),
             steps: steps.iter().flat_map(|step| step_lines(&prefix(step), step)).collect(),
         }
     }
@@ -64,7 +67,7 @@ impl CommitEvidence {
         let evidence_heading =
             format!("Validated on the running pods by run {} ({}){cluster}:", self.run, self.revision);
         let footer = format!("Validated at {} by {}.", text::time(self.at), self.by);
-        let checks = checks::lines(self.checks).map(|line| format!("- {line}"));
+        let checks = checks::lines(self.checks, &self.check_scope).map(|line| format!("- {line}"));
         let rendering = unverified.map_or_else(
             || "The edit was verified by rendering.".to_owned(),
             |reason| format!("The edit was not verified: {}", text::sanitize(reason)),

@@ -17,7 +17,7 @@ pub(crate) const INSECURE_SKIP_TLS_VERIFY: &str = "--insecure-skip-tls-verify";
 ///
 /// Deploy commands match only as the argument of `adopt`, because messages also quote the user's own deploy command.
 /// `argocd` is absent, because it connects to the Argo CD server and not to the cluster.
-const COMMANDS: [(&str, FlagSyntax); 11] = [
+const COMMANDS: [(&str, FlagSyntax); 12] = [
     ("kubectl kapr", FlagSyntax::Kubectl),
     ("kubectl argo rollouts", FlagSyntax::Kubectl),
     ("kubectl cluster-info", FlagSyntax::Kubectl),
@@ -26,6 +26,7 @@ const COMMANDS: [(&str, FlagSyntax); 11] = [
     ("kubectl get", FlagSyntax::Kubectl),
     ("kubectl patch", FlagSyntax::Kubectl),
     ("kubectl rollout", FlagSyntax::Kubectl),
+    ("kubectl set resources", FlagSyntax::Kubectl),
     (" | kubectl apply", FlagSyntax::Kubectl),
     (" -- flux reconcile", FlagSyntax::Kubectl),
     (" -- helm upgrade", FlagSyntax::Helm),

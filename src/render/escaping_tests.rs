@@ -199,7 +199,7 @@ fn poison_event(event: &mut Event, payload: &str) {
                 .into_values()
                 .map(|resources| (payload.to_owned(), resources))
                 .collect();
-            result.next.iter_mut().for_each(|next| *next = format!("kubectl kapr status deployment/{payload}"));
+            result.next.iter_mut().for_each(|next| next.flags = format!(" deployment/{payload}"));
         }
         Event::StepAtTarget { .. } | Event::StepPassed { .. } => {}
     }

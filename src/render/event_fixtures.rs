@@ -18,6 +18,7 @@ use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
 use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+use crate::core::status::Suggestion;
 
 /// Builds a sequence of timestamped events.
 pub(crate) struct EventScript {
@@ -185,6 +186,7 @@ impl EventScript {
             new_pod_values: template(),
             old_values: Vec::new(),
             checks: crate::core::evidence::Checks::default(),
+            check_scope: crate::core::evidence::scope::CheckScope::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,
@@ -194,7 +196,7 @@ impl EventScript {
             holds_workload: false,
             is_rolling_back: false,
             preempted: Vec::new(),
-            next: next.iter().map(ToString::to_string).collect(),
+            next: next.iter().map(|line| suggestion(line)).collect(),
         })));
     }
 }
@@ -374,4 +376,11 @@ pub(crate) fn replay_events(script: &EventScript, reporter: &mut dyn Reporter) {
         reporter.tick(now);
     }
     reporter.finish().unwrap();
+}
+
+/// A suggestion that is shown as this command line.
+pub(crate) fn suggestion(line: &str) -> Suggestion {
+    let line = line.strip_prefix("kubectl kapr ").unwrap();
+    let (verb, rest) = line.split_at(line.find(" deployment/").unwrap_or(line.len()));
+    Suggestion { verb: verb.to_owned(), workloads: Vec::new(), operand: None, flags: rest.to_owned() }
 }

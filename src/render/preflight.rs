@@ -183,8 +183,8 @@ fn startup_check_message(error: &StartupCheckError) -> String {
     use StartupCheckError as E;
     match error {
         E::TrialPodUnsafe { workload, reason } => reason.message(workload),
-        E::StartupCheckNotRecorded { workload, run } => {
-            format!("run {run} of {workload} was started without --verify-startup, and keeps its settings when resumed")
+        E::StartupCheckNotRecorded { workload, run, flag } => {
+            format!("run {run} of {workload} was started without {flag}, and keeps its settings when resumed")
         }
         E::ReplaceRequiresAdopt => REPLACE_REQUIRES_ADOPT.to_owned(),
         E::ReplaceBlocked { workload, budget } => format!(

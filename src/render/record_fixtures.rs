@@ -127,6 +127,7 @@ impl RecordBuilder {
             history: Vec::new(),
             has_pod_level_resources: false,
             job: None,
+            not_checked: Vec::new(),
             template: ContainerResources::new(),
             version: "0.1.0".into(),
         }))]);

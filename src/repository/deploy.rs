@@ -57,8 +57,8 @@ impl DeployMethod {
                 let needs_namespace = selected.rendered.as_ref().and_then(json::namespace).is_none();
                 Self::KubectlApply { path, is_kustomization, needs_namespace }
             }
-            // Only Helmfile can evaluate a templated values file.
-            (Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files, .. }), Some(release))
+            // Only Helmfile can evaluate its layers and templated values files.
+            (Build::Helm(HelmBuild { chart: ChartSource::Local(chart), files, helmfile: None, .. }), Some(release))
                 if !files.iter().any(|file| is_gotmpl(file)) =>
             {
                 Self::HelmUpgrade {

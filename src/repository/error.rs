@@ -1,5 +1,6 @@
 //! Reasons why no edit can be placed for a workload. An `origin` is the label of the source that renders it.
 
+use super::consumers::{Consumer, Usage};
 use crate::core::model::workload::WorkloadRef;
 use crate::source::diagnostic::{Diagnostic, InputError};
 
@@ -19,8 +20,9 @@ pub enum PlacementError {
     Unrenderable { workload: WorkloadRef, reason: String },
     #[error("{file} is not a source of {workload}, which comes from {origin}")]
     NotRead { workload: WorkloadRef, file: String, origin: String },
+    /// `files`: for each source that has one, a file that selects it.
     #[error("{workload} in namespace {} matches several sources: {}", workload.namespace, list(origins))]
-    Ambiguous { workload: WorkloadRef, origins: Vec<String> },
+    Ambiguous { workload: WorkloadRef, origins: Vec<String>, files: Vec<String> },
     #[error("cannot confirm that {origin} is the source of {workload}: {reason}")]
     Unconfirmed { workload: WorkloadRef, origin: String, reason: String },
     #[error("--values-path: {workload} has no container {container:?}; it has {}", list(present))]
@@ -40,6 +42,8 @@ pub enum PlacementError {
     /// `other`: another environment that reads the file.
     #[error("editing {file} would also change {other}")]
     Shared { file: String, other: String },
+    #[error("{consumer} appears to {}", describe_usage(file, consumer.usage))]
+    Consumed { file: String, consumer: Consumer },
     #[error("editing {file} would also change {field}")]
     SideEffect { file: String, field: String },
     #[error("{file} is generated{}", generator.as_ref().map_or_else(String::new, |by| format!(" by {by}")))]
@@ -61,14 +65,22 @@ impl PlacementError {
         match self {
             Self::Generated { .. } => 4,
             Self::Uneditable(_) => 3,
-            Self::Shared { .. } | Self::Unconfirmed { .. } => 2,
+            Self::Shared { .. } | Self::Consumed { .. } | Self::Unconfirmed { .. } => 2,
             Self::SideEffect { .. } => 1,
             _ => 0,
         }
     }
 }
 
-fn list(names: &[String]) -> String {
+pub(super) fn describe_usage(file: &str, usage: Usage) -> String {
+    match usage {
+        Usage::Writes | Usage::Downloads => format!("overwrite {file}"),
+        Usage::DeploysElsewhere => format!("deploy {file} to another environment"),
+        Usage::MayDeploy | Usage::Reads => format!("read {file}"),
+    }
+}
+
+pub(crate) fn list(names: &[String]) -> String {
     let more = names.len().checked_sub(MAX_NAMES).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
     names[..names.len().min(MAX_NAMES)].join(", ") + &more.unwrap_or_default()
 }

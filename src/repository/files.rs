@@ -1,8 +1,10 @@
 //! The tracked files of a work tree, and pending edits on top of them. Paths are relative to the root, with `/`.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -32,6 +34,8 @@ pub struct Files {
     aliases: BTreeSet<String>,
     /// The committed contents of files that were deleted from the work tree.
     deleted: BTreeMap<String, String>,
+    /// The documents of those `texts` that have been searched for values.
+    parsed: RefCell<BTreeMap<String, Arc<[Value]>>>,
 }
 
 impl Files {
@@ -53,8 +57,8 @@ impl Files {
             // A submodule is listed as a directory.
             metadata.is_file()
         });
-        let mut files =
-            Self { root: root.to_owned(), names, texts, links, aliases: BTreeSet::new(), deleted: BTreeMap::new() };
+        let (aliases, deleted, parsed) = Default::default();
+        let mut files = Self { root: root.to_owned(), names, texts, links, aliases, deleted, parsed };
         files.links = files.links.keys().map(|link| (link.clone(), files.canonical(link))).collect();
         let mut aliases = BTreeMap::new();
         for (link, target) in &files.links {
@@ -204,6 +208,14 @@ impl<'a> Snapshot<'a> {
 
     pub fn documents(&self, name: &str) -> Vec<Value> {
         json_documents(&self.masked_text(name))
+    }
+
+    /// The same, parsed only once for a file without edits. For searches that visit the whole work tree.
+    pub(crate) fn cached_documents(&self, name: &str) -> Arc<[Value]> {
+        if self.edits.contains_key(name) || self.edits.contains_key(self.files.resolve(name)) {
+            return self.documents(name).into();
+        }
+        self.files.parsed.borrow_mut().entry(name.to_owned()).or_insert_with(|| self.documents(name).into()).clone()
     }
 }
 

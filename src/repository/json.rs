@@ -121,6 +121,11 @@ pub(crate) fn leaves(value: &Value) -> BTreeMap<JsonPath, &Value> {
     leaves
 }
 
+/// Whether two scalars are equal. Helm stores every number as a float, so `1.0` comes back as `1`.
+pub(crate) fn is_same(left: &Value, right: &Value) -> bool {
+    left == right || left.is_f64() != right.is_f64() && left.is_number() && left.as_f64() == right.as_f64()
+}
+
 /// The paths of the scalars that differ or exist on one side only.
 pub(crate) fn differences(left: &Value, right: &Value) -> BTreeSet<JsonPath> {
     if left == right {

@@ -112,6 +112,8 @@ pub struct LiveSource {
     pub release: Option<Value>,
     /// Identifies the cluster in `.kapr.yaml`.
     pub cluster: String,
+    /// The kubeconfig context, to compare with those that scripts name.
+    pub context: Option<String>,
 }
 
 impl LiveSource {

@@ -1,11 +1,13 @@
 //! Resource changes in a git work tree: `discovery/` finds the source of a workload, `edit/` finds and verifies the edit,
-//! `render/` runs kustomize and Helm on a scratch copy, and `git.rs` commits.
+//! `render/` runs kustomize and Helm on a scratch copy, `consumers/` reads what cannot be rendered, and `git.rs` commits.
 //!
 //! Only `git.rs` writes to the work tree. Nothing here talks to a cluster: the caller supplies a [`LiveSource`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
+mod advice;
 mod config;
+mod consumers;
 pub(crate) mod deploy;
 mod discovery;
 mod edit;
@@ -16,7 +18,9 @@ mod json;
 pub mod live;
 mod render;
 
+pub use self::advice::Advice;
 use self::config::{CONFIG_FILE, ChartEntry, RepositoryConfig};
+use self::consumers::{Consumers, Usage};
 use self::discovery::catalog::Catalog;
 use self::discovery::select::Lookup;
 use self::edit::generated::ScriptOutputs;
@@ -34,6 +38,7 @@ use crate::core::model::workload::WorkloadRef;
 #[derive(Debug)]
 pub struct Repository {
     catalog: Catalog,
+    consumers: Consumers,
     script_outputs: ScriptOutputs,
     edits: Edits,
 }
@@ -62,9 +67,19 @@ impl PlacementOptions {
 impl Repository {
     /// `remotes`: the URLs of the git remotes.
     pub fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
-        let edits = Edits::new();
-        let script_outputs = ScriptOutputs::scan(Snapshot { files: &files, edits: &edits });
-        Self { catalog: Catalog::new(files, renderer, remotes), script_outputs, edits }
+        let catalog = Catalog::new(files, renderer, remotes);
+        let consumers = Consumers::read(&catalog);
+        Self { script_outputs: ScriptOutputs::scan(consumers.scripts()), catalog, consumers, edits: Edits::new() }
+    }
+
+    fn lookup<'a>(
+        &'a self,
+        workload: &'a WorkloadRef,
+        live: &'a LiveSource,
+        desired: &'a ContainerResources,
+        options: &'a PlacementOptions,
+    ) -> Lookup<'a> {
+        Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, desired, options }
     }
 
     fn snapshot(&self) -> Snapshot<'_> {
@@ -126,10 +141,8 @@ impl Repository {
                 _ => mark_unverified_if_environment_unknown(search_entry(saved)?, live),
             },
         };
-        match placement.unverified {
-            Some(reason) if options.strict => Err(PlacementError::Unverified { workload: workload.clone(), reason }),
-            _ => Ok(placement),
-        }
+        with_unknown_consumers(placement, options.strict)
+            .map_err(|reason| PlacementError::Unverified { workload: workload.clone(), reason })
     }
 
     /// Prefers an edit that changes nothing else, even with `--allow-shared`.
@@ -141,8 +154,7 @@ impl Repository {
         options: &PlacementOptions,
     ) -> Result<Placement, PlacementError> {
         let search = |options: &PlacementOptions| {
-            let lookup = Lookup { catalog: &self.catalog, snapshot: self.snapshot(), workload, live, options };
-            place(lookup, &self.script_outputs, desired)
+            place(self.lookup(workload, live, desired, options), &self.script_outputs, &self.consumers)
         };
         search(&PlacementOptions { allow_shared: false, ..options.clone() })
             .or_else(|error| if options.allow_shared { search(options) } else { Err(error) })
@@ -161,6 +173,21 @@ impl Repository {
     /// The number of times that kubectl or helm has rendered.
     pub fn renders(&self) -> usize {
         self.catalog.renderer.runs()
+    }
+}
+
+/// Adds the consumers that were not rendered to why the edit is not verified. The error is the reason, if `--strict`
+/// refuses the edit: it accepts only consumers that cannot deploy the file.
+fn with_unknown_consumers(mut placement: Placement, is_strict: bool) -> Result<Placement, String> {
+    let consumers = &placement.unknown_consumers;
+    let is_risky = placement.unverified.is_some() || consumers.iter().any(|consumer| consumer.usage > Usage::Reads);
+    let names = consumers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let reason = (!names.is_empty()).then(|| format!("kapr cannot render what else uses the edited file: {names}"));
+    placement.unverified =
+        placement.unverified.into_iter().chain(reason).reduce(|first, second| format!("{first}; {second}"));
+    match placement.unverified {
+        Some(reason) if is_strict && is_risky => Err(reason),
+        _ => Ok(placement),
     }
 }
 

@@ -38,6 +38,10 @@ pub struct Behavior {
     pub cpu_demand: i64,
     /// CPU that a busy node leaves to each container, in millicores (`cpu-granted`).
     pub cpu_granted: Option<i64>,
+    /// The node is saturated, so each container gets only the CPU that it requests (`busy-node`).
+    pub busy_node: bool,
+    /// A memory limit below this many bytes makes the container thrash its page cache (`cache-memory`).
+    pub cache_memory: Option<i64>,
     /// HTTP requests per second that each container serves (`request-rate`).
     pub request_rate: u32,
     /// A memory limit below this many bytes OOM-kills child processes and fails some requests (`child-memory`).
@@ -93,6 +97,8 @@ impl Default for Behavior {
             memory_usage: 4 << 20,
             cpu_demand: 10,
             cpu_granted: None,
+            busy_node: false,
+            cache_memory: None,
             request_rate: 0,
             child_memory: None,
             startup_memory: None,
@@ -134,6 +140,8 @@ impl Behavior {
             "memory-usage" => self.memory_usage = quantity::units(text).unwrap_or(self.memory_usage),
             "cpu-demand" => self.cpu_demand = quantity::millis(text).unwrap_or(self.cpu_demand),
             "cpu-granted" => self.cpu_granted = quantity::millis(text),
+            "busy-node" => self.busy_node = enabled,
+            "cache-memory" => self.cache_memory = quantity::units(text),
             "request-rate" => self.request_rate = text.parse().unwrap_or(self.request_rate),
             "child-memory" => self.child_memory = quantity::units(text),
             "startup-memory" => self.startup_memory = quantity::units(text),

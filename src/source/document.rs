@@ -108,6 +108,29 @@ pub fn read(source: &str, content: &str, default_namespace: &str) -> Result<Sour
     Ok(contents)
 }
 
+/// Splits a stream into its Recommendations and VPAs, and the rest, which may be a report. Each result has blanks in
+/// place of the other, so that positions stay valid. `None` if there is no such object.
+pub(crate) fn split_objects(content: &str) -> Option<(String, String)> {
+    let is_object = |document: &Document<'_>| {
+        let mut versions =
+            document.text.split("apiVersion").skip(1).map(|rest| rest.trim_start_matches(['"', '\'', ':', ' ']));
+        versions.any(|version| version.starts_with("kapr.dev/") || version.starts_with("autoscaling.k8s.io/"))
+    };
+    let all = if content.contains("apiVersion") { documents(content) } else { Vec::new() };
+    let blank = |text: &str| text.chars().map(|next| if next == '\n' { next } else { ' ' }).collect::<String>();
+    let (mut objects, mut rest, mut at) = (String::new(), String::new(), 0);
+    all.iter().find(|document| is_object(document))?;
+    for document in &all {
+        let (separator, text) = (&content[at..document.start], document.text);
+        let (in_objects, in_rest) =
+            if is_object(document) { (text.to_owned(), blank(text)) } else { (blank(text), text.to_owned()) };
+        objects.extend([separator, &in_objects]);
+        rest.extend([blank(separator), in_rest]);
+        at = document.start + text.len();
+    }
+    Some((objects, rest))
+}
+
 /// Reads the recommendation in the `functionConfig` of a KRM `ResourceList`.
 pub(crate) fn read_function_config(
     source: &str,

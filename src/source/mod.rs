@@ -87,8 +87,8 @@ pub struct Sources<'a> {
     pub validates_containers: bool,
     /// Whether to fail instead of skipping unusable entries.
     pub strict: bool,
-    /// The workload named on the command line, if any.
-    pub named: Option<&'a WorkloadRef>,
+    /// The workloads named on the command line.
+    pub named: &'a [WorkloadRef],
 }
 
 /// The contents of one source.
@@ -203,9 +203,15 @@ pub(crate) fn from_set(texts: &[String], workload: WorkloadRef) -> Result<Loaded
 }
 
 fn read_text(name: &str, text: &str, sources: &Sources<'_>) -> Result<SourceContents, SourceError> {
-    let contents = krr::read(name, text, sources)
-        .transpose()
-        .unwrap_or_else(|| document::read(name, text, &sources.scope.namespace));
+    let objects = |text: &str| document::read(name, text, &sources.scope.namespace);
+    let (only_objects, rest) = document::split_objects(text).unzip();
+    let contents = krr::read(name, rest.as_deref().unwrap_or(text), sources).and_then(|report| {
+        let Some(report) = report else { return objects(text) };
+        let mut contents = objects(&only_objects.unwrap_or_default())?;
+        contents.recommendations.extend(report.recommendations);
+        contents.unusable.extend(report.unusable);
+        Ok(contents)
+    });
     let contents = match contents {
         Err(_) if text::is_text_table(text) => return Err(SourceError::TextTable { name: escape_unprintable(name) }),
         contents => contents.map_err(Box::new)?,
@@ -237,8 +243,10 @@ fn select_in_scope(
         }
     }
     // If a workload is named, ignore problems with the others.
-    if let Some(named) = sources.named {
-        unusable.retain(|entry| entry.workload == named.to_string() && entry.may_be_in(&named.namespace));
+    if !sources.named.is_empty() {
+        unusable.retain(|entry| {
+            sources.named.iter().any(|named| entry.workload == named.to_string() && entry.may_be_in(&named.namespace))
+        });
     }
     if !unusable.is_empty() {
         let summary = summarize(&unusable);
@@ -255,7 +263,7 @@ fn select_in_scope(
     if recommendations.is_empty() {
         return Err(SourceError::OtherNamespaces { name: name.to_owned(), namespace: namespace.clone(), others });
     }
-    if sources.named.is_none() {
+    if sources.named.is_empty() {
         let count = excluded.len();
         let noun = if count == 1 { "recommendation" } else { "recommendations" };
         (sources.notice)(&format!("skipped from {name}: {count} {noun} for other namespaces ({others})"));

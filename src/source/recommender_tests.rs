@@ -15,7 +15,7 @@ thread_local! {
 
 fn sources_in(scope: &SourceScope) -> Sources<'_> {
     let notice = |text: &str| LAST_NOTICE.with_borrow_mut(|output| *output = format!("{text}\n"));
-    Sources { files: &[], recursive: false, notice, scope, validates_containers: true, strict: false, named: None }
+    Sources { files: &[], recursive: false, notice, scope, validates_containers: true, strict: false, named: &[] }
 }
 
 /// Formats the recommendations and notices from loading `text` as a file named `input`.
@@ -184,7 +184,10 @@ fn an_explicit_namespace_filters_entries() {
 #[case::vpa_of_an_unsupported_kind(&format!("{VPA}\n{}", VPA.replace("shop", "staging").replace("apps/v1", "x/v1")))]
 fn strict_applies_only_to_the_selected_namespace(#[case] text: &str) {
     let show_strict = |scope: SourceScope, named: Option<&WorkloadRef>| {
-        show_with(&Sources { strict: true, named, ..sources_in(&scope) }, text)
+        show_with(
+            &Sources { strict: true, named: named.map(std::slice::from_ref).unwrap_or_default(), ..sources_in(&scope) },
+            text,
+        )
     };
     let shown = show_strict(explicit_namespace("shop"), None);
     assert!(shown.starts_with("input:1 shop/deployment/web "), "{shown}");
@@ -289,4 +292,19 @@ proptest! {
     fn arbitrary_reports_do_not_panic(text in "Namespace,Name,(Type,)?Container,(CPU Requests|Name|,|\"|\n|a|1|->|\r){0,40}|\\{\"scans\": (\\[|\\]|\\{|\\}|\"object\"|:|1|,){0,30}") {
         let _ = show(&text);
     }
+}
+
+#[rstest]
+fn a_recommendation_and_a_report_may_share_a_stream(
+    #[values("{\"scans\": [SCAN]}\n", "scans: [SCAN]\n")] report: &str,
+    #[values("OWN---\nREPORT", "REPORT---\nOWN")] stream: &str,
+) {
+    let scan = r#"{"object": {"kind": "Deployment", "namespace": "a", "name": "api", "container": "app"}, "recommended": {"requests": {"cpu": 1}}}"#;
+    let own = "apiVersion: kapr.dev/v1alpha1\nkind: Recommendation\n\
+        spec: {workload: {kind: Deployment, name: web}, containers: [{name: app, requests: {cpu: 2}}]}\n";
+    let text = stream.replace("OWN", own).replace("REPORT", &report.replace("SCAN", scan));
+    let shown = show(&text);
+    assert!(shown.contains("here/deployment/web app=") && shown.contains("a/deployment/api app="), "{shown}");
+    // Without a separator, the stream is invalid.
+    assert!(!show(&text.replace("---\n", "")).contains("app="));
 }

@@ -26,7 +26,7 @@ fn shop_scope() -> SourceScope {
 }
 
 fn sources<'a>(files: &'a [String], scope: &'a SourceScope) -> Sources<'a> {
-    Sources { files, recursive: false, notice: |_| {}, scope, validates_containers: true, strict: false, named: None }
+    Sources { files, recursive: false, notice: |_| {}, scope, validates_containers: true, strict: false, named: &[] }
 }
 
 /// The names of the loaded workloads, or the error.

@@ -61,6 +61,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        not_checked: Vec::new(),
         template: ContainerResources::new(),
         version: "0.1.0".into(),
     }))

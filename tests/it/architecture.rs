@@ -12,7 +12,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     // Shares the diagnostics of `source`.
     ("manifest", &["core", "source"]),
     ("repository", &["core", "manifest", "source"]),
-    ("cluster", &["core"]),
+    ("cluster", &["core", "http_client"]),
     // `store` and `metrics` use the connection from `cluster`.
     ("store", &["core", "cluster"]),
     ("metrics", &["core", "cluster", "http_client"]),
@@ -50,7 +50,11 @@ const ONLY_IN: &[(&str, &[&str], &str)] = &[
     ("k8s_openapi", &["cluster", "store", "sandbox"], "other layers must not name Kubernetes API types"),
     ("clap", &["commands", "lib"], "only commands parse arguments"),
     ("anyhow", &["commands", "error"], "other layers return typed errors"),
-    ("reqwest", &["source", "metrics", "hook", "http_client", "error"], "only the I/O layers make HTTP requests"),
+    (
+        "reqwest",
+        &["cluster", "source", "metrics", "hook", "http_client", "error"],
+        "only the I/O layers make HTTP requests",
+    ),
     ("std::env::var", &["cluster", "commands"], "pass environment values in as arguments"),
 ];
 

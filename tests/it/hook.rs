@@ -23,12 +23,15 @@ fn hook_input() -> HookInput {
             version: "1".into(),
             node: Some("node-a".into()),
             direct_controller_uid: None,
+            direct_controller: None,
             controller: None,
             job: None,
             empty_dirs: Vec::new(),
             unschedulable: None,
             labels: [("app", "web"), ("tier", "db")].map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
             ready: true,
+            ready_since: None,
+            is_mirror: false,
             is_pending: false,
             terminated: None,
             deleting_at: None,
@@ -79,7 +82,7 @@ async fn run(hook: &impl Hook) -> (HookResult, Vec<String>) {
 #[case("echo too big >&2; exit 3", HookOutcome::Declined, "declined with exit status: 3: too big")]
 #[tokio::test]
 async fn exit_codes(#[case] script: &str, #[case] outcome: HookOutcome, #[case] message: &str) {
-    let (result, _) = run(&Command(script.to_owned())).await;
+    let (result, _) = run(&Command { line: script.to_owned(), kubeconfig: None }).await;
     assert_eq!(result, HookResult { outcome, message: message.to_owned() });
 }
 
@@ -88,7 +91,7 @@ async fn exit_codes(#[case] script: &str, #[case] outcome: HookOutcome, #[case] 
 async fn the_command_gets_the_pod_in_its_environment() {
     let script = "echo $KAPR_POD_NAMESPACE/$KAPR_POD_NAME $KAPR_POD_UID $KAPR_POD_NODE; echo $KAPR_POD_LABELS; \
         printf '%s %s %s' $KAPR_EVICTION $KAPR_RESPONDER $KAPR_ATTEMPT";
-    let (_, lines) = run(&Command(script.to_owned())).await;
+    let (_, lines) = run(&Command { line: script.to_owned(), kubeconfig: None }).await;
     assert_eq!(lines, ["shop/web-1 u-1 node-a", "app=web,tier=db", "pod-1-web-1 acme.io/x 2"]);
 }
 
@@ -101,7 +104,7 @@ async fn the_command_gets_the_pod_in_its_environment() {
 async fn stopping_a_command_sends_sigterm(#[case] script: &str) {
     let (output, mut lines) = mpsc::unbounded_channel();
     let (stop_sender, stop) = oneshot::channel();
-    let command = Command(script.to_owned());
+    let command = Command { line: script.to_owned(), kubeconfig: None };
     let input = hook_input();
     let work = command.run(&input, output, stop);
     let stopping = async {
@@ -155,4 +158,20 @@ async fn connection_errors_are_retried_and_bad_urls_rejected() {
     let (result, _) = run(&Endpoint::new("http://127.0.0.1:1/").unwrap()).await;
     assert_eq!(result.outcome, HookOutcome::Retry);
     assert!(Endpoint::new("ftp://example.com").is_err() && Endpoint::new("nonsense").is_err());
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_command_gets_the_context_and_the_namespace_of_its_pod() {
+    let overlay = serde_json::json!({"contexts": [{"name": "prod", "context": {}}]});
+    let kubeconfig = kapr::hook::Kubeconfig {
+        context: Some("prod".into()),
+        overlay,
+        files: vec!["/config".into()],
+        is_required: true,
+    };
+    let line = r#"echo "$KAPR_CONTEXT ${KUBECONFIG#*:} $(cat "${KUBECONFIG%:*}")"; echo "${KUBECONFIG%:*}""#.to_owned();
+    let (_, lines) = run(&Command { line, kubeconfig: Some(kubeconfig) }).await;
+    assert_eq!(lines[0], r#"prod /config {"contexts":[{"context":{"namespace":"shop"},"name":"prod"}]}"#);
+    assert!(!std::path::Path::new(&lines[1]).exists(), "the overlay is removed");
 }

@@ -93,3 +93,20 @@ fn infeasible_is_a_condition_on_1_34() {
         "Applied Foreign Foreign Pending Applied"
     );
 }
+
+/// The kubelet adds DRA claims to the limits that it sets (KEP-5517). The status is a captured one with that change.
+#[rstest]
+#[case::up_to_1_37(Some("nodeAllocatableResourceClaimStatuses"), "Applied")]
+#[case::from_1_38(Some("extraNodeAllocatableResources"), "Applied")]
+#[case::without_claims(None, "InProgress")]
+fn a_limit_may_include_dra_claims(#[case] field: Option<&str>, #[case] expected: &str) {
+    let pods: Vec<serde_json::Value> = serde_json::from_str(include_str!("../fixtures/pods/1.37/plain.json")).unwrap();
+    let mut pod = pods.last().unwrap().clone();
+    pod["status"]["containerStatuses"][0]["resources"]["limits"]["memory"] = "1152Mi".into();
+    if let Some(field) = field {
+        pod["status"][field] = serde_json::json!([{"containers": ["app"]}]);
+    }
+    let pod: PartialPod = serde_json::from_str(&pod.to_string()).unwrap();
+    let view = pod_view(&pod, &StringInterner::default()).unwrap();
+    assert_eq!(state_name(&classify(&view, &resources("70m", "128Mi"))), expected);
+}

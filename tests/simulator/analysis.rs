@@ -1,4 +1,4 @@
-//! Scenarios with a metric analysis: a harmless or harmful change, a fault of the metrics, and a killed process.
+//! Scenarios with a metric analysis: a monitoring stack, a harmless or harmful change, a fault of the metrics, and a killed process.
 //!
 //! They have their own random stream. The checks use the injected fault and the step times that `status` shows,
 //! never kapr's measurements.
@@ -16,7 +16,7 @@ use crate::environment::{NAMESPACE, start_cluster};
 use crate::process::{Launch, WallClock};
 use crate::scenario::{AMPLE_NODE_CPU, Scenario};
 
-const DEFAULT_SEEDS: u64 = 60;
+const DEFAULT_SEEDS: u64 = 80;
 const INCONCLUSIVE: u8 = 11;
 const LOOKBACK: Duration = Duration::from_mins(1);
 
@@ -42,7 +42,8 @@ spec:
 ";
 
 /// A change, whether it is harmful, and the evaluators that detect harm from such a change.
-const CHANGES: [(&str, bool, [&str; 2]); 4] = [
+const CHANGES: [(&str, bool, [&str; 2]); 5] = [
+    ("app=requests.cpu=20m,limits.cpu=20m", true, ["cpu-throttling", "latency"]),
     ("app=limits.cpu=300m", false, ["cpu-throttling", "latency"]),
     ("app=limits.cpu=110m", true, ["cpu-throttling", "latency"]),
     ("app=limits.memory=112Mi", false, ["memory-headroom:1", "errors"]),
@@ -61,9 +62,21 @@ enum MetricsFault {
     TrafficStops,
 }
 
+/// How a healthy monitoring stack differs from a plain Prometheus.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stack {
+    Plain,
+    KubeletTimestamps,
+    RemoteStore,
+    ScrapedTwice,
+    /// Thanos, whose queue is often full, on nodes without PSI.
+    Thanos,
+}
+
 #[derive(Debug)]
 struct AnalysisScenario {
     base: Scenario,
+    stack: Stack,
     /// The `rollout` command line.
     rollout: String,
     is_harmful: bool,
@@ -94,10 +107,14 @@ impl AnalysisScenario {
             actions: Vec::new(),
             ..Scenario::of(seed)
         };
+        let stack =
+            rng.pick(&[Stack::Plain, Stack::KubeletTimestamps, Stack::RemoteStore, Stack::ScrapedTwice, Stack::Thanos]);
+        // Retries prolong preflight.
+        let preflight = Duration::from_secs(if stack == Stack::Thanos { 40 } else { 1 });
         let fault = (rng.below(4) > 0)
-            .then(|| (fault_for(rng, detector, evaluator == "auto"), Duration::from_secs(1 + rng.below(150))));
-        let kill_after = (rng.below(3) == 0).then(|| Duration::from_secs(2 + rng.below(200)));
-        Self { base, rollout, is_harmful, fault, kill_after }
+            .then(|| (fault_for(rng, detector, evaluator == "auto"), preflight + Duration::from_secs(rng.below(150))));
+        let kill_after = (rng.below(3) == 0).then(|| preflight + Duration::from_secs(1 + rng.below(200)));
+        Self { base, stack, rollout, is_harmful, fault, kill_after }
     }
 }
 
@@ -122,11 +139,22 @@ fn fault_for(rng: &mut SeededRng, evaluator: &str, is_auto: bool) -> MetricsFaul
     }
 }
 
-fn make_healthy(sandbox: &Sandbox) {
-    sandbox.prometheus(|config| {
-        *config = PrometheusConfig { interval: Duration::from_secs(5), ..PrometheusConfig::default() }
-    });
-    sandbox.behave(NAMESPACE, "web-", |pod| (pod.request_rate, pod.unscraped) = (3, false));
+fn make_healthy(sandbox: &Sandbox, stack: Stack) {
+    let plain = PrometheusConfig { interval: Duration::from_secs(5), ..PrometheusConfig::default() };
+    let healthy = match stack {
+        Stack::Plain => plain,
+        Stack::KubeletTimestamps => PrometheusConfig { has_kubelet_timestamps: true, ..plain },
+        Stack::RemoteStore => PrometheusConfig { ingestion_delay: Duration::from_secs(25), ..plain },
+        Stack::ScrapedTwice => PrometheusConfig { is_scraped_twice: true, ..plain },
+        Stack::Thanos => {
+            let warnings = vec!["PromQL info: metric might not be a counter".to_owned()];
+            PrometheusConfig { mode: PrometheusMode::Throttling, has_psi: false, warnings, ..plain }
+        }
+    };
+    sandbox.prometheus(|config| *config = healthy);
+    // The kubelet refreshes its counters within two thirds of `--collection-lag`.
+    let lag = Duration::from_secs(3);
+    sandbox.behave(NAMESPACE, "web-", move |pod| (pod.request_rate, pod.unscraped, pod.metrics_lag) = (4, false, lag));
 }
 
 fn inject(sandbox: &Sandbox, fault: MetricsFault, now: Timestamp) {
@@ -166,7 +194,7 @@ fn check_no_pass_without_data(status: &Value, scenario: &AnalysisScenario, fault
 async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
     let (base, clock) = (&scenario.base, WallClock::new());
     let sandbox = start_cluster(base).await;
-    make_healthy(&sandbox);
+    make_healthy(&sandbox, scenario.stack);
     sandbox
         .apply_yaml(&(MANIFEST.replace("REPLICAS", &base.replicas.to_string()) + "---" + PROMETHEUS_SERVICE))
         .await
@@ -195,7 +223,7 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
         check_no_pass_without_data(&status().await, scenario, fault, since);
         if exit_code == Some(INCONCLUSIVE) {
             situations.push(format!("inconclusive: {}", format!("{fault:?}").split('(').next().unwrap()));
-            make_healthy(&sandbox);
+            make_healthy(&sandbox, scenario.stack);
             sleep(LOOKBACK * 2).await;
             run(3, resume).await;
         }
@@ -207,7 +235,7 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
     let result = (is_validated, items(&status["denied"]).len(), has_passed_step);
     let expected = if scenario.is_harmful { (false, 1, false) } else { (true, 0, true) };
     assert_eq!(result, expected, "validated, denials, any step passed\n{scenario:?}\n{:#}", status["run"]);
-    situations.push(if scenario.is_harmful { "denied" } else { "validated" }.to_owned());
+    situations.push(format!("{} on {:?}", if scenario.is_harmful { "denied" } else { "validated" }, scenario.stack));
     situations
 }
 
@@ -221,8 +249,10 @@ fn missing_or_partial_data_never_passes() {
             .extend(crate::simulation::paused_runtime().block_on(Box::pin(simulate(&AnalysisScenario::of(seed)))));
     }
     let faults = ["ScrapingStops", "PodUnscraped", "MetricDropped", "PartialResponses", "ServerFails", "TrafficStops"];
-    let required =
-        faults.map(|fault| format!("inconclusive: {fault}")).into_iter().chain(["denied".into(), "validated".into()]);
+    let stacks = ["Plain", "KubeletTimestamps", "RemoteStore", "ScrapedTwice", "Thanos"];
+    let results =
+        stacks.into_iter().flat_map(|stack| ["denied", "validated"].map(|result| format!("{result} on {stack}")));
+    let required = faults.map(|fault| format!("inconclusive: {fault}")).into_iter().chain(results);
     let missing = required.filter(|situation| !situations.contains(situation)).collect::<Vec<_>>();
     assert!(!is_default || missing.is_empty(), "no scenario reached {missing:?}");
 }

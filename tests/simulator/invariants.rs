@@ -52,6 +52,7 @@ pub enum Invariant {
     RollbackStays,
     StatusAgrees,
     StopsSoon,
+    SuggestionWorks,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -97,6 +98,7 @@ impl Invariant {
             Self::ChosenValues => "adopt and persist policy keep current values, without injected sidecars",
             Self::RollbackStays => "a Job's retry does not undo a rollback",
             Self::StatusAgrees => "status and report agree with the pods",
+            Self::SuggestionWorks => "a suggested command is neither a usage error nor refused",
             Self::StopsSoon => "after its timeout or a signal, a command starts nothing new and ends soon",
         }
     }

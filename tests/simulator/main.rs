@@ -13,6 +13,8 @@ mod command_line;
 #[cfg(test)]
 mod environment;
 #[cfg(test)]
+mod eviction;
+#[cfg(test)]
 mod faults;
 #[cfg(test)]
 mod fleet;

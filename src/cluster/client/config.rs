@@ -3,21 +3,22 @@
 //! The `Config` is built field by field: `Config::from_custom_kubeconfig` fails on a trailing comma in `NO_PROXY`, and
 //! `Config::infer` silently falls back to the pod's service account.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use http::Uri;
 use kube::config::{AuthInfo, Cluster, KubeconfigError, LoadDataError};
 
-use super::environment::Environment;
+use super::environment::{Environment, PodEnvironment};
 use super::error::ConnectError;
+use super::kubeconfig::MergedKubeconfig;
 use super::options::ConnectOptions;
 use super::{credentials, kubeconfig, proxy, tls};
 use crate::cluster::errors;
 use crate::core::url;
 
 /// The resolved server and user.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ResolvedConfig {
     pub config: kube::Config,
     pub context: Option<String>,
@@ -29,15 +30,20 @@ pub(crate) struct ResolvedConfig {
     pub credential_owner: String,
     /// The user for output and records: `ann`, `ann as bob`.
     pub user: String,
+    /// The kubeconfig files that were read.
+    pub files: Vec<PathBuf>,
+    /// The file and the name of the user's entry.
+    pub user_entry: Option<(PathBuf, String)>,
 }
 
-/// Resolves the configuration. The in-cluster service account is used only if there is no kubeconfig and no flag
-/// selects a cluster.
+/// Resolves the configuration. The in-cluster service account is used only if neither the kubeconfig nor a
+/// flag selects a cluster.
 pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
     let loaded = kubeconfig::load(options, environment)?;
-    let has_no_cluster_flag = options.server.is_none() && options.cluster.is_none() && options.context.is_none();
-    if loaded.files.is_empty() && has_no_cluster_flag && environment.in_cluster {
-        return in_cluster(options, environment);
+    if let Some(pod) = &environment.pod
+        && !kubeconfig::selects_cluster(&loaded, options)?
+    {
+        return in_cluster(pod, &loaded, options, environment);
     }
     let mut selected = kubeconfig::choose(&loaded, options)?;
     override_cluster(&mut selected.cluster, options);
@@ -50,7 +56,8 @@ pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Re
 
     let mut config = kube::Config::new(uri.clone());
     config.proxy_url = proxy::choose(&uri, selected.cluster.proxy_url.as_deref(), environment)?;
-    config.default_namespace = selected.namespace.unwrap_or_else(|| "default".to_owned());
+    config.default_namespace =
+        selected.namespace.or_else(|| environment.pod_namespace()).unwrap_or_else(|| "default".to_owned());
     config.disable_compression = selected.cluster.disable_compression.unwrap_or(false);
     if uri.scheme_str() == Some("https") {
         let owner = describe("cluster", selected.cluster_name.as_ref());
@@ -70,6 +77,8 @@ pub(crate) fn resolve(options: &ConnectOptions, environment: &Environment) -> Re
         user: user_label(&config.auth_info, options, selected.user_name.as_deref()),
         config,
         credential_owner: describe_credential_owner(options, selected.user_name.as_deref()),
+        user_entry: selected.user_name.and_then(|name| Some((loaded.users.file(&name)?.to_owned(), name))),
+        files: loaded.files,
         context: selected.context,
         server_url: redacted_url(&uri),
     })
@@ -91,21 +100,33 @@ fn configure_tls(config: &mut kube::Config, cluster: &Cluster, owner: &str) -> R
     Ok(())
 }
 
-fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<ResolvedConfig, ConnectError> {
-    let mut config =
-        kube::Config::incluster().map_err(|error| ConnectError::InCluster { reason: errors::format_chain(&error) })?;
+fn in_cluster(
+    pod: &PodEnvironment,
+    loaded: &MergedKubeconfig,
+    options: &ConnectOptions,
+    environment: &Environment,
+) -> Result<ResolvedConfig, ConnectError> {
+    let unusable = |error: ConnectError| ConnectError::InCluster { reason: errors::format_chain(&error) };
+    let mut cluster = Cluster { server: Some(pod.server.clone()), ..Cluster::default() };
+    let mut config = kube::Config::new(server_uri(&cluster, None).map_err(unusable)?);
+    let namespace = kubeconfig::context_namespace(loaded, options).or_else(|| environment.pod_namespace());
+    config.default_namespace = namespace.unwrap_or_else(|| "default".to_owned());
     config.proxy_url = proxy::choose(&config.cluster_url, None, environment)?;
     credentials::override_user(&mut config.auth_info, options);
     credentials::validate_user(&config.auth_info, "the flags")?;
-    if options.token.is_some() {
-        config.auth_info.token_file = None;
+    if options.token.is_none() {
+        let path = pod.service_account.join("token");
+        config.auth_info.token_file = Some(path.display().to_string());
+        // kube rereads the file as the kubelet rotates it, but cannot use one that ends in a newline.
+        if !std::fs::read_to_string(path).is_ok_and(|token| !token.is_empty() && token.trim() == token) {
+            credentials::select_credentials(&mut config.auth_info).map_err(unusable)?;
+        }
     }
     config.accept_invalid_certs = options.insecure_skip_tls_verify.unwrap_or(false);
-    if let Some(path) = &options.certificate_authority {
-        let cluster = Cluster { certificate_authority: Some(path.display().to_string()), ..Cluster::default() };
-        config.root_cert = root_certificates(&cluster, "the flags")?;
-        config.root_cert_file = None;
-    }
+    config.root_cert_file = options.certificate_authority.is_none().then(|| pod.service_account.join("ca.crt"));
+    let authority = options.certificate_authority.as_ref().or(config.root_cert_file.as_ref());
+    cluster.certificate_authority = authority.map(|path| path.display().to_string());
+    config.root_cert = root_certificates(&cluster, "this pod")?;
     config.disable_compression = options.disable_compression.unwrap_or(false);
     apply_common_settings(&mut config, options);
     let server_url = redacted_url(&config.cluster_url);
@@ -115,6 +136,8 @@ fn in_cluster(options: &ConnectOptions, environment: &Environment) -> Result<Res
         proxy: config.proxy_url.as_ref().map(redacted_url),
         config,
         context: None,
+        files: Vec::new(),
+        user_entry: None,
         server_url,
         credential_owner: service_account.to_owned(),
         user,
@@ -134,7 +157,7 @@ fn apply_common_settings(config: &mut kube::Config, options: &ConnectOptions) {
     };
 }
 
-fn override_cluster(cluster: &mut Cluster, options: &ConnectOptions) {
+pub(super) fn override_cluster(cluster: &mut Cluster, options: &ConnectOptions) {
     if let Some(server) = &options.server {
         cluster.server = Some(server.clone());
         // The kubeconfig's TLS server name applies only to its own server. client-go also drops it.
@@ -188,11 +211,11 @@ fn root_certificates(cluster: &Cluster, owner: &str) -> Result<Option<Vec<Vec<u8
     Ok(Some(certificates.iter().map(|der| der.to_vec()).collect()))
 }
 
-fn read_file(field: &'static str, path: &Path) -> Result<Vec<u8>, ConnectError> {
+pub(super) fn read_file(field: &'static str, path: &Path) -> Result<Vec<u8>, ConnectError> {
     std::fs::read(path).map_err(|source| ConnectError::File { field, path: path.to_owned(), source })
 }
 
-fn bad_data(field: &'static str, owner: &str, reason: &str) -> ConnectError {
+pub(super) fn bad_data(field: &'static str, owner: &str, reason: &str) -> ConnectError {
     ConnectError::BadData { field, owner: owner.to_owned(), reason: reason.to_owned() }
 }
 

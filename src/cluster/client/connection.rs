@@ -12,11 +12,10 @@ use jiff::{SignedDuration, Timestamp};
 use super::config::{self, ResolvedConfig};
 use super::environment::Environment;
 pub use super::error::ConnectError;
-use super::exec_plugin;
 pub use super::middleware::Invocation;
 use super::middleware::{ClientMode, Hooks, Middleware, Rebuild};
 pub use super::options::{ConnectOptions, Impersonation};
-use super::transport;
+use super::{credentials, exec_plugin, identity, oidc, transport};
 use crate::core::model::recommendation::is_valid_name;
 
 const MAX_NAMESPACE_LEN: usize = 63;
@@ -128,12 +127,17 @@ async fn make_client(
         return Ok(transport.0(&resolved.server_url));
     }
     let mut config = resolved.config.clone();
-    let expires_at = exec_plugin::run_exec_plugin(&mut config.auth_info, environment, hooks.plugin.as_ref()).await;
-    let expires_at =
-        expires_at.map_err(|reason| ConnectError::Credentials { user: resolved.credential_owner.clone(), reason })?;
+    let (user, owner) = (&mut config.auth_info, &resolved.credential_owner);
+    let failed = |reason| ConnectError::Credentials { user: owner.clone(), reason };
+    let plugin_expiry = exec_plugin::run_exec_plugin(user, environment, hooks.plugin.as_ref()).await.map_err(failed)?;
+    let oidc_expiry =
+        oidc::resolve(user, resolved.user_entry.as_ref(), hooks.warning.as_ref()).await.map_err(failed)?;
+    let expires_at = plugin_expiry.or(oidc_expiry);
+    credentials::clean_token(user, owner)?;
+    let identity = identity::take(user, owner)?;
     let http2 = !environment.disable_http2;
     // kube blocks on file reads and on the command of a legacy auth provider.
-    let built = tokio::task::spawn_blocking(move || transport::client(&config, http2)).await;
+    let built = tokio::task::spawn_blocking(move || transport::client(&config, identity, http2)).await;
     let built = built
         .map_err(|error| ConnectError::Client { server: resolved.server_url.clone(), reason: error.to_string() })?;
     Ok(built.map_err(|error| config::connect_error(&error, resolved))?.with_valid_until(expires_at))
@@ -150,14 +154,21 @@ fn client_rebuilder(
     let mut options = options.clone();
     options.context.clone_from(&initial.context);
     let (environment, hooks) = (environment.clone(), hooks.clone());
-    let original_server = initial.server_url.clone();
+    let initial = Arc::new(initial.clone());
     Box::new(move || {
-        let (options, environment, hooks, original_server) =
-            (options.clone(), environment.clone(), hooks.clone(), original_server.clone());
+        let (options, environment, hooks, initial) =
+            (options.clone(), environment.clone(), hooks.clone(), Arc::clone(&initial));
         Box::pin(async move {
+            // A temporary kubeconfig may have been removed since. Its plugin still runs, as in kubectl.
+            if !initial.files.iter().all(|file| file.exists()) {
+                return make_client(&initial, &environment, &hooks).await;
+            }
             let resolved = config::resolve(&options, &environment)?;
-            if resolved.server_url != original_server {
-                return Err(ConnectError::ServerChanged { original: original_server, now: resolved.server_url });
+            if resolved.server_url != initial.server_url {
+                return Err(ConnectError::ServerChanged {
+                    original: initial.server_url.clone(),
+                    now: resolved.server_url,
+                });
             }
             make_client(&resolved, &environment, &hooks).await
         })

@@ -114,6 +114,25 @@ pub(crate) fn select_credentials(user: &mut AuthInfo) -> Result<(), ConnectError
     if has_certificate || user.token.is_some() || user.username.is_some() {
         user.exec = None;
     }
+    if user.token.is_some() || user.username.is_some() {
+        user.auth_provider = None;
+    }
+    Ok(())
+}
+
+/// The text of a secret field of the user, by its name in a kubeconfig.
+pub(super) fn secret(user: &AuthInfo, field: &str) -> Option<String> {
+    Some(serde_json::to_value(user).ok()?.get(field)?.as_str()?.to_owned())
+}
+
+/// Removes the white space around the token, and rejects one that cannot be a header, at which kube would panic.
+pub(super) fn clean_token(user: &mut AuthInfo, owner: &str) -> Result<(), ConnectError> {
+    let Some(token) = secret(user, "token") else { return Ok(()) };
+    if token.trim().contains(char::is_control) {
+        let reason = "contains a line break or another control character".to_owned();
+        return Err(ConnectError::BadData { field: "token", owner: owner.to_owned(), reason });
+    }
+    user.token = Some(token.trim().into());
     Ok(())
 }
 

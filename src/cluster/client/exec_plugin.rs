@@ -28,16 +28,19 @@ pub(crate) async fn run_exec_plugin(
     let Some(exec) = user.exec.take() else { return Ok(None) };
     let credential = run(&exec, environment, on_run).await?;
     let encode = |text: String| base64::engine::general_purpose::STANDARD.encode(text);
-    match (credential.client_certificate_data, credential.client_key_data) {
+    // Some plugins print every field, also those that they do not use.
+    let non_empty = |field: Option<String>| field.filter(|text| !text.is_empty());
+    let token = non_empty(credential.token);
+    match (non_empty(credential.client_certificate_data), non_empty(credential.client_key_data)) {
         (Some(certificate), Some(key)) => {
             user.client_certificate_data = Some(encode(certificate));
             user.client_key_data = Some(encode(key).into());
         }
-        (None, None) if credential.token.is_some() => {}
+        (None, None) if token.is_some() => {}
         _ => return Err(error_message(&exec, "returned neither a token nor a certificate")),
     }
-    user.token = credential.token.map(Into::into);
-    let expires_at = credential.expiration_timestamp.map(|text| text.parse::<Timestamp>()).transpose();
+    user.token = token.map(Into::into);
+    let expires_at = non_empty(credential.expiration_timestamp).map(|text| text.parse::<Timestamp>()).transpose();
     expires_at.map_err(|_| error_message(&exec, "returned an invalid expirationTimestamp"))
 }
 

@@ -1,6 +1,7 @@
 //! The HTTP transport. It replaces kube's, which supports only HTTP/1.1: with HTTP/2, all patches share one connection
 //! and watches share another. kube's layers still add the credentials and headers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -16,6 +17,7 @@ use hyper_util::client::legacy::{Client as HyperClient, Error as HyperError};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kube::client::{Body, ConfigExt as _};
 use kube::{Client, Config};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tower::{BoxError, Service, ServiceBuilder, ServiceExt as _};
 use tower_http::decompression::DecompressionLayer;
 
@@ -32,19 +34,27 @@ const CONNECTION_WINDOW: u32 = 8 << 20;
 
 /// Builds a client from a config with resolved credentials. Blocks on file reads and on a legacy auth provider's
 /// command.
-pub(crate) fn client(config: &Config, http2: bool) -> kube::Result<Client> {
+pub(crate) fn client(config: &Config, identity: Option<CertifiedKey>, http2: bool) -> kube::Result<Client> {
+    let identity = identity.map(Arc::new);
+    let tls = if config.cluster_url.scheme_str() == Some("http") {
+        // Plain HTTP must also work on a machine without CA certificates.
+        rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
+    } else {
+        tls_config_for(config, identity.clone())?
+    };
     let mut direct = HttpConnector::new();
     direct.enforce_http(false);
     direct.set_nodelay(true);
     direct.set_connect_timeout(config.connect_timeout);
     match &config.proxy_url {
-        None => client_with_connector(direct, config, http2),
+        None => client_with_connector(direct, &tls, config, http2),
         Some(proxy) => match proxy.scheme_str() {
-            Some("socks5") => client_with_connector(socks(proxy, direct), config, http2),
-            Some("http") => client_with_connector(tunnel(proxy, direct), config, http2),
+            Some("socks5") => client_with_connector(socks(proxy, direct), &tls, config, http2),
+            Some("http") => client_with_connector(tunnel(proxy, direct), &tls, config, http2),
             Some("https") => {
-                let https = HttpsConnectorBuilder::new().with_tls_config(tls_config_for(config)?).https_or_http();
-                client_with_connector(tunnel(proxy, https.enable_http1().wrap_connector(direct)), config, http2)
+                let https =
+                    HttpsConnectorBuilder::new().with_tls_config(tls_config_for(config, identity)?).https_or_http();
+                client_with_connector(tunnel(proxy, https.enable_http1().wrap_connector(direct)), &tls, config, http2)
             }
             _ => Err(kube::Error::ProxyProtocolUnsupported { proxy_url: Box::new(proxy.clone()) }),
         },
@@ -69,24 +79,23 @@ fn tunnel<C>(proxy: &Uri, connector: C) -> Tunnel<C> {
     }
 }
 
-fn client_with_connector<C>(connector: C, config: &Config, http2: bool) -> kube::Result<Client>
+fn client_with_connector<C>(
+    connector: C,
+    tls: &rustls::ClientConfig,
+    config: &Config,
+    http2: bool,
+) -> kube::Result<Client>
 where
     C: Service<Uri> + Clone + Send + Sync + 'static,
     C::Response: Connection + Read + Write + Send + Unpin + 'static,
     C::Future: Send + 'static,
     C::Error: Into<BoxError>,
 {
-    let tls = if config.cluster_url.scheme_str() == Some("http") {
-        // Plain HTTP must also work on a machine without CA certificates.
-        rustls::ClientConfig::builder().with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()
-    } else {
-        tls_config_for(config)?
-    };
-    let http1_client = pooled_client(connector.clone(), &tls, config, /* http2 */ false)?;
+    let http1_client = pooled_client(connector.clone(), tls, config, /* http2 */ false)?;
     let default_client =
-        if http2 { pooled_client(connector.clone(), &tls, config, http2)? } else { http1_client.clone() };
+        if http2 { pooled_client(connector.clone(), tls, config, http2)? } else { http1_client.clone() };
     // Watches get their own connection. Queued behind many responses, a watch falls behind and the server closes it.
-    let stream_client = if http2 { pooled_client(connector, &tls, config, http2)? } else { http1_client.clone() };
+    let stream_client = if http2 { pooled_client(connector, tls, config, http2)? } else { http1_client.clone() };
     let send = tower::service_fn(move |request: Request<Body>| {
         let client = if request.headers().contains_key(http::header::UPGRADE) {
             // WebSocket upgrades require HTTP/1.1.
@@ -108,9 +117,12 @@ where
     Ok(Client::new(service, config.default_namespace.clone()))
 }
 
-/// kube's TLS config, with kapr's server certificate verifier.
-fn tls_config_for(config: &Config) -> kube::Result<rustls::ClientConfig> {
+/// kube's TLS config, with kapr's client certificate and server certificate verifier.
+fn tls_config_for(config: &Config, identity: Option<Arc<CertifiedKey>>) -> kube::Result<rustls::ClientConfig> {
     let mut tls = config.rustls_client_config()?;
+    if let Some(identity) = identity {
+        tls.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+    }
     // Keep kube's verifier for system roots, and for the in-cluster CA file, which kube reloads.
     if let Some(trusted) = &config.root_cert
         && config.root_cert_file.is_none()

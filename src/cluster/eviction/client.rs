@@ -11,23 +11,22 @@ use kube::{Api, Client};
 use serde_json::{Value, json};
 
 use super::convert;
-use super::partial_pod;
 use super::{Lifecycle, LifecycleWriteResult, TargetPodFilter};
+use super::{owners, partial_pod};
 use crate::cluster::WatchEvent;
 use crate::cluster::cache::list_watch::{list, watch_objects};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::error_class::ApiErrorClass;
 use crate::cluster::resources::pdbs::PdbList;
-use crate::cluster::resources::workloads;
 use crate::cluster::{ClusterError, WriteMode, errors};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
-use crate::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
+use crate::core::eviction::objects::{EvictionView, OwnerRef, RequestView, Target, TargetPod};
+use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::requester::{CONTROLLER_MANAGER, EVICTOR_MANAGER};
 use crate::core::eviction::write::{EvictionObjectRef, ResponderReport, Write};
-use crate::core::model::workload::WorkloadRef;
 
-const PAGE_SIZE: u32 = 500;
+pub(super) const PAGE_SIZE: u32 = 500;
 
 /// The kube-backed [`Lifecycle`] client.
 #[derive(Clone)]
@@ -62,8 +61,21 @@ impl KubeLifecycle {
         eviction_result(&evictions.patch_status(&eviction.name, &apply_params(field_manager, eviction), &patch).await)
     }
 
+    /// The API server's objection to a label selector, if it has one.
+    pub(crate) async fn selector_error(&self, namespace: &str, selector: &str) -> Option<String> {
+        let params = ListParams::default().limit(1).labels(selector);
+        match partial_pod::api(&self.read, namespace).list_metadata(&params).await {
+            Err(kube::Error::Api(status)) if status.code == 400 => Some(errors::one_line(&status.message)),
+            _ => None,
+        }
+    }
+
     /// Calls the eviction subresource with a UID precondition.
     pub(crate) async fn evict(&self, namespace: &str, target: &Target, mode: WriteMode) -> EvictResponse {
+        evict_response(&self.send_eviction(namespace, target, mode).await)
+    }
+
+    async fn send_eviction(&self, namespace: &str, target: &Target, mode: WriteMode) -> kube::Result<Value> {
         // kube's `evict` sends `deleteOptions` as `delete_options`, which the API server ignores. That would lose the
         // precondition and the dry run.
         let mut options = json!({"preconditions": {"uid": &*target.uid.0}});
@@ -77,11 +89,7 @@ impl KubeLifecycle {
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata, "deleteOptions": options});
         let request = http::Request::post(path).header(http::header::CONTENT_TYPE, "application/json");
         let request = request.body(body.to_string().into_bytes()).expect("object names are valid path segments");
-        match self.write.request::<Value>(request).await {
-            Ok(_) => EvictResponse::Accepted,
-            Err(kube::Error::Api(status)) => classify_eviction_error(&status),
-            Err(error) => EvictResponse::Retryable { message: errors::format_error(&error), retry_after: None },
-        }
+        self.write.request::<Value>(request).await
     }
 }
 
@@ -142,7 +150,11 @@ impl Lifecycle for KubeLifecycle {
                 request_result(&requests.patch_status(&request.name, &as_controller(request), &patch).await)
             }
             Write::Evict(target) => {
-                LifecycleWriteResult::EvictResponse(self.evict(namespace, target, WriteMode::Real).await)
+                let response = self.send_eviction(namespace, target, WriteMode::Real).await;
+                match response.as_ref().map_err(error_result) {
+                    Err(refused @ LifecycleWriteResult::Refused { class: ApiErrorClass::Unauthorized, .. }) => refused,
+                    _ => LifecycleWriteResult::EvictResponse(evict_response(&response)),
+                }
             }
             Write::Report { eviction, report } => self.report(namespace, eviction, report, EVICTOR_MANAGER).await,
         }
@@ -179,9 +191,8 @@ impl Lifecycle for KubeLifecycle {
         list(&api, ListParams::default().limit(PAGE_SIZE), "evictionrequests", convert::request_view).await
     }
 
-    async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
-        let workload = workloads::read(&self.read, workload).await?;
-        Ok(workload.map(|workload| usize::try_from(workload.replicas).unwrap_or(usize::MAX)))
+    async fn owner(&self, namespace: &str, owner: &OwnerRef) -> Result<Option<OwnerView>, ClusterError> {
+        owners::read(&self.read, namespace, owner).await
     }
 
     async fn budgets(
@@ -243,6 +254,14 @@ fn gone_as_unknown(result: LifecycleWriteResult) -> LifecycleWriteResult {
     }
 }
 
+fn evict_response(response: &kube::Result<Value>) -> EvictResponse {
+    match response {
+        Ok(_) => EvictResponse::Accepted,
+        Err(kube::Error::Api(status)) => classify_eviction_error(status),
+        Err(error) => EvictResponse::Retryable { message: errors::format_error(error), retry_after: None },
+    }
+}
+
 /// Classifies an error from the eviction subresource.
 fn classify_eviction_error(status: &Status) -> EvictResponse {
     let retry_after = status.details.as_ref().map(|details| details.retry_after_seconds).filter(|seconds| *seconds > 0);
@@ -253,6 +272,7 @@ fn classify_eviction_error(status: &Status) -> EvictResponse {
         ApiErrorClass::NotFound | ApiErrorClass::Conflict | ApiErrorClass::NamespaceTerminating => EvictResponse::Gone,
         // A denial with 429 is retryable: a webhook returns it while it migrates the workload.
         ApiErrorClass::Denied if status.code != 429 => EvictResponse::Denied { message },
+        ApiErrorClass::Invalid | ApiErrorClass::TooLarge => EvictResponse::Denied { message },
         _ => EvictResponse::Retryable { message, retry_after },
     }
 }

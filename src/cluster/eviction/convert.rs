@@ -10,11 +10,12 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{
 use serde_json::{Map, Value, json};
 
 use super::partial_pod::Pod;
+use crate::cluster::wire::annotations::MIRROR;
 use crate::cluster::wire::partial_pod::ContainerStatus;
 use crate::core::eviction::conditions::{Condition, Conditions};
 use crate::core::eviction::objects::{
-    ControllerRef, DriverWrite, EvictionView, Intent, Owner, PodTermination, RequestView, Requester, ResponderState,
-    ResponderView, Target, TargetPod,
+    ControllerRef, DriverWrite, EvictionView, Intent, Owner, OwnerRef, PodTermination, RequestView, Requester,
+    ResponderState, ResponderView, Target, TargetPod,
 };
 use crate::core::eviction::order::{EVICTOR, Responder};
 use crate::core::eviction::requester::REQUESTER;
@@ -43,17 +44,27 @@ pub(crate) fn target_pod(pod: &Pod) -> Option<TargetPod> {
     let mut scheduled = conditions.iter().filter(|condition| &*condition.kind == "PodScheduled");
     let unschedulable = scheduled.find(|condition| condition.reason.as_deref() == Some("Unschedulable"));
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
+    let ready = conditions.iter().find(|condition| &*condition.kind == "Ready" && &*condition.status == "True");
+    let is_mirror = meta.annotations.as_ref().is_some_and(|annotations| annotations.contains_key(MIRROR));
+    let owner_ref = |owner: &OwnerReference| OwnerRef {
+        api_version: owner.api_version.as_str().into(),
+        kind: owner.kind.as_str().into(),
+        name: owner.name.as_str().into(),
+    };
     Some(TargetPod {
         target: Target { name: meta.name.as_deref()?.into(), uid: PodUid::new(meta.uid.as_deref()?) },
         version: or_empty(meta.resource_version.as_ref()),
         node: spec.node_name.as_deref().map(Into::into),
         direct_controller_uid: owner.map(|owner| owner.uid.as_str().into()),
-        controller: owner.and_then(|owner| controller_ref(meta, owner)),
+        direct_controller: owner.map(owner_ref),
+        controller: owner.filter(|_| !is_mirror).and_then(|owner| controller_ref(meta, owner)),
         job: owner.filter(|owner| runs_to_completion(owner)).map(|owner| owner.name.as_str().into()),
         empty_dirs: empty_dirs.map(|volume| volume.name.as_str().into()).collect(),
         unschedulable: unschedulable.map(|condition| condition.message.clone().unwrap_or_default()),
         labels: meta.labels.clone().unwrap_or_default(),
-        ready: conditions.iter().any(|condition| &*condition.kind == "Ready" && &*condition.status == "True"),
+        ready: ready.is_some(),
+        ready_since: ready.and_then(|condition| condition.last_transition_time),
+        is_mirror,
         is_pending: phase == Some("Pending"),
         terminated: terminal_phase.map(|phase| PodTermination { phase, at: last_termination_time(pod) }),
         deleting_at: meta.deletion_timestamp.as_ref().map(|time| time.0),

@@ -3,7 +3,9 @@
 pub mod assignments;
 pub(crate) mod client;
 pub(crate) mod convert;
+mod owners;
 pub(crate) mod partial_pod;
+pub(crate) mod pending;
 pub(crate) mod permissions;
 
 use std::collections::BTreeMap;
@@ -14,9 +16,9 @@ use super::error_class::ApiErrorClass;
 use super::{ClusterError, WatchEvent};
 use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::evictor::EvictResponse;
-use crate::core::eviction::objects::{EvictionView, RequestView, TargetPod};
+use crate::core::eviction::objects::{EvictionView, OwnerRef, RequestView, TargetPod};
+use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::write::Write;
-use crate::core::model::workload::WorkloadRef;
 
 /// The API calls that eviction needs. A rejected write is returned as a value and never retried here.
 pub trait Lifecycle {
@@ -43,11 +45,12 @@ pub trait Lifecycle {
     /// Lists the namespace's `EvictionRequest`s.
     fn requests(&self, namespace: &str) -> impl Future<Output = Result<Vec<RequestView>, ClusterError>> + Send;
 
-    /// A workload's desired replicas; `None` if it does not exist.
-    fn desired_replicas(
+    /// An owner of pods; `None` if it is deleted or being deleted.
+    fn owner(
         &self,
-        workload: &WorkloadRef,
-    ) -> impl Future<Output = Result<Option<usize>, ClusterError>> + Send;
+        namespace: &str,
+        owner: &OwnerRef,
+    ) -> impl Future<Output = Result<Option<OwnerView>, ClusterError>> + Send;
 
     /// The PDBs that select a pod with these labels.
     fn budgets(

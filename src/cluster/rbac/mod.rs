@@ -140,6 +140,7 @@ const ROLLOUT: &[PermissionRule] = &[
     optional("statefulsets.apps", LIST, "select workloads by namespace or label"),
     optional("daemonsets.apps", LIST, "select workloads by namespace or label"),
     optional("rollouts.argoproj.io", LIST, "select workloads by namespace or label"),
+    optional("cronjobs.batch", LIST, "recommend values for CronJobs"),
     optional("replicasets.apps", &["watch"], "share one watch across a fleet"),
     optional("configmaps", &["watch"], "share one watch across a fleet"),
     optional("nodes", &["get"], "check that the target fits the pod's node").cluster_wide(),
@@ -210,6 +211,7 @@ const VERIFY_STARTUP: &[PermissionRule] = &[
     required("pods", &["delete"], "delete the trial pod, or a replacement that does not start"),
     required("services", LIST, "check that no Service would send traffic to a trial pod"),
     required("persistentvolumeclaims", &["get"], "check that a trial pod mounts no exclusive volume"),
+    optional("leases.coordination.k8s.io", LIST, "detect that a trial pod is a standby"),
 ];
 
 /// A feature's permissions, one per verb, in order of use.

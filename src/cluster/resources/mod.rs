@@ -8,6 +8,7 @@ pub(crate) mod mutators;
 pub(crate) mod names;
 pub(crate) mod node_autoscalers;
 pub(crate) mod nodes;
+pub(crate) mod other_pods;
 pub(crate) mod pdbs;
 pub(crate) mod pod_config;
 pub(crate) mod preemptions;

@@ -8,7 +8,7 @@ use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
 /// Marks the mirror pod of a static pod.
-const MIRROR: &str = "kubernetes.io/config.mirror";
+pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
 
 /// Set per container by a `VerticalPodAutoscaler` while its `startupBoost` is active.
 const VPA_BOOST_PREFIX: &str = "vpaCpuStartupBoost/";

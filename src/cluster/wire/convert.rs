@@ -7,7 +7,8 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use serde_json::{Value, json};
 
 use super::partial_pod::{
-    Condition, Container, ContainerStatus, PartialPod, PartialResources, Quantities, Spec, State, StringInterner,
+    Condition, Container, ContainerStatus, PartialPod, PartialResources, Quantities, Spec, State, Status,
+    StringInterner,
 };
 use crate::core::model::containers::Containers;
 use crate::core::model::pod::{
@@ -100,10 +101,12 @@ fn containers(pod: &PartialPod, interner: &StringInterner) -> Containers {
     let status = pod.status.as_ref();
     let regular_statuses = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
     let init_statuses = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
+    let has_claimed_limits = status.is_some_and(Status::has_claimed_resources);
     let view = |position: usize, container: &Container, role: ContainerRole, statuses: &[ContainerStatus]| {
         let status = statuses.iter().find(|status| status.name == container.name);
         let is_boosted = boosted.contains(&container.name);
-        let view = ContainerView { position, is_boosted, ..container_view(container, role, status) };
+        let view =
+            ContainerView { position, is_boosted, has_claimed_limits, ..container_view(container, role, status) };
         (interner.intern(&container.name), view)
     };
     let regular = spec.containers.as_deref().unwrap_or_default().iter().enumerate();
@@ -113,7 +116,7 @@ fn containers(pod: &PartialPod, interner: &StringInterner) -> Containers {
     regular.chain(init).collect()
 }
 
-/// The caller sets `position` and `is_boosted`.
+/// The caller sets `position`, `is_boosted` and `has_claimed_limits`.
 fn container_view(container: &Container, role: ContainerRole, status: Option<&ContainerStatus>) -> ContainerView {
     let restarts_on = |resource: &str| {
         let mut policies = container.resize_policy.iter().flatten();
@@ -128,6 +131,7 @@ fn container_view(container: &Container, role: ContainerRole, status: Option<&Co
         fractions: container.resources.as_ref().map(PartialResources::fractions).unwrap_or_default(),
         restarts_on: RestartsOn { cpu: restarts_on("cpu"), memory: restarts_on("memory") },
         is_boosted: false,
+        has_claimed_limits: false,
         restart_count: status.map_or(0, |status| u32::try_from(status.restart_count).unwrap_or_default()),
         state: status.map_or(ContainerState::Unknown, container_state),
         previous_termination: status.and_then(|status| status.last_state.as_ref()).and_then(termination),

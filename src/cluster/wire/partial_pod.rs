@@ -127,6 +127,18 @@ pub(crate) struct Status {
     pub conditions: Option<Vec<Condition>>,
     pub container_statuses: Option<Vec<ContainerStatus>>,
     pub init_container_statuses: Option<Vec<ContainerStatus>>,
+    /// CPU and memory from DRA claims, up to Kubernetes 1.37.
+    pub node_allocatable_resource_claim_statuses: Option<Vec<IgnoredAny>>,
+    /// The same, from Kubernetes 1.38.
+    pub extra_node_allocatable_resources: Option<Vec<IgnoredAny>>,
+}
+
+impl Status {
+    /// Whether DRA claims give the pod CPU or memory beyond its spec.
+    pub(crate) fn has_claimed_resources(&self) -> bool {
+        let lists = [&self.node_allocatable_resource_claim_statuses, &self.extra_node_allocatable_resources];
+        lists.into_iter().flatten().any(|list| !list.is_empty())
+    }
 }
 
 #[derive(Clone, Debug, Deserialize)]

@@ -53,6 +53,8 @@ const STATUS: &[Field] = &[
     Field(2, "conditions", List(&Message(CONDITION))),
     Field(8, "containerStatuses", List(&Message(CONTAINER_STATUS))),
     Field(10, "initContainerStatuses", List(&Message(CONTAINER_STATUS))),
+    Field(21, "nodeAllocatableResourceClaimStatuses", List(&Message(&[]))),
+    Field(24, "extraNodeAllocatableResources", List(&Message(&[]))),
 ];
 const CONDITION: &[Field] = &[
     Field(1, "type", Text),

@@ -5,6 +5,8 @@ pub(crate) mod fleet;
 pub(crate) mod formats;
 pub mod global;
 pub(crate) mod policy;
+pub(crate) mod prices;
+pub(crate) mod prometheus;
 pub(crate) mod recommendation;
 pub(crate) mod resources;
 pub(crate) mod rollout;

@@ -16,6 +16,12 @@ use crate::core::startup::StartupMode;
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Run options")]
 pub struct PolicyFlags {
+    /// Run every check that suits the change and is possible
+    ///
+    /// Analyzes metrics if a value goes down, and starts a trial pod if a limit goes down and an extra pod is safe. The
+    /// plan and the result list what is not checked. Never evicts. Implies --parallel auto.
+    #[arg(long, help_heading = DEFAULT_HEADING, num_args = 0..=1, default_missing_value = "true", require_equals = true, value_name = "BOOL", hide_possible_values = true)]
+    pub verify: Option<bool>,
     /// Total pods after each step [default: 10%,25%,50%,100%]
     ///
     /// A comma-separated list of percentages of the eligible pods, such as 25%, or pod counts, such as 3.
@@ -140,6 +146,7 @@ impl PolicyFlags {
             require_history: self.require_history,
             persist: self.persist,
             persist_warn: self.persist_warn,
+            verify: self.verify,
             verify_startup: self.verify_startup,
             allow_unhealthy: self.allow_unhealthy,
             analysis: self.analysis.patch(),

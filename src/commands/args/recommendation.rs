@@ -8,7 +8,7 @@ use clap::{Args, ValueHint};
 
 use super::policy::PolicyFlags;
 use super::resources::ResourceFlags;
-use super::workload::parse;
+use super::workload::parse_all;
 use crate::cluster::resources::hpas::list_hpas;
 use crate::cluster::resources::names;
 use crate::commands::environment::{Scope, Stream};
@@ -34,8 +34,8 @@ use crate::source::{LoadedRecommendation, SourceScope, Sources, document, from_s
 pub struct SourceArgs {
     /// The workload, such as deployment/web
     ///
-    /// As TYPE/NAME or TYPE NAME. Optional with -f, because the recommendation names it.
-    #[arg(value_name = "TYPE/NAME", num_args = 0..=2, add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::workloads))]
+    /// As TYPE/NAME or TYPE NAME. With -f, it is optional, and several select from the file.
+    #[arg(value_name = "TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(crate::commands::completion::candidates::workloads))]
     pub workload: Vec<String>,
     /// File, directory, URL or - with recommendations
     ///
@@ -90,11 +90,22 @@ impl SourceArgs {
         session: Option<&Session>,
     ) -> CommandResult<Vec<LoadedRecommendation>> {
         let namespace = &scope.namespace;
-        let named = if self.workload.is_empty() { None } else { Some(parse(&self.workload, namespace)?) };
-        let mut recommendations = self.load_from_source(scope, named.as_ref(), session).await?;
-        recommendations.retain(|loaded| named.as_ref().is_none_or(|named| *named == loaded.recommendation.workload));
-        if recommendations.is_empty() {
-            let named = named.map(|named| named.to_string()).unwrap_or_default();
+        let mut named = parse_all(&self.workload, namespace)?;
+        let mut recommendations = self.load_from_source(scope, &named, session).await?;
+        for named in named.iter_mut().filter(|_| !scope.is_namespace_given && !self.filename.is_empty()) {
+            // Without -n, a name that the file has in only one namespace needs none.
+            let listed = recommendations.iter().map(|loaded| &loaded.recommendation.workload);
+            let same_name = listed.filter(|other| (other.kind, &other.name) == (named.kind, &named.name));
+            if let [only] = same_name.collect::<Vec<_>>()[..] {
+                named.clone_from(only);
+            }
+        }
+        recommendations.retain(|loaded| named.is_empty() || named.contains(&loaded.recommendation.workload));
+        let is_missing =
+            |named: &&WorkloadRef| recommendations.iter().all(|loaded| loaded.recommendation.workload != **named);
+        let missing = named.iter().find(is_missing);
+        if missing.is_some() || recommendations.is_empty() {
+            let named = missing.map(ToString::to_string).unwrap_or_default();
             return Err(CommandError::usage(format!(
                 "no recommendation was found for {named} in namespace {namespace:?}"
             )));
@@ -102,7 +113,7 @@ impl SourceArgs {
         let Some(session) = session else { return Ok(recommendations) };
         let (mut fitted, mut first_refusal) = (Vec::with_capacity(recommendations.len()), None);
         let notify = self.notifier();
-        let has_several = named.is_none() && recommendations.len() > 1;
+        let has_several = named.is_empty() && recommendations.len() > 1;
         for mut loaded in recommendations {
             let is_skippable = loaded.recommender_options.is_some() && has_several && !self.strict;
             match fit_to_workload(&mut loaded, session, notify).await {
@@ -127,7 +138,7 @@ impl SourceArgs {
             let loaded = Self { quiet: true, ..self.clone() }.read(&scope, None).await.unwrap_or_default();
             loaded.into_iter().map(|loaded| loaded.recommendation.workload).collect()
         } else {
-            super::workload::parse_all(&self.workload, &scope.namespace).unwrap_or_default()
+            parse_all(&self.workload, &scope.namespace).unwrap_or_default()
         };
         for workload in &workloads {
             if !matches!(session.cluster.workload(workload).await, Ok(None)) {
@@ -144,9 +155,13 @@ impl SourceArgs {
     async fn load_from_source(
         &self,
         scope: &SourceScope,
-        named: Option<&WorkloadRef>,
+        all_named: &[WorkloadRef],
         session: Option<&Session>,
     ) -> CommandResult<Vec<LoadedRecommendation>> {
+        if all_named.len() > 1 && self.filename.is_empty() {
+            return Err(CommandError::usage("only one workload may be named, unless they are selected from -f FILE"));
+        }
+        let named = all_named.first();
         let namespace = &scope.namespace;
         let require_workload = |flag: &str| {
             let message = format!("{flag} requires a workload: specify TYPE/NAME, such as deployment/web");
@@ -184,7 +199,7 @@ impl SourceArgs {
                     scope,
                     validates_containers: self.validates_containers || session.is_some(),
                     strict: self.strict,
-                    named,
+                    named: all_named,
                 };
                 Ok(load(&sources, &mut ReplayedStdin::default()).await?)
             }
@@ -327,7 +342,13 @@ impl RecommendationArgs {
             recommendation: loaded.recommendation,
             origin: loaded.origin.to_string(),
         });
-        let specs = specs.collect::<Vec<_>>();
+        let mut specs = specs.collect::<Vec<_>>();
+        // The variables name the user's own Prometheus, which knows nothing of a demo.
+        let uses_variables = session.is_none_or(|session| !session.is_embedded);
+        for analysis in specs.iter_mut().filter(|_| uses_variables).map(|spec| &mut spec.policy.analysis) {
+            analysis.prometheus =
+                self.policy.analysis.prometheus.or_variables(std::mem::take(&mut analysis.prometheus))?;
+        }
         match specs.iter().find_map(|spec| spec.policy.analysis.validation_error()) {
             Some(diagnostic) => Err(CommandError::usage(format!("analysis: {diagnostic}"))),
             None => Ok(specs),

@@ -7,6 +7,9 @@ use clap::{Args, ValueEnum};
 use super::fleet::FleetArgs;
 use super::global::DEFAULT_HEADING;
 use super::recommendation::RecommendationArgs;
+use crate::core::fleet::Parallel;
+use crate::core::preflight::RunSpec;
+use crate::engine::preflight::PreflightDepth;
 
 /// Roll out a recommendation to the running pods of a workload as a canary
 ///
@@ -19,16 +22,16 @@ pub struct RolloutArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
     /// Take over from another process that holds the workload's lease
-    #[arg(long, help_heading = DEFAULT_HEADING)]
+    #[arg(long, help_heading = "Run options")]
     pub supersede: bool,
     /// Poll the source during the run, and restart when its recommendation changes
-    #[arg(long, help_heading = DEFAULT_HEADING)]
+    #[arg(long, help_heading = "Run options")]
     pub follow: bool,
     /// A reason to store with the run
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "TEXT")]
+    #[arg(long, help_heading = "Run options", value_name = "TEXT")]
     pub reason: Option<String>,
     /// Stop after this long; the run can be resumed
-    #[arg(long, help_heading = DEFAULT_HEADING, value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
+    #[arg(long, help_heading = "Run options", value_name = "DURATION", value_parser = crate::core::run::policy::parse_timeout)]
     pub timeout: Option<Duration>,
     /// Skip the confirmation prompt
     #[arg(short, long, help_heading = DEFAULT_HEADING)]
@@ -54,6 +57,24 @@ pub enum DryRun {
 }
 
 impl RolloutArgs {
+    /// These arguments with the `--parallel auto` that `--verify` implies for several workloads, if it does.
+    pub(crate) fn with_implied_fleet<'a>(&self, specs: impl Iterator<Item = &'a RunSpec> + Clone) -> Option<Self> {
+        let is_implied = self.fleet.parallel.is_none()
+            && specs.clone().count() > 1
+            && specs.into_iter().any(|spec| spec.policy.verify);
+        let fleet = FleetArgs { parallel: Some(Parallel::Auto), ..self.fleet.clone() };
+        is_implied.then(|| Self { fleet, ..self.clone() })
+    }
+
+    /// How far a plan or a survey checks.
+    pub(crate) const fn survey_depth(&self) -> PreflightDepth {
+        match self.dry_run {
+            DryRun::None => PreflightDepth::Run,
+            DryRun::Client => PreflightDepth::Client,
+            DryRun::Server => PreflightDepth::Plan,
+        }
+    }
+
     /// The fleet flags, if any was given.
     pub fn fleet(&self) -> Option<&FleetArgs> {
         self.fleet.is_set().then_some(&self.fleet)

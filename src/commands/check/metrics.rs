@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::{Check, Group};
 use crate::cluster::client::connection::Connection;
 use crate::cluster::service_client::ServiceClient;
-use crate::commands::args::analysis::PrometheusFlags;
+use crate::commands::args::prometheus::PrometheusFlags;
 use crate::commands::environment;
 use crate::core::analysis::evaluator::{NAMES, evaluators};
 use crate::core::analysis::policy::{AnalysisPolicy, EvaluatorSpec};
@@ -25,11 +25,14 @@ const MAX_LISTED_CANDIDATES: usize = 3;
 
 /// Checks the configured Prometheus, or tries to discover one.
 pub(crate) async fn metrics_group(connection: &Connection, flags: &PrometheusFlags) -> Group {
-    let source = flags.source().unwrap_or_default();
-    let checks = if source.is_configured() {
-        prometheus_checks(connection, &source).await
-    } else {
-        discovery_checks(connection, &source).await
+    let checks = match flags.resolve() {
+        Ok(source) if source.is_configured() => prometheus_checks(connection, &source).await,
+        Ok(source) => discovery_checks(connection, &source).await,
+        Err(error) => vec![Check::warn(
+            "prometheus-named",
+            sanitize(&error.error.to_string()).into_owned(),
+            "correct or unset them",
+        )],
     };
     Group { name: "metrics", checks }
 }
@@ -88,7 +91,8 @@ async fn available_metrics_check(
             let mut label_sets = response.series.iter().map(|series| &series.labels);
             label_sets.any(|set| *set.metric == **metric && !set.pod.is_empty() && !set.container.is_empty())
         };
-        let is_available = evaluator.required_metrics().iter().all(has_container_series);
+        let is_available = evaluator.required_metrics().iter().all(has_container_series)
+            && !evaluator.has_only_placeholders(&response);
         let names = if is_available { &mut available } else { &mut unavailable };
         names.push(evaluator.name());
     }

@@ -16,8 +16,8 @@ use serde_json::json;
 
 use self::metrics::metrics_group;
 use self::permissions::{AccessReviews, feature_name, namespace_check};
-use super::args::analysis::PrometheusFlags;
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
+use super::args::prometheus::PrometheusFlags;
 use super::session::{Session, command_line_flags, write_stderr};
 use super::ui::printer::document;
 use super::ui::progress;

@@ -3,6 +3,7 @@
 mod next_steps;
 mod output;
 mod planner;
+mod refusal;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -63,7 +64,7 @@ pub struct CommitArgs {
     /// Refuse an edit that cannot be verified by rendering
     #[arg(long)]
     pub strict: bool,
-    /// Allow an edit that also changes other environments, or other containers that use the same Helm key
+    /// Allow an edit that also changes other environments or containers, or that a script may overwrite
     #[arg(long)]
     pub allow_shared: bool,
     /// Do not download charts or remote kustomize bases
@@ -181,7 +182,13 @@ async fn selected_items(args: &CommitArgs, session: &Session) -> CommandResult<(
     for stored in list_records(session, args.all_namespaces).await? {
         let result = match &stored.record {
             Ok(record) if record.validated().is_some() => load_item(args, session, &stored.workload, record).await,
-            Ok(_) => continue,
+            Ok(record) => {
+                let unfinished = record
+                    .active()
+                    .map(|_| format!("{} is skipped: its run has not finished", workload_label(&stored.workload)));
+                warn(unfinished.as_slice());
+                continue;
+            }
             Err(reason) => Err(CommandError::refused(format!("its record cannot be read: {reason}"))),
         };
         some_not_loaded |= result.is_err();
@@ -244,11 +251,11 @@ async fn plan_edits(
         let placement = match placement {
             Ok(placement) => reject_dirty(git, &dirty, &placement).map(|()| placement),
             // A repository need not contain everything that runs in a cluster.
-            Err(PlacementError::Absent { .. }) if args.workloads.is_empty() => {
+            Err(refusal) if args.workloads.is_empty() && matches!(refusal.error, PlacementError::Absent { .. }) => {
                 not_in_repository.push(name);
                 continue;
             }
-            Err(error) => Err(with_values_hint(error, &item)),
+            Err(refusal) => Err(refusal::explain(*refusal, &item, args, git)),
         };
         match placement {
             Ok(placement) => {
@@ -273,12 +280,6 @@ async fn plan_edits(
         write_stderr(&format!("no tracked file produces {}\n", not_in_repository.join(", ")));
     }
     Ok(some_not_planned)
-}
-
-/// Adds the values to a refusal, so that the user can enter them by hand.
-fn with_values_hint(error: PlacementError, item: &CommitItem) -> CommandError {
-    let values = item.recommendation.containers().iter().map(|(name, values)| format!("{name}: {values}"));
-    CommandError::from(error).hint(format!("the validated values are {}", values.collect::<Vec<_>>().join("; ")))
 }
 
 /// Refuses uncommitted changes in an edited file, which would become part of the commit. Also refuses them in any other
@@ -318,7 +319,7 @@ async fn commit_all(
         if commits > 0 && item.placement.original_files.iter().any(|(file, text)| git.read(file).as_ref() != Some(text))
         {
             let placement = planner.place(session, &item.recommendation, signals).await?;
-            item.placement = placement.map_err(|error| failed(error.into()))?;
+            item.placement = placement.map_err(|refusal| failed(refusal.error.into()))?;
         }
         let placement = &item.placement;
         if placement.files.is_empty() {

@@ -40,6 +40,9 @@ impl CommitItem {
         for change in &self.placement.changes {
             let _ = writeln!(text, "  {}: {}", change.container, change.describe());
         }
+        for consumer in &self.placement.unknown_consumers {
+            let _ = writeln!(text, "  also used by {}", sanitize(&consumer.to_string()));
+        }
         text
     }
 
@@ -54,6 +57,7 @@ impl CommitItem {
             });
             json!({"container": change.container, "values": values.collect::<Vec<_>>()})
         });
+        let consumers = self.placement.unknown_consumers.iter();
         json!({
             "workload": self.recommendation.workload,
             "run": self.evidence.run,
@@ -62,6 +66,7 @@ impl CommitItem {
             "files": self.placement.files.keys().collect::<Vec<_>>(),
             "verified": self.placement.unverified.is_none(),
             "notVerifiedReason": self.placement.unverified,
+            "unknownConsumers": consumers.map(|one| json!({"file": one.file, "line": one.line})).collect::<Vec<_>>(),
             "commit": self.commit,
         })
     }

@@ -17,13 +17,19 @@ use crate::repository::error::PlacementError;
 use crate::repository::files::Files;
 use crate::repository::git::Git;
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
-use crate::repository::{Placement, PlacementOptions, Renderer, Repository, Tools};
+use crate::repository::{Advice, Placement, PlacementOptions, Renderer, Repository, Tools};
 
 pub(crate) struct Planner {
     repository: Arc<Mutex<Repository>>,
     options: PlacementOptions,
     tools: Tools,
     cluster_id: Option<String>,
+}
+
+/// Why a workload has no edit, and what the user can do about it.
+pub(crate) struct Refusal {
+    pub error: PlacementError,
+    pub advice: Advice,
 }
 
 pub(crate) fn interrupted(signal: i32, message: impl Into<String>) -> CommandError {
@@ -78,12 +84,15 @@ impl Planner {
         session: &Session,
         recommendation: &Recommendation,
         signals: &Signals,
-    ) -> CommandResult<Result<Placement, PlacementError>> {
+    ) -> CommandResult<Result<Placement, Box<Refusal>>> {
         let live = signals.interruptible("interrupted", self.live_source(session, &recommendation.workload)).await??;
         let (repository, desired, options) = (self.repository.clone(), recommendation.clone(), self.options.clone());
         let work = move || {
             let repository = repository.lock().unwrap_or_else(PoisonError::into_inner);
-            repository.place(&desired.workload, &live, desired.containers(), &options)
+            let (workload, values) = (&desired.workload, desired.containers());
+            repository.place(workload, &live, values, &options).map_err(|error| {
+                Box::new(Refusal { advice: repository.advise(workload, &live, values, &options, &error), error })
+            })
         };
         blocking(&self.tools, signals, work).await
     }
@@ -96,7 +105,8 @@ impl Planner {
         let workload_uid = object["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
         // If the cluster ID is not readable, the workload's UID also tells clusters apart.
         let cluster = self.cluster_id.clone().unwrap_or(workload_uid);
-        let mut live = LiveSource { workload: object, cluster, ..LiveSource::default() };
+        let context = session.connection.context.clone();
+        let mut live = LiveSource { workload: object, cluster, context, ..LiveSource::default() };
         let owner = live.owner();
         if let Some(owner) = &owner {
             live.owners.extend(owner_object(session, owner).await);

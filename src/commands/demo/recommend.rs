@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{DemoCluster, analysis_flags, finish_demo, roll_out_file};
+use crate::commands::args::analysis::AnalysisFlags;
 use crate::commands::args::fleet::FleetArgs;
 use crate::commands::args::global::OutputFlags;
 use crate::commands::args::policy::PolicyFlags;
@@ -10,17 +11,17 @@ use crate::commands::recommend::{self, RecommendArgs};
 use crate::commands::sandbox::{SHOP, SHOP_PODS};
 use crate::commands::session::write_stderr;
 use crate::core::exit::Exit;
-use crate::core::fleet::Parallel;
 use crate::core::recommend::Margins;
-use crate::core::startup::StartupMode;
 use crate::error::CommandResult;
 use crate::sandbox::{PROMETHEUS_SERVICE, SandboxConfig};
 
 pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     let manifest = format!("{SHOP}---{PROMETHEUS_SERVICE}");
     let cluster = DemoCluster::open(SandboxConfig::default(), &manifest, SHOP_PODS, "4 deployments").await?;
+    write_stderr("\n");
+    cluster.wait_for_baseline().await;
     write_stderr(
-        "\nThe embedded Prometheus has two weeks of usage data. Ask for a recommendation:\n\n    kubectl kapr recommend -n shop\n\n",
+        "It also has two weeks of usage data. Ask for a recommendation:\n\n    kubectl kapr recommend -n shop\n\n",
     );
     let (session, margins) = (cluster.session(output).await?, Margins::default());
     let args = RecommendArgs {
@@ -38,20 +39,19 @@ pub(crate) async fn run(output: &OutputFlags) -> CommandResult {
     write_stderr(
         "\nNow the values are saved and rolled out, here with shorter steps:\n\n    \
          kubectl kapr recommend -n shop -o yaml > shop.yaml\n    \
-         kubectl kapr rollout -f shop.yaml --analyze auto --verify-startup \\\n        --parallel 3\n\n",
+         kubectl kapr rollout -f shop.yaml --verify\n\n",
     );
-    cluster.wait_for_baseline().await;
     let policy = PolicyFlags {
         steps: "1,100%".parse().ok(),
         pause: Some(Duration::from_secs(1).into()),
         min_ready: Some(Duration::from_secs(1)),
-        verify_startup: Some(StartupMode::Pod),
-        analysis: analysis_flags(),
+        verify: Some(true),
+        analysis: AnalysisFlags { analyze: None, ..analysis_flags() },
         ..PolicyFlags::default()
     };
-    let fleet = FleetArgs { parallel: Some(Parallel::Count(3)), ..FleetArgs::default() };
-    let exit = roll_out_file(session, file, policy, fleet).await?;
-    let epilogue = "No pod was restarted. The memory limit of api still covers the peak of its last start, and worker \
-                    got the CPU that it lacked. `kubectl kapr commit` or `adopt` keeps the values.";
+    let exit = roll_out_file(session, file, policy, FleetArgs::default()).await?;
+    let epilogue = "No pod was restarted. The limits stay, because lower ones would free no capacity, and worker \
+                    got the CPU that it lacked. To keep the values:\n\n    kubectl kapr commit -n shop\n    \
+                    kubectl kapr adopt -f shop.yaml -- git push";
     finish_demo("rollout", epilogue, exit, Exit::Done)
 }

@@ -70,7 +70,9 @@ impl Environment for ProcessEnvironment {
             let mut listener = signal(SignalKind::from_raw(number))?;
             io::Result::Ok(stream::poll_fn(move |context| listener.poll_recv(context)).map(move |()| number))
         };
-        Ok(stream::select_all([listen(SIGINT)?, listen(SIGTERM)?, listen(SIGHUP)?]).boxed())
+        // A listener would undo nohup.
+        let numbers = [SIGINT, SIGTERM].into_iter().chain((!is_sighup_ignored()).then_some(SIGHUP));
+        Ok(stream::select_all(numbers.map(listen).collect::<io::Result<Vec<_>>>()?).boxed())
     }
 
     #[cfg(not(unix))]
@@ -90,5 +92,16 @@ impl Environment for ProcessEnvironment {
 
     fn exit(&self, code: u8) -> ! {
         std::process::exit(code.into())
+    }
+}
+
+/// Whether this process ignores SIGHUP. Without procfs, a child shows it by surviving the signal, because it inherits
+/// the disposition; `sigaction` would need unsafe code.
+#[cfg(unix)]
+fn is_sighup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    match status.lines().find_map(|line| u128::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok()) {
+        Some(mask) => mask & 1 != 0,
+        None => std::process::Command::new("sh").args(["-c", "kill -HUP $$"]).status().is_ok_and(|end| end.success()),
     }
 }

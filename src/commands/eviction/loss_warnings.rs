@@ -1,20 +1,28 @@
-//! Warnings about permanent losses from an eviction: `emptyDir` data, pods without a controller, and failed Jobs.
+//! Warnings about losses from an eviction: `emptyDir` data, pods without a controller, downtime, and failed Jobs.
 
 use std::collections::BTreeMap;
 
+use crate::cluster::KubeLifecycle;
+use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
 use crate::cluster::resources::jobs;
 use crate::commands::session::Session;
 use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::TargetPod;
+use crate::core::eviction::selection::single_replicas;
 use crate::render::term::text;
 
 /// Maximum number of names in a warning.
 pub(super) const MAX_NAMES: usize = 5;
 
 /// One warning per kind of loss.
-pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<String> {
-    let running = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
+pub(super) async fn warnings(session: &Session, lifecycle: &KubeLifecycle, pods: &[TargetPod]) -> Vec<String> {
+    let (mirrors, running): (Vec<_>, Vec<_>) =
+        pods.iter().filter(|pod| pod.terminated.is_none()).partition(|pod| pod.is_mirror);
     let mut out = empty_dir_and_bare_pod_warnings(&running);
+    if !mirrors.is_empty() {
+        out.push(format!("Static pods cannot be evicted: {}.", format_pod_names(&mirrors)));
+    }
+    out.extend(downtime_warning(session, lifecycle, pods).await);
     let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
     for pod in running {
         if let Some(job) = &pod.job {
@@ -28,6 +36,21 @@ pub(super) async fn warnings(session: &Session, pods: &[TargetPod]) -> Vec<Strin
         }
     }
     out
+}
+
+/// Counts pods rather than replicas, which covers every kind of owner and needs no further permission.
+async fn downtime_warning(session: &Session, lifecycle: &KubeLifecycle, pods: &[TargetPod]) -> Option<String> {
+    if single_replicas(pods, pods).is_empty() {
+        return None;
+    }
+    let all = lifecycle.targets(&session.connection.namespace, &TargetPodFilter::default()).await.ok()?;
+    let single = single_replicas(pods, &all);
+    (!single.is_empty()).then(|| {
+        format!(
+            "Evicting a single replica causes downtime until its replacement is ready: {}.",
+            format_pod_names(&single)
+        )
+    })
 }
 
 pub(super) fn format_pod_names(pods: &[&TargetPod]) -> String {

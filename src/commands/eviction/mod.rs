@@ -47,9 +47,9 @@ const MAX_PROMPT_NAMES: usize = 10;
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::EVICT)]
 pub struct EvictArgs {
-    /// Pods to evict, or a workload to evict all of its pods
+    /// Pods to evict, or workloads to evict all of their pods
     ///
-    /// Accepts pod/NAME…, pod NAME… or TYPE/NAME.
+    /// Accepts pod/NAME…, pod NAME…, TYPE/NAME… or TYPE NAME….
     #[arg(value_name = "pod/NAME | TYPE/NAME", num_args = 0.., add = clap_complete::ArgValueCompleter::new(super::completion::candidates::pods))]
     pub pods_or_workload: Vec<String>,
     /// Label selector of the pods to evict
@@ -75,7 +75,7 @@ pub struct EvictArgs {
     pub mode: ModeFlag,
     /// Maximum number of unavailable pods
     ///
-    /// Includes evicted pods whose replacement is not ready yet.
+    /// Includes evicted pods whose replacement is not available yet. Applies to all selected workloads together.
     #[arg(long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u32).range(1..))]
     pub max_unavailable: u32,
     /// Withdraw pending evictions after this long
@@ -150,7 +150,7 @@ async fn plan(
 ) -> CommandResult<(ResolvedMode, SelectedPods)> {
     let resolved = resolve_mode(args.mode, session, lifecycle).await?;
     let mut selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
-    selected.warnings.extend(loss_warnings::warnings(session, &selected.pods).await);
+    selected.warnings.extend(loss_warnings::warnings(session, lifecycle, &selected.pods).await);
     selected.warnings.extend(budget_warnings::warnings(session, &selected.pods, resolved.mode).await);
     Ok((resolved, selected))
 }

@@ -34,6 +34,16 @@ impl SelectedPods {
         pods.retain(|pod| targets.contains(&pod.target));
         Self { targets, pods, description, warnings }
     }
+
+    /// Adds another selection. A pod that both have is evicted once.
+    fn merge(mut self, other: Self) -> Self {
+        let known = self.targets.iter().cloned().collect::<BTreeSet<_>>();
+        self.targets.extend(other.targets.into_iter().filter(|target| !known.contains(target)));
+        self.pods.extend(other.pods.into_iter().filter(|pod| !known.contains(&pod.target)));
+        self.description = format!("{} and {}", self.description, other.description);
+        self.warnings.extend(other.warnings);
+        self
+    }
 }
 
 pub(super) async fn select_pods(
@@ -50,49 +60,49 @@ pub(super) async fn select_pods(
         let warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
         return Ok(SelectedPods::new(targets, pods, description, warnings));
     }
-    match parse_pod_names(&args.pods_or_workload)? {
-        Some(names) if args.off_target => {
+    let (names, workloads) = parse_arguments(&args.pods_or_workload, &session.connection.namespace)?;
+    let mut selections = Vec::new();
+    if !names.is_empty() {
+        if args.off_target {
             let message = format!("--off-target requires a workload, not pod/{}", names.join(", pod/"));
-            Err(CommandError::usage(message))
+            return Err(CommandError::usage(message));
         }
-        Some(names) => by_name(&names, session, lifecycle, mode).await,
-        None => {
-            let kind = args.pods_or_workload[0].split('/').next().unwrap_or_default();
-            if WorkloadKind::parse(kind).is_none() {
-                let known =
-                    "use pod/NAME, or a deployment, statefulset, daemonset, replicaset, job or rollout as TYPE/NAME";
-                return Err(CommandError::usage(format!("{kind:?} is not a supported resource type: {known}")));
-            }
-            let reference = workload::parse(&args.pods_or_workload, &session.connection.namespace)?;
-            by_workload(args, &reference, session, lifecycle).await
-        }
+        selections.push(by_name(&names, session, lifecycle, mode).await?);
     }
+    for reference in &workloads {
+        selections.push(by_workload(args, reference, session, lifecycle).await?);
+    }
+    let usage = || CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME");
+    selections.into_iter().reduce(SelectedPods::merge).ok_or_else(usage)
 }
 
-/// Parses `pod/NAME…` and `pod NAME…`. Returns `None` if the arguments name a workload.
-fn parse_pod_names(words: &[String]) -> CommandResult<Option<Vec<String>>> {
+/// Parses `TYPE/NAME…` or `TYPE NAME…` into pod names and workloads.
+fn parse_arguments(words: &[String], namespace: &str) -> CommandResult<(Vec<String>, Vec<WorkloadRef>)> {
     let is_pod = |kind: &str| ["pod", "pods", "po"].contains(&kind.to_ascii_lowercase().as_str());
-    let Some(first) = words.first() else {
-        return Err(CommandError::usage("specify the pods: pod/NAME, -l SELECTOR, or a workload as TYPE/NAME"));
-    };
-    let names = match first.split_once('/') {
-        None if is_pod(first) => words[1..].to_vec(),
-        Some((kind, _)) if is_pod(kind) => {
-            let name = |word: &String| {
-                let name = word.split_once('/').filter(|(kind, _)| is_pod(kind)).map(|(_, name)| name.to_owned());
-                name.ok_or_else(|| CommandError::usage(format!("{word:?} is not a pod: use pod/NAME")))
-            };
-            words.iter().map(name).collect::<CommandResult<Vec<_>>>()?
+    let (names, others) = match words {
+        [kind, names @ ..] if is_pod(kind) => (names.to_vec(), Vec::new()),
+        _ => {
+            let pod_name =
+                |word: &String| word.split_once('/').filter(|(kind, _)| is_pod(kind)).map(|(_, name)| name.to_owned());
+            (
+                words.iter().filter_map(pod_name).collect(),
+                words.iter().filter(|word| pod_name(word).is_none()).cloned().collect(),
+            )
         }
-        _ => return Ok(None),
     };
     if let Some(bad) = names.iter().find(|name| !crate::core::model::recommendation::is_valid_name(name, 253)) {
         return Err(CommandError::usage(format!("{bad:?} is not a valid pod name")));
     }
-    if names.is_empty() {
-        return Err(CommandError::usage("specify the pods: pod/NAME"));
+    if let Some(word) = others.iter().find(|word| !names.is_empty() && !word.contains('/')) {
+        return Err(CommandError::usage(format!("{word:?} is not a pod: use pod/NAME")));
     }
-    Ok(Some(names))
+    let typed = others.iter().enumerate().filter(|(index, word)| *index == 0 || word.contains('/'));
+    let mut kinds = typed.map(|(_, word)| word.split('/').next().unwrap_or_default());
+    if let Some(kind) = kinds.find(|kind| WorkloadKind::parse(kind).is_none()) {
+        let known = "use pod/NAME, or a deployment, statefulset, daemonset, replicaset, job or rollout as TYPE/NAME";
+        return Err(CommandError::usage(format!("{kind:?} is not a supported resource type: {known}")));
+    }
+    Ok((names, workload::parse_all(&others, namespace)?))
 }
 
 async fn by_name(

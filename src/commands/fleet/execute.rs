@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::Options;
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
+use super::{Options, planned_duration};
 use crate::clock::Clock as _;
 use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
-use crate::commands::pipeline::{Preflight, Prepared, Target};
+use crate::commands::pipeline::{Preflight, Prepared};
 use crate::commands::session::{Session, command_line_flags};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
@@ -82,17 +83,16 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         let exit_message = "stopped at once; run the same command again to resume";
         screen.during(signals.graceful(&screen, notice, exit_message, run)).await;
     }
-    let not_run = |member: &FleetMember| {
-        let outcome = if is_dry_run { Outcome::Planned } else { Outcome::NotTried };
-        WorkloadOutcome::new(outcome, member.main_warning().filter(|_| is_dry_run).unwrap_or_default())
-    };
-    let items = workloads.into_iter().zip(outcomes);
-    let items = items.map(|(surveyed, outcome)| {
-        let outcome = outcome.unwrap_or_else(|| not_run(&surveyed.member));
-        let includes_delta = is_dry_run || outcome.is_success();
-        let requests_delta = if includes_delta { surveyed.member.requests_delta } else { RequestsDelta::default() };
-        FleetItem { member: FleetMember { requests_delta, ..surveyed.member }, outcome }
+    let items = workloads.iter().zip(outcomes).map(|(surveyed, outcome)| {
+        if is_dry_run {
+            return surveyed.planned_item();
+        }
+        let outcome = outcome.unwrap_or_else(|| WorkloadOutcome::new(Outcome::NotTried, ""));
+        let requests_delta =
+            if outcome.is_success() { surveyed.member.requests_delta } else { RequestsDelta::default() };
+        FleetItem { member: FleetMember { requests_delta, ..surveyed.member.clone() }, outcome }
     });
+    let planned_duration = is_dry_run.then(|| planned_duration(&workloads, options.parallel, options.waves));
     let items = items.collect::<Vec<_>>();
     let requests_delta = items.iter().fold(RequestsDelta::default(), |sum, item| sum.plus(item.member.requests_delta));
     let exit = match scheduler.exit() {
@@ -100,7 +100,7 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         Exit::Done if options.is_partial => Exit::PartiallyDone,
         exit => exit,
     };
-    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, requests_delta }));
+    screen.report_now(&FleetEvent::Total(FleetTotals { exit, began, items, planned_duration, requests_delta }));
     screen.finish()?;
     Ok(exit)
 }
@@ -121,6 +121,8 @@ async fn schedule(
     shutdown: &Shutdown,
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
+    // The number of running workloads that may make room for others, and whether the failure budget is exceeded.
+    let (making_room, _) = watch::channel((0_usize, false));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
     loop {
@@ -139,16 +141,23 @@ async fn schedule(
             let fleet = workloads.iter().zip(&*outcomes);
             let fleet = fleet.map(|(other, ended)| (&other.member, ended.as_ref().map(|ended| &ended.outcome)));
             let blocker = gate.blocker(&workloads[member].member, &fleet);
+            let (lacks_room, mut others) = (workloads[member].lacks_room, making_room.subscribe());
+            making_room.send_modify(|(count, _)| *count += usize::from(!lacks_room));
             running.push(async move {
+                let may_start =
+                    !lacks_room || others.wait_for(|(count, _)| *count == 0).await.is_ok_and(|state| !state.1);
                 let outcome = match blocker {
                     Some(outcome) => Ok(outcome),
-                    None => run_member(&workloads[member].target, reporter, shutdown).await,
+                    None if !may_start => Ok(WorkloadOutcome::new(Outcome::NotTried, "")),
+                    None => run_member(&workloads[member], reporter, shutdown).await,
                 };
                 (member, outcome.unwrap_or_else(|error| failed(&error)))
             });
         }
         let Some((member, outcome)) = running.next().await else { break };
         scheduler.ended(member, outcome.outcome.clone());
+        let made_room = usize::from(!workloads[member].lacks_room);
+        making_room.send_modify(|state| *state = (state.0 - made_room, scheduler.is_budget_exceeded()));
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
         if scheduler.is_budget_exceeded() && !is_budget_reported {
@@ -161,10 +170,12 @@ async fn schedule(
 /// How long a workload that has not started waits for an unreachable API server.
 const OUTAGE_TIMEOUT: Duration = Duration::from_mins(2);
 const OUTAGE_RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How long freed quota may take to show, in the quota's status and in cached responses.
+const QUOTA_UPDATE_TIME: Duration = Duration::from_secs(20);
 
 /// Runs one workload. Preflight is repeated first, because the survey may be hours old.
 async fn run_member(
-    target: &Target<'_>,
+    Surveyed { target, member, lacks_room, .. }: &Surveyed<'_>,
     reporter: MemberReporter,
     shutdown: &Shutdown,
 ) -> CommandResult<WorkloadOutcome> {
@@ -176,6 +187,7 @@ async fn run_member(
             screen.report_now(&RunEvent::Notice { level: Level::Warning, message: sanitize(warning).into_owned() });
         }
     };
+    let room_deadline = Instant::now() + if *lacks_room { QUOTA_UPDATE_TIME } else { Duration::ZERO };
     let preflight_shutdown = target.preflight_shutdown(shutdown);
     let Prepared { request, metrics, warnings, .. } = loop {
         let Ok(preflight) = preflight_shutdown.unless_requested(Box::pin(target.preflight(&warn))).await else {
@@ -183,11 +195,14 @@ async fn run_member(
             return Ok(WorkloadOutcome::new(Outcome::NotTried, reason));
         };
         match preflight {
-            Ok(Preflight::Ready(prepared)) => break *prepared,
+            Ok(Preflight::Ready(prepared)) => break prepared.into_planned(&member.checks)?,
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
             Ok(Preflight::Unhealthy(problem)) => return Ok(unhealthy(&problem)),
             Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
-            // Only an unexpected error, such as an API server outage, is retried.
+            Err(error) if error.exit == Exit::Refused && Instant::now() < room_deadline => {
+                tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await;
+            }
+            // Otherwise only an unexpected error, such as an API server outage, is retried.
             Err(error) if error.exit != Exit::Unexpected => return Err(error),
             Err(error) if Instant::now() >= deadline => return Ok(not_tried(&error)),
             Err(_) => tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await,

@@ -2,28 +2,32 @@
 
 mod approval;
 mod execute;
+pub(crate) mod sequence;
 mod survey;
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use self::execute::execute;
-use self::survey::{Surveyed, survey};
+use self::survey::{Surveyed, await_room, survey};
 use super::args::fleet::FleetArgs;
 use super::args::rollout::{DryRun, RolloutArgs};
 use super::control::ControlRequest;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::plan::PlanSummary;
+use super::session::{command_line_flags, stderr_columns, write_stderr_verbatim};
 use super::ui::confirm::confirm;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::promotion::WaveGate;
-use crate::core::fleet::{FleetMember, FleetStarted, MaxFailed, Parallel, RequestsDelta, Waves};
+use crate::core::fleet::{FleetMember, FleetStarted, MaxFailed, Parallel, RequestsDelta, Waves, total_duration};
 use crate::core::preflight::RunSpec;
+use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
-use crate::render::fleet;
+use crate::render::fleet::{self, PlanTable};
 use crate::render::prompt::Prompt;
-use crate::render::rollout::checks::fleet_warnings;
+use crate::render::term::mode::Progress;
 use crate::render::term::text::plural;
 
 /// The number of refused workloads that the prompt names.
@@ -31,6 +35,7 @@ const MAX_LISTED_REFUSALS: usize = 3;
 
 /// The fleet flags with the defaults of the command.
 #[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct Options<'a> {
     parallel: Parallel,
     max_failed: MaxFailed,
@@ -45,6 +50,12 @@ pub(crate) struct Options<'a> {
     reached: &'a [String],
     /// Exit with `PartiallyDone` even if every workload succeeds, for example because a cluster was skipped.
     is_partial: bool,
+    /// A plan precedes the prompt.
+    has_plan: bool,
+    /// No fleet flag was given, so refusing every workload is exit code 7.
+    pub is_implied: bool,
+    /// The depth of the survey.
+    depth: PreflightDepth,
 }
 
 impl<'a> Options<'a> {
@@ -59,6 +70,9 @@ impl<'a> Options<'a> {
             is_dry_run: args.dry_run != DryRun::None,
             reached: &coverage.reached,
             is_partial: coverage.is_partial,
+            has_plan: true,
+            is_implied: false,
+            depth: args.survey_depth(),
         }
     }
 
@@ -78,6 +92,9 @@ impl<'a> Options<'a> {
             is_dry_run: false,
             reached: &coverage.reached,
             is_partial: coverage.is_partial,
+            has_plan: false,
+            is_implied: false,
+            depth: PreflightDepth::Client,
         }
     }
 
@@ -97,7 +114,12 @@ impl<'a> Options<'a> {
 }
 
 pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: Options<'_>) -> CommandResult {
-    let mut workloads = survey(targets, clusters).await;
+    // Without a prompt or a check to choose, each workload's own preflight finds the rest, with half the requests.
+    let has_checks =
+        |target: &Target<'_>| target.spec().is_some_and(|spec| spec.policy.verify || spec.policy.analysis.is_enabled());
+    let is_brief = options.depth == PreflightDepth::Run && options.yes && !targets.iter().any(has_checks);
+    let mut workloads = survey(targets, clusters, if is_brief { PreflightDepth::Client } else { options.depth }).await;
+    await_room(&mut workloads, false);
     let resume_check = approval::refuse_incomplete(&mut workloads, clusters.sessions[0].mode()).await;
     let is_partial = resume_check.any_rolling_back || options.is_partial;
     refuse_blocked(&mut workloads, options.gate());
@@ -109,6 +131,14 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
         workloads.sort_by_key(|surveyed| !surveyed.member.has_unfinished_or_validated_run);
     }
     let has_work = !options.is_dry_run && workloads.iter().any(Surveyed::is_pending);
+    let refusal = workloads.iter_mut().find_map(|surveyed| surveyed.error.take());
+    let refusal = refusal.filter(|_| options.is_implied && !has_work && !options.is_dry_run);
+    if has_work || refusal.is_some() {
+        show_plan(&workloads, options);
+    }
+    if let Some(error) = refusal {
+        return Err(error);
+    }
     if has_work && !confirm(prompt(&workloads, options), options.yes)? {
         return Ok(Exit::Done);
     }
@@ -121,7 +151,8 @@ pub(crate) async fn plan(
     clusters: &Clusters,
     options: Options<'_>,
 ) -> CommandResult<PlanSummary> {
-    let mut workloads = survey(targets, clusters).await;
+    let mut workloads = survey(targets, clusters, options.depth).await;
+    await_room(&mut workloads, false);
     refuse_blocked(&mut workloads, options.gate());
     workloads.sort_by_key(|surveyed| Reverse(surveyed.member.risk()));
     let summary = PlanSummary {
@@ -134,7 +165,7 @@ pub(crate) async fn plan(
 
 /// The specs of the runs that would change something, in execution order, and a warning for each refused workload.
 pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters) -> (Vec<RunSpec>, Vec<String>) {
-    let mut workloads = survey(targets, clusters).await;
+    let mut workloads = survey(targets, clusters, PreflightDepth::Client).await;
     sort_for_execution(&mut workloads);
     let warnings = workloads.iter().filter_map(|surveyed| {
         let workload = &surveyed.member.workload;
@@ -147,6 +178,37 @@ pub(crate) async fn pending_specs(targets: Vec<Target<'_>>, clusters: &Clusters)
             Operation::Control(..) => None,
         });
     (specs.collect(), warnings)
+}
+
+/// Shows the plan before the prompt, and also with `--yes` unless stderr is reserved or quiet.
+fn show_plan(workloads: &[Surveyed<'_>], options: Options<'_>) {
+    let is_silent = |first: &Surveyed<'_>| {
+        options.yes && matches!(first.target.session.mode().progress, Progress::Json | Progress::Quiet)
+    };
+    if !options.has_plan || workloads.first().is_none_or(is_silent) {
+        return;
+    }
+    let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
+    let (min_duration, flags) = (planned_duration(workloads, options.parallel, options.waves), command_line_flags());
+    let plan = PlanTable { items: &items, min_duration, is_abridged: true, flags: &flags };
+    write_stderr_verbatim(&(plan.text(stderr_columns()) + "\n"));
+}
+
+/// The least time for the pending workloads: the waves one after another, and the clusters of a wave side by side.
+fn planned_duration(workloads: &[Surveyed<'_>], parallel: Parallel, waves: Option<&Waves>) -> Duration {
+    let mut pending =
+        workloads.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
+    pending.sort_by(|left, right| left.sort_key().cmp(&right.sort_key()));
+    let contexts = pending.iter().map(|member| member.context.as_deref()).collect::<Vec<_>>();
+    let wave_by_member = waves.map_or_else(|| vec![0; pending.len()], |waves| waves.assign(&contexts));
+    let mut runs = BTreeMap::<usize, BTreeMap<_, Vec<Duration>>>::new();
+    for (member, wave) in pending.iter().zip(wave_by_member) {
+        runs.entry(wave).or_default().entry(&member.context).or_default().push(member.min_duration);
+    }
+    let of_cluster = |runs| total_duration(runs, parallel.resolve(pending.len()));
+    runs.into_values()
+        .filter_map(|wave| wave.into_values().map(of_cluster).max())
+        .fold(Duration::ZERO, Duration::saturating_add)
 }
 
 /// Refuses the workloads that an earlier wave already rules out, so that the prompt does not count them.
@@ -195,6 +257,5 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     Prompt::new(title)
         .field("parallel", format!("{} at a time{failure_budget}", options.parallel.resolve(pending.len())))
         .fields("skipped", skipped)
-        .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more))
-        .warnings(fleet_warnings(pending.iter().copied()))
+        .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))
 }

@@ -6,18 +6,20 @@ use crate::commands::args::rollout::RolloutArgs;
 use crate::commands::control::{ControlRequest, require_permissions};
 use crate::commands::pipeline::{Clusters, Operation, Target};
 use crate::commands::plan::{self, HistoryResult};
-use crate::commands::session::{CONCURRENT_READS, Session};
+use crate::commands::session::{CONCURRENT_READS, Session, inform};
 use crate::commands::ui::progress;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::final_check::Problem;
-use crate::core::fleet::{FleetMember, RequestsDelta, WorkloadOutcome, approval};
+use crate::core::fleet::{FleetItem, FleetMember, RequestsDelta, WorkloadOutcome, approval};
 use crate::core::journal::Run;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
+use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::start_decision::StartDecision;
-use crate::engine::preflight::PreflightFailure;
+use crate::engine::preflight::{PreflightDepth, PreflightFailure};
 use crate::error::{CommandError, CommandResult};
+use crate::render::term::mode::OutputFlag;
 use crate::render::{control, plan as plan_view};
 
 /// A workload of the fleet, with what the survey found out about it.
@@ -27,9 +29,30 @@ pub(super) struct Surveyed<'a> {
     pub member: FleetMember,
     /// Set if there is nothing to do, or the workload cannot start.
     pub outcome: Option<WorkloadOutcome>,
+    /// The error behind an outcome that is a refusal.
+    pub error: Option<CommandError>,
+    /// The error is a lack of quota or capacity, which another workload may free.
+    pub lacks_room: bool,
+    /// It lowers a request or limit.
+    frees_room: bool,
 }
 
 impl Surveyed<'_> {
+    /// Whether preflight got far enough to plan the change.
+    pub(crate) const fn has_plan(&self) -> bool {
+        !self.member.changes.is_empty()
+    }
+
+    /// The workload's row in a plan. Only a pending workload has a change in requests.
+    pub(crate) fn planned_item(&self) -> FleetItem {
+        let planned = || WorkloadOutcome::new(Outcome::Planned, self.member.main_warning().unwrap_or_default());
+        let requests_delta = if self.is_pending() { self.member.requests_delta } else { RequestsDelta::default() };
+        FleetItem {
+            member: FleetMember { requests_delta, ..self.member.clone() },
+            outcome: self.outcome.clone().unwrap_or_else(planned),
+        }
+    }
+
     pub(crate) const fn is_pending(&self) -> bool {
         self.outcome.is_none()
     }
@@ -40,14 +63,40 @@ impl Surveyed<'_> {
     }
 }
 
+/// Turns a lack of room into a warning if a workload that starts earlier may free it. `is_in_order` says that the
+/// workloads start in this order; in a fleet, those that lack room start last.
+pub(super) fn await_room(workloads: &mut [Surveyed<'_>], is_in_order: bool) {
+    for index in 0..workloads.len() {
+        let (this, earlier) = (&workloads[index], if is_in_order { &workloads[..index] } else { &workloads[..] });
+        let may_free_room = |other: &Surveyed<'_>| {
+            other.is_pending()
+                && other.frees_room
+                && !other.lacks_room
+                && std::ptr::eq(other.target.session, this.target.session)
+                && other.member.workload.namespace == this.member.workload.namespace
+        };
+        if this.lacks_room && earlier.iter().any(may_free_room) {
+            let this = &mut workloads[index];
+            let reason = this.outcome.take().map(|outcome| outcome.reason).unwrap_or_default();
+            this.member.warning = Some(format!("unless an earlier workload makes room, it will be refused: {reason}"));
+            (this.error, this.member.lacks_capacity) = (None, true);
+        }
+    }
+}
+
 enum SurveyResult {
-    Pending,
+    Pending { frees_room: bool },
+    LacksRoom(CommandError),
     NothingToDo(WorkloadOutcome),
     NotFound(CommandError),
 }
 
 /// Surveys the targets in their order. With several clusters, a target whose workload does not exist is dropped.
-pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) -> Vec<Surveyed<'a>> {
+pub(super) async fn survey<'a>(
+    targets: Vec<Target<'a>>,
+    clusters: &Clusters,
+    depth: PreflightDepth,
+) -> Vec<Surveyed<'a>> {
     for session in &clusters.sessions {
         let in_cluster = targets.iter().filter(|target| std::ptr::eq(target.session, session));
         session.start_informers(in_cluster.map(Target::workload));
@@ -57,17 +106,21 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
         let session = target.session;
         let mut member = FleetMember::new(target.workload().clone(), session.connection.context.clone());
         let result = match &target.operation {
-            Operation::Rollout(args, spec) => survey_rollout(session, args, spec, history, &mut member).await,
+            Operation::Rollout(args, spec) => survey_rollout(session, (args, depth), spec, history, &mut member).await,
             Operation::Control(request, _) => survey_control(session, *request, &mut member).await,
         };
-        let outcome = match result {
-            Ok(SurveyResult::Pending) => None,
-            Ok(SurveyResult::NothingToDo(outcome)) => Some(outcome),
+        let lacks_room = matches!(result, Ok(SurveyResult::LacksRoom(_)));
+        let frees_room = matches!(result, Ok(SurveyResult::Pending { frees_room: true }));
+        let (outcome, error) = match result {
+            Ok(SurveyResult::Pending { .. }) => (None, None),
+            Ok(SurveyResult::NothingToDo(outcome)) => (Some(outcome), None),
             Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
-            Err(error) if error.exit == Exit::Unexpected => Some(not_tried(&error)),
-            Ok(SurveyResult::NotFound(error)) | Err(error) => Some(failed(&error)),
+            Err(error) if error.exit == Exit::Unexpected => (Some(not_tried(&error)), Some(error)),
+            Ok(SurveyResult::NotFound(error) | SurveyResult::LacksRoom(error)) | Err(error) => {
+                (Some(failed(&error)), Some(error))
+            }
         };
-        Some(Surveyed { target, member, outcome })
+        Some(Surveyed { target, member, outcome, error, lacks_room, frees_room })
     };
     let surveyed = iter(targets.into_iter().zip(histories))
         .map(survey_one)
@@ -79,24 +132,33 @@ pub(super) async fn survey<'a>(targets: Vec<Target<'a>>, clusters: &Clusters) ->
 
 async fn survey_rollout(
     session: &Session,
-    args: &RolloutArgs,
+    (args, depth): (&RolloutArgs, PreflightDepth),
     spec: &RunSpec,
     history: HistoryResult,
     member: &mut FleetMember,
 ) -> CommandResult<SurveyResult> {
-    let report = match plan::read_only_preflight(session, args, spec, history).await {
+    let report = match plan::read_only_preflight(session, args, spec, history, depth).await {
         Err(PreflightFailure::NotFound(reason)) => return Ok(SurveyResult::NotFound(reason.into())),
         report => report?,
     };
-    let changes = plan_view::changes(spec.recommendation.containers(), &report.plan);
+    // The table has them otherwise.
+    if session.is_read_only && session.mode().output == OutputFlag::Json {
+        inform(&report.notices);
+        session.warn(&report.check_warnings());
+    }
+    let target = spec.recommendation.containers();
+    let changes = (plan_view::changes(target, &report.plan), plan_view::short_changes(target, &report.plan));
     *member = FleetMember::planned(&report, spec, changes, member.context.take());
     if !session.is_read_only && matches!(report.start_decision(spec), StartDecision::Resume(_)) {
         // Called only for its prompt to confirm recorded Prometheus credentials, which must precede the live view.
         args.credential_guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
-    match report.errors(spec).into_iter().next() {
+    match report.errors(spec).into_iter().min_by_key(PreflightError::is_lack_of_room) {
+        Some(first) if first.is_lack_of_room() => Ok(SurveyResult::LacksRoom(first.into())),
         Some(first) => Err(first.into()),
-        None if report.has_work(spec) => Ok(SurveyResult::Pending),
+        None if report.has_work(spec) => {
+            Ok(SurveyResult::Pending { frees_room: !report.lowered_values(spec).is_empty() })
+        }
         // A plan only tells whether there is something to change.
         None => Ok(SurveyResult::NothingToDo(
             report.safety.unready.as_ref().filter(|_| !session.is_read_only).map_or_else(unchanged, unhealthy),
@@ -130,7 +192,7 @@ async fn survey_control(
         ControlAction::Resume => RequestsDelta::resumed(&run),
         ControlAction::Abort => RequestsDelta::default(),
     };
-    Ok(SurveyResult::Pending)
+    Ok(SurveyResult::Pending { frees_room: false })
 }
 
 pub(super) fn unchanged() -> WorkloadOutcome {

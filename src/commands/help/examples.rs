@@ -4,6 +4,9 @@ pub(crate) const ROLLOUT: &str = "Examples:
   # More CPU for the pods of a deployment: 10%, 25%, 50%, then all of them
   kubectl kapr rollout deployment/web -n shop --set requests.cpu=250m
 
+  # Every workload in a file, with every check that is possible
+  kubectl kapr rollout -f shop.yaml --verify
+
   # With the flags of `kubectl set resources`, approving each step
   kubectl kapr rollout deployment/web -c app --requests=cpu=250m --pause manual
 
@@ -11,8 +14,8 @@ pub(crate) const ROLLOUT: &str = "Examples:
   kubectl kapr rollout deployment/web --set app=requests.cpu=250m \\
       --steps 1,50%,100% --pause 10s
 
-  # Apply a VerticalPodAutoscaler's recommendation, checking CPU throttling
-  kubectl kapr rollout deployment/web --from vpa/web --analyze auto
+  # Apply a VerticalPodAutoscaler's recommendation
+  kubectl kapr rollout deployment/web --from vpa/web --verify
 
   # From a file, in a pipeline, with one JSON event per line
   kubectl kapr rollout -f web.yaml --yes -o json";
@@ -31,13 +34,16 @@ pub(crate) const RECOMMEND: &str = "Examples:
   # Show the usage of one workload, and the reason for each value
   kubectl kapr recommend deployment/web -n shop
 
+  # Only Deployments, in all namespaces, with the monthly saving
+  kubectl kapr recommend deployments -A --cpu-price 25 --currency EUR
+
   # Save the recommendations for `kubectl kapr rollout -f shop.yaml`
   kubectl kapr recommend -n shop -o yaml > shop.yaml";
 
 pub(crate) const JOB: &str = "Examples:
   # Roll out a report from inside the cluster, ten workloads at a time
   kubectl kapr job -f krr.json --parallel 10 --max-failed 5% \\
-      --image registry.example.com/kubectl-kapr:0.2.0 | kubectl apply -f -";
+      --image registry.example.com/kubectl-kapr:0.3.0 | kubectl apply -f -";
 
 pub(crate) const STATUS: &str = "Examples:
   # Show a deployment's run and the resources of its pods

@@ -15,8 +15,8 @@ const HELP_TEMPLATE: &str = "{about-with-newline}\n{before-help}{usage-heading} 
 
 /// For each command whose flags do not fit on one screen, the clap IDs of those that `-h` shows. `--help` shows all.
 const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
-    ("rollout", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "yes", "dry_run", OUTPUT]),
-    ("plan", &["workload", "filename", "set", "from", "steps", "pause", "analyze", "exit_code", OUTPUT]),
+    ("rollout", &["workload", "filename", "set", "from", "verify", "steps", "pause", "yes", "dry_run", OUTPUT]),
+    ("plan", &["workload", "filename", "set", "from", "verify", "steps", "pause", "exit_code", OUTPUT]),
     (
         "recommend",
         &[
@@ -26,11 +26,12 @@ const SHORT_HELP_FLAGS: &[(&str, &[&str])] = &[
             "history",
             "request_margin",
             "limit_margin",
+            "lower_limits",
             "prometheus_url",
             OUTPUT,
         ],
     ),
-    ("job", &["workload", "filename", "set", "image", "parallel", "max_failed", "steps", "analyze", "timeout", OUTPUT]),
+    ("job", &["workload", "filename", "set", "image", "parallel", "max_failed", "steps", "verify", "timeout", OUTPUT]),
     ("revision", &["workload", "filename", "set", "canonical"]),
 ];
 

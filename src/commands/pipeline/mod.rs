@@ -22,9 +22,11 @@ use super::session::{Session, command_line_flags, is_env_set, print_wrapped, war
 use super::ui::confirm::{can_prompt, confirm_takeover};
 use super::ui::{progress, signals};
 use crate::core::control::ControlAction;
+use crate::core::evidence::scope::PlannedChecks;
 use crate::core::exit::Exit;
 use crate::core::final_check::Problem;
 use crate::core::fleet::Waves;
+use crate::core::intent::RunIntent;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
@@ -183,7 +185,25 @@ pub struct Prepared {
     pub warnings: Vec<String>,
 }
 
+impl Prepared {
+    /// Refuses a run that lacks a check of the plan that the user agreed to.
+    pub(crate) fn into_planned(self, planned: &PlannedChecks) -> CommandResult<Self> {
+        let RunIntent::Start(started) = &self.request.intent else { return Ok(self) };
+        let Some(gap) = planned.lost_by(started) else { return Ok(self) };
+        let workload = &self.request.workload.reference;
+        Err(CommandError::refused(format!("a planned check of {workload} is no longer possible: {gap}"))
+            .hint("run the command again for a new plan"))
+    }
+}
+
 impl Target<'_> {
+    pub(crate) fn spec(&self) -> Option<&RunSpec> {
+        match &self.operation {
+            Operation::Rollout(_, spec) => Some(spec),
+            Operation::Control(..) => None,
+        }
+    }
+
     pub fn workload(&self) -> &WorkloadRef {
         match &self.operation {
             Operation::Rollout(_, spec) => &spec.recommendation.workload,
@@ -220,7 +240,18 @@ impl Target<'_> {
 
     /// Runs the target with its own prompt and live view. On a terminal, also prompts for each manual approval.
     pub async fn run(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Outcome> {
-        let Some(mut outcome) = Box::pin(self.run_once(background)).await? else { return Ok(Outcome::NothingToDo) };
+        self.run_planned(background, None).await
+    }
+
+    /// `confirmed` has the checks of a plan that the user has already agreed to.
+    async fn run_planned(
+        &self,
+        background: Option<BackgroundTask<'_>>,
+        confirmed: Option<&PlannedChecks>,
+    ) -> CommandResult<Outcome> {
+        let Some(mut outcome) = Box::pin(self.run_once(background, confirmed)).await? else {
+            return Ok(Outcome::NothingToDo);
+        };
         let prometheus = match &self.operation {
             Operation::Rollout(args, _) => Some(&args.recommendation.policy.analysis.prometheus),
             Operation::Control(request, _) => request.prometheus,
@@ -231,7 +262,7 @@ impl Target<'_> {
             Target { session: self.session, operation: Operation::Control(request, self.workload().clone().into()) };
         while outcome.awaits_approval() && self.prompts_for_approval() {
             write_stderr("\n");
-            let Some(next) = Box::pin(resume.run_once(None)).await? else { break };
+            let Some(next) = Box::pin(resume.run_once(None, None)).await? else { break };
             outcome = next;
         }
         Ok(outcome)
@@ -243,7 +274,11 @@ impl Target<'_> {
     }
 
     /// Runs preflight, confirmation and execution. Returns `None` if the user declined.
-    async fn run_once(&self, background: Option<BackgroundTask<'_>>) -> CommandResult<Option<Outcome>> {
+    async fn run_once(
+        &self,
+        background: Option<BackgroundTask<'_>>,
+        confirmed: Option<&PlannedChecks>,
+    ) -> CommandResult<Option<Outcome>> {
         let (session, consent) = (self.session, self.consent());
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
         let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
@@ -253,7 +288,7 @@ impl Target<'_> {
             CommandError::from_message(Outcome::Unfinished(reason).exit(), message)
         };
         let prepared = match progress::during(session.mode(), "planning", None, preflight).await.map_err(stopped)?? {
-            Preflight::Ready(prepared) => *prepared,
+            Preflight::Ready(prepared) => prepared.into_planned(confirmed.unwrap_or(&PlannedChecks::default()))?,
             Preflight::NothingToDo(reason) => return Err(reason),
             Preflight::Unhealthy(problem) => {
                 let (name, status) = (full_name(self.workload()), command("status", self.workload()));
@@ -267,11 +302,11 @@ impl Target<'_> {
                 return Ok(Some(Outcome::Unchanged));
             }
         };
-        if consent.yes {
+        if consent.yes || confirmed.is_some() {
             warn(&prepared.warnings);
         }
         let prompt = prepared.prompt.clone().warnings(prepared.warnings.clone());
-        match confirm_takeover(session, &prepared.request.workload, prompt, consent).await? {
+        match confirm_takeover(session, &prepared.request.workload, prompt, consent, confirmed.is_some()).await? {
             ConsentDecision::No => Ok(None),
             consent => execute_run(self, prepared, &consent, background).await.map(Some),
         }
@@ -281,9 +316,24 @@ impl Target<'_> {
 /// Runs the targets one after another, and stops at the first that does not succeed. Without an approval prompt,
 /// a paused target does not block the others, so that one `resume -f` approves a step of each.
 pub(crate) async fn run_in_sequence(targets: &[Target<'_>]) -> CommandResult {
-    let mut worst = Exit::Done;
-    for target in targets {
-        let outcome = Box::pin(target.run(None)).await?;
+    run_confirmed_in_sequence(targets.iter().map(|target| (target, None)).collect()).await
+}
+
+/// Like [`run_in_sequence`]. A target with planned checks needs no further prompt.
+pub(crate) async fn run_confirmed_in_sequence(targets: Vec<(&Target<'_>, Option<&PlannedChecks>)>) -> CommandResult {
+    let (mut worst, mut has_changed) = (Exit::Done, false);
+    for (target, confirmed) in targets {
+        let outcome = match Box::pin(target.run_planned(None, confirmed)).await {
+            // Exit code 7 would say that nothing changed.
+            Err(error) if has_changed && error.exit == Exit::Refused => {
+                return Err(
+                    CommandError { exit: Exit::PartiallyDone, ..error }.hint("the workloads before it were changed")
+                );
+            }
+            outcome => outcome?,
+        };
+        has_changed |=
+            confirmed.is_some() && !matches!(outcome, Outcome::Unchanged | Outcome::NothingToDo | Outcome::Unhealthy);
         worst = worst.max(outcome.exit());
         let may_continue = outcome.is_success()
             || matches!(outcome, Outcome::Partial(_) | Outcome::Unchecked(_) | Outcome::Unhealthy)

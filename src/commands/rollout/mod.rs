@@ -74,7 +74,9 @@ impl RolloutArgs {
         warn: Warn<'a>,
     ) -> CredentialGuard<'a> {
         // Any Prometheus flag replaces all Prometheus settings of the recommendation.
-        let is_trusted = !is_url(&spec.origin) || self.recommendation.policy.analysis.prometheus.source().is_some();
+        let is_trusted = !is_url(&spec.origin)
+            || spec.policy.analysis.prometheus.is_from_environment
+            || self.recommendation.policy.analysis.prometheus.source().is_some();
         CredentialGuard {
             session,
             trusted_source: is_trusted.then_some(&spec.policy.analysis.prometheus),
@@ -102,11 +104,19 @@ pub(crate) async fn run_in(args: &RolloutArgs, clusters: &Clusters) -> CommandRe
     if args.follow {
         follow::expect_followable(args, targets.len())?;
     }
+    if args.dry_run != DryRun::None && !args.fleet.is_set() {
+        return Box::pin(plan::print_plan(args, targets, clusters, &coverage)).await.map(|_| Exit::Done);
+    }
+    if let Some(implied) = args.with_implied_fleet(targets.iter().filter_map(Target::spec)) {
+        let targets = targets.iter().filter_map(|target| Some(implied.target(target.session, target.spec()?.clone())));
+        let mut options = fleet::Options::rollout(&implied, &coverage);
+        options.is_implied = !args.fleet.is_set();
+        return Box::pin(fleet::run(targets.collect(), clusters, options)).await;
+    }
+    let options = fleet::Options::rollout(args, &coverage);
     match &targets[..] {
-        _ if args.fleet.is_set() => {
-            Box::pin(fleet::run(targets, clusters, fleet::Options::rollout(args, &coverage))).await
-        }
-        _ if args.dry_run != DryRun::None => plan::print_each(&targets).await.map(|_| Exit::Done),
+        _ if args.fleet.is_set() => Box::pin(fleet::run(targets, clusters, options)).await,
+        [_, _, ..] => Box::pin(fleet::sequence::run(targets, clusters, options)).await,
         [Target { session, operation: Operation::Rollout(_, spec) }] if args.follow => {
             follow::run(args, session, (**spec).clone()).await
         }
@@ -128,7 +138,7 @@ pub(crate) async fn preflight(
     } else {
         inform(&report.notices);
     }
-    warn(&report.input_warnings);
+    warn(&report.check_warnings());
     if let Some(first) = report.errors(spec).into_iter().next() {
         return Err(first.into());
     }
@@ -139,6 +149,7 @@ pub(crate) async fn preflight(
                 "the startup check passed in the last run and was not repeated; to repeat it: {repeat_command}"
             )]);
         }
+        warn(report.safety.startup_warning.clone().filter(|_| spec.policy.verify).as_slice());
         return Ok(report.safety.unready.map_or(Preflight::Unchanged, Preflight::Unhealthy));
     }
     let reference = spec.recommendation.workload.clone();
@@ -172,11 +183,12 @@ fn job_identity(session: &Session) -> Option<String> {
 }
 
 fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt {
-    let (action, policy) = match report.start_decision(spec) {
-        StartDecision::Resume(run) => (format!("Resume run {} of", run.started.run), &run.started.policy),
-        StartDecision::Supersede(run) => (format!("Supersede run {} of", run.started.run), &spec.policy),
-        StartDecision::Start | StartDecision::Denied(_) => ("Resize pods of".to_owned(), &spec.policy),
+    let action = match report.start_decision(spec) {
+        StartDecision::Resume(run) => format!("Resume run {} of", run.started.run),
+        StartDecision::Supersede(run) => format!("Supersede run {} of", run.started.run),
+        StartDecision::Start | StartDecision::Denied(_) => "Resize pods of".to_owned(),
     };
+    let (policy, _) = report.effective_checks(spec);
     let context = session.connection.context.as_deref().unwrap_or("none");
     let (workload, plan) = (&spec.recommendation.workload, &report.plan);
     let steps = plan.steps.iter().map(|step| step.pods.to_string()).collect::<Vec<_>>().join(", ");
@@ -186,7 +198,7 @@ fn prompt(session: &Session, spec: &RunSpec, report: &PreflightReport) -> Prompt
         Persist::Adopt => Some("the pod template is updated without replacing any pod"),
         Persist::AdmissionOnNextPodTemplateChange | Persist::Pods => Some("an admission policy keeps the values"),
     };
-    let min_duration = Some(plan.min_duration(policy)).filter(|duration| !duration.is_zero());
+    let min_duration = Some(plan.min_duration(&policy)).filter(|duration| !duration.is_zero());
     Prompt::new(format!("{action} {workload} in namespace {} of context {context}.", workload.namespace))
         .fields("change", changes)
         .field("pods", format!("{} of {} (after each step: {steps})", plan.to_resize_count(), plan.pods.len()))

@@ -1,6 +1,7 @@
 //! `kubectl kapr status`: the lease holder, run and pod resources of a workload, or a list of all records.
 
 pub(crate) mod contexts;
+mod evictions;
 pub(crate) mod history;
 pub(crate) mod watch;
 
@@ -18,6 +19,7 @@ use super::ui::printer::{show, stdout_columns};
 use super::ui::progress;
 use crate::clock::Clock;
 use crate::cluster::discovery::namespace_exists;
+use crate::core::eviction::pending::PendingEviction;
 use crate::core::exit::Exit;
 use crate::core::final_check::FinalCheck;
 use crate::core::model::workload::WorkloadRef;
@@ -70,13 +72,15 @@ pub(crate) async fn run(args: &StatusArgs, session: &Session) -> CommandResult {
     let Some(workload) = session.find_workload(&reference).await? else {
         let deleted = reader.get_deleted(&reference).await?;
         let Some(status) = deleted else { return Err(not_found(session, &reference).await) };
-        return print_status(args, session, &status);
+        return print_status(args, session, &status, &[]);
     };
     let status = reader.get(&workload).await?;
     if args.watch && status.record.active().is_some() {
         return watch::watch_workload(session, workload).await;
     }
-    print_status(args, session, &status)
+    let mut pending = evictions::list(session, Some(&reference.namespace)).await;
+    pending.retain(|eviction| status.pods.iter().any(|pod| pod.uid == eviction.pod.uid));
+    print_status(args, session, &status, &pending)
 }
 
 /// The read-only status client.
@@ -98,13 +102,13 @@ pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> Com
 }
 
 /// Prints the status in the requested format.
-fn print_status(args: &StatusArgs, session: &Session, status: &Status) -> CommandResult {
+fn print_status(args: &StatusArgs, session: &Session, status: &Status, pending: &[PendingEviction]) -> CommandResult {
     let view = StatusView { context: session.connection.context.as_deref(), status, now: session.clock.now() };
     let text = |wide, columns| match session.output.output {
         OutputFormat::Name => name_line(&status.workload),
-        _ => workload::table(&view, wide, columns),
+        _ => evictions::add_to_text(workload::table(&view, wide, columns), session, pending, false, columns),
     };
-    show(session, || json::json(&view), text)?;
+    show(session, || evictions::add_to_document(json::json(&view), pending), text)?;
     Ok(if args.exit_code { scheduled_check_exit(&status.record, &status.final_check) } else { Exit::Done })
 }
 
@@ -117,7 +121,7 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     // All sessions have the same output flags.
     let first = &sessions[0];
     formats::validate(&first.output.output, "status")?;
-    let (mut all_rows, mut failed) = (Vec::new(), Vec::new());
+    let (mut all_rows, mut pending, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     let reads = join_all(sessions.iter().map(|session| async {
         let mut rows = list_records(session, args.all_namespaces).await?;
         // A scheduled check of a misspelled namespace would pass forever.
@@ -128,13 +132,17 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
             }
         }
         read_present(session, &mut rows).await;
-        CommandResult::Ok(rows)
+        let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
+        CommandResult::Ok((rows, evictions::list(session, namespace).await))
     }));
     let results = progress::during(first.mode(), "reading records", None, reads).await;
     for (session, result) in sessions.iter().zip(results) {
         let context = session.connection.context.clone().filter(|_| args.contexts_arg.contexts.len() > 1);
         match result {
-            Ok(rows) => all_rows.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row })),
+            Ok((rows, evictions)) => {
+                all_rows.extend(rows.into_iter().map(|row| StatusRow { context: context.clone(), ..row }));
+                pending.extend(evictions.into_iter().map(|item| PendingEviction { context: context.clone(), ..item }));
+            }
             Err(error) if sessions.len() > 1 => {
                 warn_failed(session, &error);
                 failed.push(error);
@@ -150,17 +158,19 @@ pub(crate) async fn list(args: &StatusArgs, sessions: &[Session]) -> CommandResu
     };
     let exit =
         all_rows.iter().filter(|_| args.exit_code).map(row_exit).fold(combined_exit(failed, sessions)?, Exit::max);
-    let text = |_, _| {
+    let text = |_, columns| {
         if first.output.output == OutputFormat::Name {
             return all_rows.iter().map(|row| name_line(&row.workload)).collect();
         }
-        if all_rows.is_empty() {
-            write_stderr(&format!("{}\n", none_recorded(first, args.all_namespaces)));
-            return String::new();
-        }
-        table(first, &all_rows, args.all_namespaces)
+        evictions::add_to_text(
+            table_or_notice(first, &all_rows, args.all_namespaces),
+            first,
+            &pending,
+            args.all_namespaces,
+            columns,
+        )
     };
-    show(first, || list::json(&all_rows), text)?;
+    show(first, || evictions::add_to_document(list::json(&all_rows), &pending), text)?;
     Ok(exit)
 }
 
@@ -169,6 +179,14 @@ pub(crate) fn none_recorded(session: &Session, all_namespaces: bool) -> String {
     let scope =
         if all_namespaces { String::new() } else { format!(" in namespace {:?}", session.connection.namespace) };
     format!("no runs are recorded{scope}")
+}
+
+fn table_or_notice(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {
+    if rows.is_empty() {
+        write_stderr(&format!("{}\n", none_recorded(session, all_namespaces)));
+        return String::new();
+    }
+    table(session, rows, all_namespaces)
 }
 
 fn table(session: &Session, rows: &[StatusRow], all_namespaces: bool) -> String {

@@ -48,16 +48,19 @@ fn ask(prompt: Prompt) -> CommandResult<bool> {
     Ok(confirmed)
 }
 
-/// Prompts for confirmation, naming the workload's lease holder if there is one.
+/// Prompts for confirmation, naming the workload's lease holder if there is one. If a plan `is_confirmed`, prompts only for
+/// a takeover.
 pub(crate) async fn confirm_takeover(
     session: &Session,
     workload: &WorkloadView,
     prompt: Prompt,
     consent: ConsentFlags,
+    is_confirmed: bool,
 ) -> CommandResult<ConsentDecision> {
     let lease = if consent.yes { None } else { session.store.read_lease(&RecordOwner::of(workload)).await? };
     let prompt = prompt.warnings(lease.as_ref().and_then(|lease| describe_holder(lease, session.clock.now())));
-    let answer = consent.yes || confirm_interruptibly(prompt).await?;
+    let is_free = lease.as_ref().is_none_or(|lease| lease.holder.is_none());
+    let answer = consent.yes || (is_confirmed && is_free) || confirm_interruptibly(prompt).await?;
     Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
 }
 

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::options::AdoptOptions;
 use super::preflight::{AdoptableValues, count_pods_to_resize, hold_warnings, is_created_since};
-use crate::core::evidence::preflight::{has_passed_startup, unhealthy_refusal};
+use crate::core::evidence::preflight::{startup_note, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
@@ -54,9 +54,13 @@ impl Adoptable {
         let created_since_run = healthy.filter(|pod| is_created_since(record, pod));
         let new_uids = created_since_run.map(|pod| &pod.uid).collect::<BTreeSet<_>>();
         let new_pods = count_pods_to_resize(&plan, reference, &kept, |uid| new_uids.contains(uid))?;
-        let was_verified_by_run = options.verify_startup.is_none() && has_passed_startup(record, &validated.revision);
-        let startup_warning =
-            startup::warning(options.verify_startup, &workload, target, pods).filter(|_| !was_verified_by_run);
+        let startup_warning = startup::warning(options.verify_startup, &workload, target, pods).and_then(|warning| {
+            if options.verify_startup.is_some() {
+                Some(warning)
+            } else {
+                startup_note(record, &validated.revision, warning)
+            }
+        });
         let mut warnings =
             sidecar_note.into_iter().chain(startup_warning).chain(recheck::describe(&unhealthy)).collect::<Vec<_>>();
         let waits_for_external_apply = options.manifest_deadline.is_some();

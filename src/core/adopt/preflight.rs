@@ -108,6 +108,7 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        not_checked: Vec::new(),
         ..started.clone()
     };
     Ok(AdoptableValues {

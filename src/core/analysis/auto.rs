@@ -4,9 +4,12 @@ use std::collections::BTreeSet;
 
 use super::decimal::Decimal;
 use super::evaluator::Evaluator;
-use super::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom, restarts};
+use super::evaluators::{
+    cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, restarts,
+};
 use super::http::HttpSource;
 use super::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 
 pub(crate) const NAME: &str = "auto";
@@ -30,6 +33,14 @@ pub(crate) struct Candidate {
     pub lowered_key: Option<ResourceKey>,
 }
 
+impl Candidate {
+    /// Usage above a memory request harms a pod only under node pressure, so it is a warning of preflight and fails no
+    /// step.
+    fn is_advisory(&self) -> bool {
+        self.lowered_key == Some(ResourceKey::RequestsMemory)
+    }
+}
+
 /// What preflight found for a candidate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Availability {
@@ -47,7 +58,27 @@ pub(crate) struct Selection {
     /// Names the selected evaluators.
     pub summary: String,
     /// What cannot be checked, and why.
-    pub warnings: Vec<String>,
+    pub not_checked: Vec<Gap>,
+    /// No selected evaluator reads a metric.
+    pub has_no_metrics: bool,
+    /// Nothing covers a lowered limit.
+    pub has_unchecked_limit: bool,
+}
+
+impl Selection {
+    /// Why there is no analysis, if no evaluator reads a metric.
+    pub(crate) fn gap_without_metrics(&self) -> Option<Gap> {
+        let reason = self.not_checked.first().map_or("no metric applies to these pods", |gap| &gap.reason);
+        self.has_no_metrics.then(|| Gap::whole(OptionalCheck::Metrics, reason))
+    }
+
+    /// The message to refuse `--analyze auto` with, if it would check too little.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let reasons = self.not_checked.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        (self.has_no_metrics || self.has_unchecked_limit).then(|| {
+            format!("--analyze auto found no usable metrics for this change; {reasons}. To run only the checks that are possible, use --verify instead; to go on without metrics, use --analyze restarts")
+        })
+    }
 }
 
 /// The candidates for a run that lowers these values, except evaluators that the policy names itself.
@@ -64,10 +95,16 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
         (has_control && policy.threshold == AnalysisPolicy::default().threshold).then_some(THROTTLING_THRESHOLD);
     // A run that does not lower the memory limit does not cause high usage. With a threshold of 1, only OOM kills fail.
     let kills_only = candidate(memory_headroom::NAME, Some(Decimal::ONE), "OOM-killed child processes", None);
+    let lowers_memory_limit = lowered.contains(&ResourceKey::LimitsMemory);
     let candidates = [
         if_lowered(ResourceKey::LimitsCpu, cpu_throttling::NAME, throttling_threshold, "CPU throttling"),
         if_lowered(ResourceKey::RequestsCpu, cpu_pressure::NAME, None, "CPU contention"),
+        if_lowered(ResourceKey::RequestsCpu, cpu_starvation::NAME, None, "CPU starvation").filter(|_| has_control),
         if_lowered(ResourceKey::LimitsMemory, memory_headroom::NAME, None, "memory headroom").or(Some(kills_only)),
+        if_lowered(ResourceKey::RequestsMemory, memory_headroom::NAME, None, "usage against the memory request")
+            .filter(|_| !lowers_memory_limit),
+        // Headroom already covers the limit, so a store without PSI is no reason to refuse the run.
+        lowers_memory_limit.then(|| candidate(memory_pressure::NAME, None, "memory thrashing", None)),
         // Latency needs a control group, because it has no meaningful default threshold.
         has_control.then(|| candidate(http_requests::LATENCY, None, "latency", None)),
         Some(candidate(http_requests::ERRORS, None, "errors", None)),
@@ -75,14 +112,18 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
     candidates.into_iter().flatten().filter(|candidate| !policy.selects(&candidate.spec.name)).collect()
 }
 
-/// Selects the available candidates. `Err` is the message to refuse the run with.
-pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Result<Selection, String> {
+/// Selects the available candidates.
+pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availability)>) -> Selection {
     let mut evaluators = policy.evaluators.iter().filter(|spec| spec.name != NAME).cloned().collect::<Vec<_>>();
     let mut names = evaluators.iter().map(ToString::to_string).collect::<Vec<_>>();
     // `unchecked` has pairs of subjects and the reason that they share.
     let (mut unchecked, mut has_unchecked_limit) = (Vec::<(String, String)>::new(), false);
-    for (Candidate { spec, subject, lowered_key }, availability) in results {
+    let mut has_advisory = false;
+    for (candidate, availability) in results {
+        let is_advisory = candidate.is_advisory();
+        let Candidate { spec, subject, lowered_key } = candidate;
         match availability {
+            Availability::Available | Availability::NotApplicable if is_advisory => has_advisory = true,
             // Skipped, unless it measures a lowered value: a limit that the run adds applies once the pods are resized.
             Availability::NotApplicable if lowered_key.is_none() => {}
             Availability::Available | Availability::NotApplicable => {
@@ -99,14 +140,14 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
             }
         }
     }
-    let warnings = unchecked.iter().map(|(subjects, reason)| format!("cannot check {subjects}: {reason}"));
-    let warnings = warnings.collect::<Vec<_>>();
+    let not_checked =
+        unchecked.into_iter().map(|(subject, reason)| Gap { check: OptionalCheck::Metrics, subject, reason });
     let selected = |name: &str| evaluators.iter().any(|spec| spec.name == name);
-    let has_no_metrics = evaluators.iter().all(|spec| spec.name == restarts::NAME);
+    let has_no_metrics = !has_advisory && evaluators.iter().all(|spec| spec.name == restarts::NAME);
     // Latency can substitute for the missing metric of a lowered limit.
-    if has_no_metrics || (has_unchecked_limit && !selected(http_requests::LATENCY)) {
-        return Err(format!("--analyze auto found no usable metrics for this change; {}", warnings.join("; ")));
-    }
+    has_unchecked_limit &= !selected(http_requests::LATENCY);
+    let advisory_note = (has_advisory && !selected(memory_headroom::NAME))
+        .then_some("; memory usage was compared with the new request before the run");
     let source = policy.http_metrics.as_ref().and_then(HttpSource::from_stored);
     let source = source.filter(|_| selected(http_requests::LATENCY) || selected(http_requests::ERRORS));
     let source_note =
@@ -115,6 +156,11 @@ pub(crate) fn select(policy: &AnalysisPolicy, results: Vec<(Candidate, Availabil
         names.push(restarts::NAME.to_owned());
         evaluators.push(EvaluatorSpec { name: restarts::NAME.to_owned(), threshold: None });
     }
-    let summary = format!("Analyzing {}{}", names.join(", "), source_note.unwrap_or_default());
-    Ok(Selection { evaluators, summary, warnings })
+    let summary = format!(
+        "Analyzing {}{}{}",
+        names.join(", "),
+        advisory_note.unwrap_or_default(),
+        source_note.unwrap_or_default()
+    );
+    Selection { evaluators, summary, not_checked: not_checked.collect(), has_no_metrics, has_unchecked_limit }
 }

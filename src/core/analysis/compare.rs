@@ -2,14 +2,16 @@
 //!
 //! The threshold alone fails workloads that were already throttled. A pod must therefore also exceed the control group
 //! by the margin, and its own baseline by the margin after correcting for the control group's drift.
+//!
+//! A second comparison with much higher cutoffs finds severe harm, which needs no control group.
 
 use std::collections::BTreeMap;
 
 use super::decimal::Decimal;
-use super::evaluator::EvaluatorRules;
+use super::evaluator::{EvaluatorRules, SevereRule};
 use super::expected::AnalysisGroup;
 use super::oom::OomKills;
-use super::sample::{PodSample, SampleClass, SampleValue};
+use super::sample::{PodSample, SampleClass, SampleState, SampleValue};
 use crate::core::model::pod::PodUid;
 
 /// Margin over the baseline when there is no control group. It is wide because load varies with the time of day, and
@@ -19,6 +21,19 @@ const MARGIN_WITHOUT_CONTROL: Decimal = Decimal::percent(30);
 /// Above this ratio, throttling is saturated and CPU usage is judged instead: halving the limit of a busy loop moved
 /// the ratio by less than the noise, while CPU usage halved exactly.
 const SATURATION_RATIO: Decimal = Decimal::percent(60);
+
+/// The smallest margin of a metric that compresses near its upper bound.
+const MIN_COMPRESSED_MARGIN: Decimal = Decimal::percent(2);
+
+/// The cutoff of a pod whose harm cannot be called severe. No metric reaches it.
+const UNREACHABLE: Decimal = Decimal::MAX;
+
+/// What a comparison fails a pod for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Harm {
+    Any,
+    Severe,
+}
 
 /// The samples of one measurement, and baseline samples of the same pods from before the run's first write.
 #[derive(Clone, Copy, Debug)]
@@ -71,7 +86,10 @@ pub(crate) struct Comparison<'a> {
     pub control: ControlStats,
     /// Canary pods that are expected to have a value.
     pub judged: Vec<JudgedPod<'a>>,
+    harm: Harm,
     baselines: BTreeMap<&'a PodUid, &'a SampleValue>,
+    /// Every pod with a known baseline was idle.
+    was_idle: bool,
     mean_baseline: Option<Decimal>,
     /// The most OOM kills in a control pod during the run.
     control_oom_kills: u64,
@@ -79,6 +97,10 @@ pub(crate) struct Comparison<'a> {
 
 impl<'a> Comparison<'a> {
     pub(crate) fn new(rules: &'a EvaluatorRules, samples: ComparisonSamples<'a>) -> Self {
+        Self::for_harm(Harm::Any, rules, samples)
+    }
+
+    pub(crate) fn for_harm(harm: Harm, rules: &'a EvaluatorRules, samples: ComparisonSamples<'a>) -> Self {
         let baselines = samples.baseline.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
         let baselines = baselines.collect::<BTreeMap<_, _>>();
         let control =
@@ -88,7 +110,10 @@ impl<'a> Comparison<'a> {
         let kills = control_pods
             .filter_map(|sample| OomKills::since(baselines.get(&sample.uid).copied(), sample.state.measured()?));
         let control_oom_kills = kills.map(|kills| kills.count).max().unwrap_or(0);
-        let mut comparison = Self { rules, control, judged: Vec::new(), baselines, mean_baseline, control_oom_kills };
+        let was_idle = baselines.is_empty() && samples.baseline.iter().any(|sample| sample.state == SampleState::Idle);
+        let judged = Vec::new();
+        let mut comparison =
+            Self { rules, control, judged, harm, baselines, was_idle, mean_baseline, control_oom_kills };
         comparison.judged = samples
             .current
             .iter()
@@ -131,6 +156,30 @@ impl<'a> Comparison<'a> {
 
     /// The cutoff for a pod with this baseline.
     pub(crate) fn cutoff(&self, baseline: Option<Decimal>) -> Decimal {
+        match self.harm {
+            Harm::Any => self.ordinary_cutoff(baseline),
+            Harm::Severe => self.severe_cutoff(baseline).unwrap_or(UNREACHABLE).max(self.ordinary_cutoff(baseline)),
+        }
+    }
+
+    /// The pod's cutoff for display, which is the ordinary one if no value could be severe.
+    pub(crate) fn shown_cutoff(&self, pod: &JudgedPod<'_>) -> Decimal {
+        if pod.cutoff == UNREACHABLE {
+            self.ordinary_cutoff(pod.baseline.map(|baseline| baseline.value))
+        } else {
+            pod.cutoff
+        }
+    }
+
+    /// `None` if the evaluator has no such rule, or if there is nothing to compare with.
+    fn severe_cutoff(&self, baseline: Option<Decimal>) -> Option<Decimal> {
+        let SevereRule { factor, margin } = self.rules.severe?;
+        let before = baseline.or(self.mean_baseline).or(self.was_idle.then_some(Decimal::ZERO));
+        let reference = if self.rules.margin.is_some() { before.max(self.control.mean)? } else { self.rules.threshold };
+        Some(reference.times(Decimal::from_integer(factor)).plus(margin))
+    }
+
+    fn ordinary_cutoff(&self, baseline: Option<Decimal>) -> Decimal {
         let EvaluatorRules { threshold, margin, relative_margin, min_margin, .. } = *self.rules;
         let Some(margin) = margin else { return threshold };
         let margin_over = |value: Decimal| match (relative_margin, min_margin) {
@@ -138,7 +187,7 @@ impl<'a> Comparison<'a> {
             (None, Some(min)) => value.max(min).min(margin),
             (None, None) => margin,
         };
-        let plus_margin = |value: Decimal| value.plus(margin_over(value));
+        let plus_margin = |value: Decimal| value.plus(self.compressed(margin_over(value), value));
         let has_scaled_margin = relative_margin.or(min_margin).is_some();
         let control_cutoff = self.control.mean.map(plus_margin);
         let baseline_cutoff = match (baseline, self.control.mean, self.control.drift) {
@@ -154,9 +203,17 @@ impl<'a> Comparison<'a> {
         [control_cutoff, baseline_cutoff].into_iter().flatten().fold(threshold, Decimal::max)
     }
 
-    /// The result for a pod above its cutoff. Relative rules need a control group for a definite failure.
-    pub(crate) const fn result_above_cutoff(&self) -> Fails {
-        if self.rules.margin.is_some() && self.control.mean.is_none() { Fails::Perhaps } else { Fails::Yes }
+    /// For a metric that compresses, limits a margin to half of the distance from `value` to 1.
+    fn compressed(&self, margin: Decimal, value: Decimal) -> Decimal {
+        let half_of_the_rest = Decimal::ONE.minus(value).times(Decimal::percent(50));
+        if self.rules.compresses { margin.min(half_of_the_rest.max(MIN_COMPRESSED_MARGIN)) } else { margin }
+    }
+
+    /// The result for a pod above its cutoff. Relative rules need a control group for a definite failure, unless the
+    /// harm is severe.
+    pub(crate) fn result_above_cutoff(&self) -> Fails {
+        let lacks_control = self.rules.margin.is_some() && self.control.mean.is_none();
+        if lacks_control && self.harm == Harm::Any { Fails::Perhaps } else { Fails::Yes }
     }
 
     pub(crate) fn is_saturated(&self, baseline: Option<Decimal>) -> bool {
@@ -176,7 +233,7 @@ impl<'a> Comparison<'a> {
         let baseline_usage = baseline.and_then(|baseline| baseline.usage);
         let (fails, capped) = match (now.usage, now.limit, baseline_usage) {
             (Some(usage), Some(limit), Some(baseline_usage)) => {
-                let capped = is_capped(usage, limit, baseline_usage);
+                let capped = self.is_capped(usage, limit, baseline_usage);
                 (if capped { self.result_when_capped() } else { Fails::No }, capped)
             }
             _ if now.value > self.rules.threshold => (Fails::Perhaps, false),
@@ -185,9 +242,19 @@ impl<'a> Comparison<'a> {
         JudgedPod { sample, baseline, cutoff, fails, capped, oom_kills: None }
     }
 
-    /// A capped pod fails only if the control group's usage stayed within 10 % of its baseline.
+    /// Whether usage is at least 90 % of the limit, and at most 80 % of the baseline, or a third for severe harm.
+    pub(crate) fn is_capped(&self, usage: u64, limit: u64, baseline: u64) -> bool {
+        let has_fallen = match self.harm {
+            Harm::Any => usage * 10 <= baseline * 8,
+            Harm::Severe => usage * 3 <= baseline,
+        };
+        usage * 10 >= limit * 9 && has_fallen
+    }
+
+    /// A capped pod fails only if the control group's usage stayed within 10 % of its baseline, or if the harm is severe.
     pub(crate) fn result_when_capped(&self) -> Fails {
         match self.control.usage {
+            _ if self.harm == Harm::Severe => Fails::Yes,
             Some((now, baseline)) if now * 10 >= baseline * 9 && now * 10 <= baseline * 11 => Fails::Yes,
             Some(_) | None => Fails::Perhaps,
         }
@@ -214,11 +281,6 @@ impl<'a> Comparison<'a> {
         let crossed = self.rules.relative_margin.is_none() && mean > threshold && mean.minus(drift) <= threshold;
         crossed && self.rules.margin.is_some_and(|margin| drift > margin)
     }
-}
-
-/// Whether usage is at least 90 % of the limit and at most 80 % of the baseline.
-pub(crate) fn is_capped(usage: u64, limit: u64, baseline: u64) -> bool {
-    usage * 10 >= limit * 9 && usage * 10 <= baseline * 8
 }
 
 fn paired_usage<'a>(pairs: impl Iterator<Item = (&'a SampleValue, &'a SampleValue)>) -> Option<(u64, u64)> {

@@ -9,7 +9,9 @@ use jiff::Timestamp;
 
 use super::auto;
 use super::decimal::Decimal;
-use super::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom, promql, restarts};
+use super::evaluators::{
+    cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, promql, restarts,
+};
 use super::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use super::policy::{AnalysisPolicy, EvaluatorSpec};
 use super::sample::{PodSample, SampleState};
@@ -22,7 +24,9 @@ const REGISTRY: &[(&str, EvaluatorConstructor)] = &[
     (auto::NAME, auto::make),
     (cpu_throttling::NAME, cpu_throttling::make),
     (cpu_pressure::NAME, cpu_pressure::make),
+    (cpu_starvation::NAME, cpu_starvation::make),
     (memory_headroom::NAME, memory_headroom::make),
+    (memory_pressure::NAME, memory_pressure::make),
     (http_requests::LATENCY, http_requests::make),
     (http_requests::ERRORS, http_requests::make),
     (restarts::NAME, restarts::make),
@@ -44,6 +48,7 @@ pub(crate) const NAMES: [&str; REGISTRY.len()] = {
 
 /// How samples become a verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent properties of a metric")]
 pub struct EvaluatorRules {
     /// A pod can fail only strictly above this value.
     pub threshold: Decimal,
@@ -64,6 +69,18 @@ pub struct EvaluatorRules {
     pub required_failures: u8,
     /// Fail on `value < threshold`. Samples are negated before they are judged.
     pub below: bool,
+    /// Set if the metric approaches its upper bound under load, so that the margin must shrink to stay below it.
+    pub compresses: bool,
+    /// `None` if no value fails a step without confirmation.
+    pub severe: Option<SevereRule>,
+}
+
+/// A value above `factor` times the reference value plus `margin` is severe: it fails the step at once, also in a short
+/// window or without a control group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct SevereRule {
+    pub factor: u64,
+    pub margin: Decimal,
 }
 
 impl EvaluatorRules {
@@ -80,6 +97,8 @@ impl EvaluatorRules {
             requires_load: false,
             required_failures: policy.looks,
             below: false,
+            compresses: false,
+            severe: None,
         }
     }
 }
@@ -94,6 +113,8 @@ pub struct QuerySet {
     pub queries: Vec<String>,
     /// The queries fetch the baseline from before the run's first write.
     pub is_baseline: bool,
+    /// The queries belong to the early check.
+    pub is_early: bool,
 }
 
 /// One signal that the analysis judges.
@@ -110,6 +131,19 @@ pub trait Evaluator: Send + Sync {
     /// The sample of a pod that is not gone.
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample;
 
+    /// The sample of a pod from before the run.
+    fn baseline_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
+        self.sample(pod, index, window)
+    }
+
+    /// Sets values that depend on other pods or on the baseline, before any is judged.
+    fn relate(&self, _expected: &ExpectedPods, _current: &mut [PodSample], _baseline: &[PodSample]) {}
+
+    /// Whether a short window can show severe harm.
+    fn has_early_check(&self) -> bool {
+        self.rules().severe.is_some()
+    }
+
     /// Whether the evaluator reads each pod's baseline.
     fn needs_baseline(&self) -> bool {
         self.rules().margin.is_some()
@@ -118,6 +152,11 @@ pub trait Evaluator: Send + Sync {
     /// The pod that a series belongs to.
     fn pod_name<'a>(&self, labels: &'a Labels) -> &'a str {
         &labels.pod
+    }
+
+    /// Whether, at the current load, no pod would do enough work in a window to pass.
+    fn lacks_load(&self, _expected: &ExpectedPods, _index: &SeriesIndex<'_>, _lookback: Duration) -> bool {
+        false
     }
 
     /// Further preflight checks of the series, once [`Self::required_metrics`] exist. `Err` is the reason why no
@@ -130,6 +169,11 @@ pub trait Evaluator: Send + Sync {
         _lookback: Duration,
     ) -> Result<Option<String>, String> {
         Ok(None)
+    }
+
+    /// Whether the result has the required metrics, but none with real values.
+    fn has_only_placeholders(&self, _result: &QueryResult) -> bool {
+        false
     }
 
     /// Notes for the user that do not affect the verdict.
@@ -160,9 +204,21 @@ pub fn read_samples(
     window: &Window,
 ) -> Vec<PodSample> {
     let index = SeriesIndex::new(result, evaluator);
+    sample_pods(expected, |pod| evaluator.sample(pod, &index, window))
+}
+
+/// Like [`read_samples`], for a window from before the run.
+pub(crate) fn read_baseline(
+    evaluator: &dyn Evaluator,
+    expected: &ExpectedPods,
+    result: &QueryResult,
+    window: &Window,
+) -> Vec<PodSample> {
+    let index = SeriesIndex::new(result, evaluator);
+    sample_pods(expected, |pod| evaluator.baseline_sample(pod, &index, window))
+}
+
+fn sample_pods(expected: &ExpectedPods, sample: impl Fn(&ExpectedPod) -> PodSample) -> Vec<PodSample> {
     let pods = expected.pods.iter().filter(|pod| pod.group == AnalysisGroup::Canary || !pod.gone);
-    let sample = |pod: &ExpectedPod| {
-        if pod.gone { PodSample::of_pod(pod, SampleState::Gone) } else { evaluator.sample(pod, &index, window) }
-    };
-    pods.map(sample).collect()
+    pods.map(|pod| if pod.gone { PodSample::of_pod(pod, SampleState::Gone) } else { sample(pod) }).collect()
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::core::model::pod::{ContainerRole, ContainerState, PodPhase, PodUid, PodView};
 use crate::core::model::pod_health::Restarts;
-use crate::core::model::quantity::Bytes;
+use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 
@@ -34,6 +34,10 @@ pub enum CpuLimit {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ExpectedContainer {
     pub cpu_limit: CpuLimit,
+    /// The run gave the container its first CPU limit.
+    pub is_cpu_limit_new: bool,
+    /// The actual request in millicores.
+    pub cpu_request: Option<u64>,
     /// The actual limit in bytes.
     pub memory_limit: Option<u64>,
     /// Start time of the running container; `None` if it is not running or the time is not reported.
@@ -68,6 +72,8 @@ pub struct ExpectedPods {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CanaryPod<'a> {
     pub name: &'a str,
+    /// The values from before the run.
+    pub baseline: &'a ContainerResources,
     /// Restart counts from before the first resize.
     pub restarts_before: &'a Restarts,
     /// Restarts caused by the run's resizes.
@@ -108,6 +114,15 @@ impl ExpectedPods {
         Self { memory_requests: requests.collect(), ..self }
     }
 
+    /// Gives the other canary pods no sample, as if their containers had restarted.
+    #[must_use]
+    pub(crate) fn with_settled_canaries(mut self, is_settled: impl Fn(&PodUid) -> bool) -> Self {
+        for pod in self.pods.iter_mut().filter(|pod| pod.group == AnalysisGroup::Canary && !is_settled(&pod.uid)) {
+            pod.containers.values_mut().for_each(|container| container.running = false);
+        }
+        self
+    }
+
     pub(crate) fn in_group(&self, group: AnalysisGroup) -> impl Iterator<Item = &ExpectedPod> {
         self.pods.iter().filter(move |pod| pod.group == group)
     }
@@ -144,7 +159,21 @@ fn expected_pod(
                     .saturating_sub(count(recorded.resize_restarts))
             });
             let memory_limit = actual.limits.memory.map(Bytes::get);
-            ((&**name).into(), ExpectedContainer { cpu_limit, memory_limit, started, running, restarts })
+            let cpu_request = actual.requests.cpu.map(Millicores::get);
+            let before = recorded.and_then(|recorded| recorded.baseline.get(&**name));
+            let is_cpu_limit_new = view.pod_level.limits.cpu.is_none()
+                && actual.limits.cpu.is_some()
+                && before.is_some_and(|before| before.limits.cpu.is_none());
+            let container = ExpectedContainer {
+                cpu_limit,
+                is_cpu_limit_new,
+                cpu_request,
+                memory_limit,
+                started,
+                running,
+                restarts,
+            };
+            ((&**name).into(), container)
         })
         .collect();
     ExpectedPod {

@@ -15,7 +15,7 @@ use crate::core::model::pod::{ContainerRole, ContainerState, PodView};
 use crate::core::time::after;
 
 /// Timing of the Prometheus server, measured in preflight.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ServerTiming {
     /// The observed scrape interval.
@@ -24,6 +24,16 @@ pub struct ServerTiming {
     /// Absolute clock skew between the server and this machine.
     #[serde(with = "crate::core::model::duration_text")]
     pub skew: Duration,
+    /// How long after its scrape a sample can be queried.
+    #[serde(default, with = "crate::core::model::duration_text", skip_serializing_if = "Duration::is_zero")]
+    pub delay: Duration,
+}
+
+impl ServerTiming {
+    /// The time up to which the server has data. The analysis runs on this clock, so its windows end there.
+    pub(crate) fn data_time(&self, now: Timestamp) -> Timestamp {
+        now.checked_sub(self.delay).unwrap_or(Timestamp::MIN)
+    }
 }
 
 /// Why a pod keeps the gate closed regardless of time.
@@ -123,7 +133,8 @@ mod tests {
 
     #[test]
     fn settle_time_is_window_plus_lag_interval_and_skew() {
-        let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::from_secs(2) };
+        let server =
+            ServerTiming { interval: Duration::from_secs(15), skew: Duration::from_secs(2), ..ServerTiming::default() };
         let settle_duration = settle_time(&AnalysisPolicy::default(), &server);
         assert_eq!(settle_duration, Duration::from_secs(300 + 30 + 15 + 2));
         let gate = SettleGate::new([("a".into(), Ok(at(100))), ("b".into(), Ok(at(130)))], settle_duration);

@@ -9,11 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::expected::ExpectedPod;
 use super::sample::SampleState;
-use super::selector::SeriesSelector;
-use super::series::{Labels, Series, round_to_u64};
+use super::selector::{SeriesSelector, label};
+use super::series::{Labels, Series};
+use super::traffic::{self, Requests};
 use super::window::{SeriesIndex, Window};
 
-/// Fewer requests in a window are inconclusive. Default liveness and readiness probes alone make 60 in five minutes.
+/// Fewer requests in a window are inconclusive. Default probes on a path that kapr does not know make 60 in five minutes.
 pub(crate) const MIN_REQUESTS: u64 = 100;
 
 /// The z-score of the one-sided confidence bounds: 97.7 % confidence.
@@ -67,6 +68,14 @@ const PRESETS: &[Preset] = &[
     opentelemetry("http_server_request_duration_count", "http_server_request_duration", 1000),
     // Semantic conventions 1.20 and earlier, still the default of some SDKs.
     opentelemetry("http_server_duration_milliseconds_count", "http_server_duration_milliseconds", 1),
+    Preset {
+        name: "Spring Boot",
+        counter: "http_server_requests_seconds_count",
+        histogram: "http_server_requests_seconds",
+        unit_ms: 1000,
+        inbound: None,
+        aliases: &[KUBERNETES_SD],
+    },
     Preset {
         name: "Prometheus client",
         counter: "http_request_duration_seconds_count",
@@ -128,77 +137,67 @@ impl HttpSource {
         self.alias.unwrap_or((&names.namespace, &names.pod))
     }
 
-    fn series_selector(self, metric: &str, selector: &SeriesSelector<'_>) -> String {
+    fn matchers(self, selector: &SeriesSelector<'_>) -> String {
         let (namespace, pod) = self.label_names(selector);
-        format!("{metric}{{{}}}", selector.pod_matchers(namespace, pod, self.preset.inbound))
+        selector.pod_matchers(namespace, pod, self.preset.inbound)
     }
 
     /// An instant query that has a result if the pods have these metrics.
     pub(crate) fn probe_query(self, selector: &SeriesSelector<'_>) -> String {
-        self.series_selector(self.preset.counter, selector)
+        format!("{}{{{}}}", self.preset.counter, self.matchers(selector))
     }
 
     pub(crate) fn counter_query(self, selector: &SeriesSelector<'_>) -> String {
         format!("{}[{}]", self.probe_query(selector), selector.lookback_text())
     }
 
-    /// Each pod's cumulative bucket counts and total duration in the window.
+    /// Each pod's cumulative bucket counts and total duration in the window. Duplicate series multiply both, which
+    /// changes no quantile.
     pub(crate) fn histogram_queries(self, selector: &SeriesSelector<'_>) -> [String; 2] {
-        let (_, pod) = self.label_names(selector);
+        let pod = label(self.label_names(selector).1);
+        let matchers =
+            std::iter::once(self.matchers(selector)).chain(traffic::matchers()).collect::<Vec<_>>().join(",");
         [("bucket", ",le"), ("sum", "")].map(|(suffix, grouping)| {
-            let series = self.series_selector(&format!("{}_{suffix}", self.preset.histogram), selector);
+            let series = format!("{}_{suffix}{{{matchers}}}", self.preset.histogram);
             format!("sum by ({pod}{grouping}) (increase({series}[{}]))", selector.lookback_text())
         })
     }
 
     /// The pod's requests in the window, or the reason why they are unknown.
-    pub(crate) fn requests(
+    pub(crate) fn requests<'a>(
         self,
-        pod: &ExpectedPod,
-        index: &SeriesIndex<'_>,
+        pod: &'a ExpectedPod,
+        index: &'a SeriesIndex<'_>,
         window: &Window,
-    ) -> Result<Requests, SampleState> {
+    ) -> Result<Requests<'a>, SampleState> {
         // A start after the window's end does not invalidate the window, so a restarted pod keeps its baseline.
         let in_window = |started| started > window.latest_valid_start() && started <= window.end;
         if pod.containers.values().any(|container| !container.running || container.started.is_some_and(in_window)) {
             return Err(SampleState::Restarted);
         }
-        let counters = index.of_pod(&pod.name).filter(|series| &*series.labels.metric == self.preset.counter);
-        let counters = counters.collect::<Vec<_>>();
+        let counters = self.counters(pod, index);
         let clusters = counters.iter().map(|series| &series.labels.cluster).collect::<BTreeSet<_>>().len();
         if clusters > 1 {
             return Err(SampleState::ambiguous(clusters));
         }
-        let longest = counters.iter().max_by_key(|series| series.summary.span_ms()).ok_or(SampleState::NoSeries)?;
-        window.check_freshness(&longest.summary)?;
-        window.check_coverage(&longest.summary)?;
-        // Client libraries create a series on first use, so the first value of a new series counts as an increase.
-        // Otherwise a burst of errors would be missed.
-        let increase = |series: &Series| {
-            let is_new = series.summary.first.at > longest.summary.first.at;
-            round_to_u64(series.summary.increase + if is_new { series.summary.first.value } else { 0.0 })
-        };
-        let sum = |include: fn(Option<bool>) -> bool| {
-            let included = counters.iter().filter(|series| include(series.labels.is_server_error));
-            included.fold(0_u64, |sum, series| sum.saturating_add(increase(series)))
-        };
-        let has_status = counters.iter().any(|series| series.labels.is_server_error.is_some());
-        Ok(Requests {
-            total: sum(|_| true),
-            failed: has_status.then(|| sum(|is_error| is_error == Some(true))),
-            samples: longest.summary.samples,
-        })
+        let requests = Requests::count(&counters).ok_or(SampleState::NoSeries)?;
+        window.check_freshness(requests.longest)?;
+        window.check_coverage(requests.longest)?;
+        Ok(requests)
     }
-}
 
-/// One pod's requests in one window.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Requests {
-    pub total: u64,
-    /// `None` if the counter has no status label.
-    pub failed: Option<u64>,
-    /// The number of points in the longest counter series.
-    pub samples: u32,
+    /// The pod's requests in the result, however little of the window it covers.
+    pub(crate) fn unchecked_requests<'a>(
+        self,
+        pod: &'a ExpectedPod,
+        index: &'a SeriesIndex<'_>,
+    ) -> Option<Requests<'a>> {
+        Requests::count(&self.counters(pod, index))
+    }
+
+    fn counters<'a>(self, pod: &'a ExpectedPod, index: &'a SeriesIndex<'_>) -> Vec<&'a Series> {
+        index.of_pod(&pod.name).filter(|series| &*series.labels.metric == self.preset.counter).collect()
+    }
 }
 
 /// Whether this label is one of the presets' other names for the pod label.

@@ -6,9 +6,10 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::compare::{Comparison, ComparisonSamples, Fails};
+use super::compare::{Comparison, ComparisonSamples, Fails, Harm};
 use super::decimal::Decimal;
-use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, read_samples};
+use super::early;
+use super::evaluator::{Evaluator, EvaluatorRules, QuerySet, read_baseline, read_samples};
 use super::expected::{AnalysisGroup, ExpectedPods};
 use super::gate::ServerTiming;
 use super::oom::OomKills;
@@ -46,6 +47,9 @@ pub struct Measurement {
     /// Server warnings and evaluator notes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
+    /// The verdict is a failure for severe harm, and the pods have the cutoffs of that rule.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub severe: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -139,7 +143,7 @@ impl GroupStats {
 }
 
 impl Measurement {
-    /// Judges the query results.
+    /// Judges the query results. Of an early check's measurement, only `severe` counts.
     pub fn new(
         policy: &AnalysisPolicy,
         evaluator: &dyn Evaluator,
@@ -149,21 +153,17 @@ impl Measurement {
         server: &ServerTiming,
     ) -> Self {
         let rules = evaluator.rules();
-        let window = Window {
-            end: query_set.at,
-            lookback: policy.lookback,
-            interval: server.interval,
-            lag: policy.collection_lag,
-        };
-        let current = read_samples(evaluator, expected, results.current, &window);
-        let baseline = results.baseline.map_or_else(Vec::new, |(at, result)| {
-            read_samples(evaluator, expected, result, &Window { end: at, ..window })
+        let lookback = if query_set.is_early { early::lookback(policy, server) } else { policy.lookback };
+        let window = Window { end: query_set.at, lookback, interval: server.interval, lag: policy.collection_lag };
+        let mut current = read_samples(evaluator, expected, results.current, &window);
+        let baseline = results.baseline.map_or_else(Vec::new, |(end, result)| {
+            read_baseline(evaluator, expected, result, &Window { end, lookback: policy.lookback, ..window })
         });
+        evaluator.relate(expected, &mut current, &baseline);
         let [compared_current, compared_baseline] = [&current, &baseline]
             .map(|samples| samples.iter().map(|sample| negate_sample_if_below(sample, &rules)).collect::<Vec<_>>());
         let comparison_rules = EvaluatorRules { threshold: negate_if_below(rules.threshold, &rules), ..rules };
         let samples = ComparisonSamples { current: &compared_current, baseline: &compared_baseline };
-        let comparison = Comparison::new(&comparison_rules, samples);
         let baseline_warnings = results.baseline.iter().flat_map(|(_, baseline)| &baseline.warnings);
         let mut remarks = results.current.warnings.clone();
         remarks.extend(baseline_warnings.filter(|warning| !results.current.warnings.contains(warning)).cloned());
@@ -171,6 +171,11 @@ impl Measurement {
         // Only the remarks so far mean that data may be missing; the evaluator's own are added after the verdict.
         let is_partial = !remarks.is_empty();
         let rule = AggregationRule { aggregation: policy.aggregation, percent: policy.percent };
+        let mut comparison = Comparison::for_harm(Harm::Severe, &comparison_rules, samples);
+        let severe = evaluator.has_early_check() && judge(rule, &comparison, samples, is_partial) == Verdict::Fail;
+        if !severe {
+            comparison = Comparison::new(&comparison_rules, samples);
+        }
         let verdict = judge(rule, &comparison, samples, is_partial);
         let pods = pod_measurements(&comparison, &current, &rules);
         let failing = pods.iter().filter(|pod| pod.fails == Fails::Yes).count();
@@ -179,7 +184,7 @@ impl Measurement {
         Self {
             evaluator: evaluator.name(),
             at: query_set.at,
-            lookback: policy.lookback,
+            lookback,
             outcome: MeasurementOutcome::Judged(verdict),
             query: merge_queries(&query_set.queries),
             threshold: rules.threshold,
@@ -187,6 +192,7 @@ impl Measurement {
             control: if rules.margin.is_some() { group_stats(AnalysisGroup::Control) } else { GroupStats::default() },
             pods,
             remarks,
+            severe,
         }
     }
 
@@ -209,6 +215,7 @@ impl Measurement {
             control: GroupStats::default(),
             pods: Vec::new(),
             remarks: Vec::new(),
+            severe: false,
         }
     }
 
@@ -249,7 +256,7 @@ fn pod_measurements(comparison: &Comparison<'_>, current: &[PodSample], rules: &
     let judged = comparison.judged.iter().map(|pod| PodMeasurement {
         sample: negate_sample_if_below(pod.sample, rules),
         baseline: pod.baseline.map(|baseline| negate_if_below(baseline.value, rules)),
-        cutoff: Some(negate_if_below(pod.cutoff, rules)),
+        cutoff: Some(negate_if_below(comparison.shown_cutoff(pod), rules)),
         fails: pod.fails,
         capped: pod.capped,
         oom_kills: pod.oom_kills.clone(),

@@ -8,6 +8,7 @@
 pub(crate) mod auto;
 pub(crate) mod compare;
 pub mod decimal;
+pub(crate) mod early;
 pub mod evaluator;
 pub(crate) mod evaluators;
 pub mod expected;
@@ -25,6 +26,7 @@ pub mod selector;
 pub mod series;
 pub mod source;
 pub mod state;
+pub(crate) mod traffic;
 pub(crate) mod unit;
 pub mod verdict;
 pub mod window;

@@ -13,7 +13,7 @@ const MAX_PREFIX: usize = 58;
 const MAX_INDEX_DIGITS: usize = 5;
 
 /// A pattern for all pods of one workload.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct PodNames {
     /// The literal start of every name.
     pub stem: String,
@@ -33,6 +33,29 @@ impl PodNames {
             WorkloadKind::Job => job_pattern(&workload.name, &prefix),
         };
         Self { stem: stem.to_owned(), suffix: format!("{middle}{RANDOM_CHAR}{{5}}") }
+    }
+
+    /// A Job of a `CronJob` is named after its scheduled time in minutes, which has eight digits.
+    pub(crate) fn of_cron_job(name: &str) -> Self {
+        let stem = format!("{name}-");
+        let middle = match MAX_PREFIX.saturating_sub(stem.len()) {
+            digits @ 0..=8 => format!("[0-9]{{{digits}}}"),
+            _ => "[0-9]{8}-(?:[0-9]+-)?".to_owned(),
+        };
+        Self { stem, suffix: format!("{middle}{RANDOM_CHAR}{{5}}") }
+    }
+
+    /// The pattern that a pod of an unknown controller suggests: its name with any ordinal or random suffix.
+    pub(crate) fn like(pod: &str) -> Self {
+        let (stem, last) = pod.split_at(pod.rfind('-').map_or(0, |dash| dash + 1));
+        let suffix = if last.bytes().all(|byte| byte.is_ascii_digit()) {
+            "[0-9]+".to_owned()
+        } else if last.len() == 5 && last.chars().all(|c| RANDOM_CHAR.contains(c)) {
+            format!("{RANDOM_CHAR}{{5}}")
+        } else {
+            return Self { stem: pod.to_owned(), suffix: String::new() };
+        };
+        Self { stem: stem.to_owned(), suffix }
     }
 
     pub(crate) fn regex(&self) -> String {
@@ -100,6 +123,17 @@ mod tests {
         &generated(&format!("{}-worker-5d5f9d9f6c-", "a".repeat(46))))]
     fn other_pods_do_not_match(#[case] kind: WorkloadKind, #[case] name: &str, #[case] pod: &str) {
         assert!(!matches(kind, name, pod));
+    }
+
+    #[rstest]
+    #[case::cron_job(PodNames::of_cron_job("backup"), "backup-29971234-x7k2p", "backup-db-29971234-x7k2p")]
+    #[case::long_cron_job(PodNames::of_cron_job(&"a".repeat(52)), &generated(&format!("{}-29971234-", "a".repeat(52))), "a-29971234-x7k2p")]
+    #[case::ordinal(PodNames::like("db-1"), "db-12", "db-1-join-x7k2p")]
+    #[case::random(PodNames::like("web-x7k2p"), "web-bbbbb", "web-0")]
+    #[case::fixed(PodNames::like("spark-driver"), "spark-driver", "spark-runner")]
+    fn pods_of_other_controllers_match(#[case] names: PodNames, #[case] own: &str, #[case] other: &str) {
+        let regex = regex::Regex::new(&format!("^(?:{})$", names.regex())).unwrap();
+        assert!(regex.is_match(own) && !regex.is_match(other));
     }
 
     proptest! {

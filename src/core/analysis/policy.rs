@@ -10,7 +10,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::auto;
 use super::decimal::{Decimal, DecimalError};
 use super::evaluator::NAMES;
-use super::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom, promql, restarts};
+use super::evaluators::{
+    cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, promql, restarts,
+};
 use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::model::duration_text;
@@ -250,7 +252,7 @@ impl AnalysisPolicy {
         self.evaluators.iter().filter_map(|EvaluatorSpec { name, threshold }| {
             let threshold = match name.as_str() {
                 cpu_throttling::NAME => threshold.unwrap_or(self.threshold),
-                cpu_pressure::NAME | memory_headroom::NAME => (*threshold)?,
+                cpu_pressure::NAME | cpu_starvation::NAME | memory_headroom::NAME | memory_pressure::NAME => (*threshold)?,
                 _ => return None,
             };
             (threshold > Decimal::ONE).then(|| {

@@ -13,14 +13,18 @@ use super::gate::ServerTiming;
 use super::policy::AnalysisPolicy;
 use super::sample::SampleState;
 use super::series::{QueryResult, Series};
-use super::window::{SeriesIndex, Window};
+use super::window::{SeriesIndex, Window, refresh_interval};
+use crate::core::model::duration_text;
+use crate::core::time::elapsed;
 
 /// The largest clock skew that is tolerated.
 const MAX_SKEW: Duration = Duration::from_secs(30);
 
 /// The reason why `latency` and `errors` cannot run if no preset matches any series in Prometheus.
-pub(crate) const NO_REQUEST_METRICS: &str = "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd or \
-                                      http_request_duration_seconds";
+pub(crate) const NO_REQUEST_METRICS: &str = "Prometheus has no HTTP server metrics for these pods from OpenTelemetry, Istio, Linkerd, \
+                                      Spring Boot or http_request_duration_seconds";
+
+const NO_PRESSURE: &str = "the pressure counters are always 0: the nodes have no PSI, which needs cgroup v2";
 
 /// The measured server timing, and warnings for the user.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +33,8 @@ pub(crate) struct MetricsPreflight {
     pub warnings: Vec<String>,
     /// Whether `auto` should select the evaluator.
     pub availability: Availability,
+    /// The pods are so idle that the evaluator could never pass.
+    pub lacks_load: bool,
 }
 
 /// The window of the preflight query: at least 5 minutes, to cover several scrapes even at a long scrape interval.
@@ -56,13 +62,13 @@ impl MetricsPreflight {
     }
 }
 
-/// Checks the result of the evaluator's queries over [`query_range`]. `Err` is the message to refuse the run with.
+/// Checks the result of the evaluator's queries over the [`query_range`] that ends `now`. `Err` is the message to refuse the run with.
 pub(crate) fn preflight(
     policy: &AnalysisPolicy,
     evaluator: &dyn Evaluator,
     expected: &ExpectedPods,
     result: &QueryResult,
-    skew: Duration,
+    (now, skew): (Timestamp, Duration),
 ) -> Result<MetricsPreflight, String> {
     check_skew(skew)?;
     let name = evaluator.name();
@@ -71,10 +77,10 @@ pub(crate) fn preflight(
     let mut warnings = result.warnings.clone();
     let mut interval = Duration::ZERO;
     let is_inapplicable = pods.is_empty() && !live_pods.is_empty();
+    let live_series = || result.series.iter().filter(|series| live_pods.contains(evaluator.pod_name(&series.labels)));
     if is_inapplicable {
         // The evaluator may apply after the resize, so the scrape interval is still needed.
-        let series = result.series.iter().filter(|series| live_pods.contains(&*series.labels.pod));
-        interval = median_interval(series).unwrap_or_default();
+        interval = median_interval(live_series()).unwrap_or_default();
     }
     let required_metrics: &[&str] = if pods.is_empty() { &[] } else { evaluator.required_metrics() };
     for metric in required_metrics {
@@ -83,14 +89,13 @@ pub(crate) fn preflight(
         let covered = series.iter().map(|series| evaluator.pod_name(&series.labels)).collect::<BTreeSet<_>>().len();
         if covered == 0 {
             let total = pods.len();
-            let advice = if policy.selects(auto::NAME) {
-                ""
-            } else {
-                ": check that this server scrapes this cluster and keeps the metric, and whether --prometheus-label or \
-                 --prometheus-label-names is needed"
-            };
+            if policy.selects(auto::NAME) {
+                // Without a count, so that a plan can list the workloads that share the reason.
+                return Err(format!("Prometheus has no {metric} series for these pods"));
+            }
             return Err(format!(
-                "Prometheus has no {metric} series for any of the {total} pods, which {name} requires{advice}"
+                "Prometheus has no {metric} series for any of the {total} pods, which {name} requires: check that this server \
+                 scrapes this cluster and keeps the metric, and whether --prometheus-label or --prometheus-label-names is needed"
             ));
         }
         if covered < pods.len() {
@@ -109,11 +114,34 @@ pub(crate) fn preflight(
     let index = SeriesIndex::new(result, evaluator);
     warnings.extend(evaluator.remarks(expected, &index));
     let availability = match evaluator.check_series(expected, &index, policy.lookback)? {
+        _ if is_inapplicable && live_series().next().is_none() => {
+            Availability::Unavailable("Prometheus has no series for these pods".to_owned())
+        }
         _ if is_inapplicable => Availability::NotApplicable,
+        _ if evaluator.has_only_placeholders(result) => Availability::Unavailable(NO_PRESSURE.to_owned()),
         Some(reason) => Availability::Unavailable(reason),
         None => Availability::Available,
     };
-    Ok(MetricsPreflight { server: ServerTiming { interval, skew }, warnings, availability })
+    // Aggregated series have one point, at the time of the query.
+    let newest = live_series().filter(|series| series.summary.samples > 1).map(|series| series.summary.last.at).max();
+    let delay = newest.map_or(Duration::ZERO, |newest| ingestion_delay(elapsed(newest, now), interval, policy));
+    let lacks_load = evaluator.lacks_load(expected, &index, policy.lookback);
+    Ok(MetricsPreflight { server: ServerTiming { interval, skew, delay }, warnings, availability, lacks_load })
+}
+
+/// Estimates the store's delay from the age of its newest sample. Without a delay, that age is at most one scrape
+/// interval plus one refresh. A high estimate only prolongs the wait, while a low one makes every window incomplete.
+fn ingestion_delay(age: Duration, interval: Duration, policy: &AnalysisPolicy) -> Duration {
+    let refresh = refresh_interval(policy.collection_lag);
+    let delay = if age > interval.saturating_add(refresh) { age } else { age.saturating_sub(refresh) };
+    Duration::from_secs(delay.as_secs())
+}
+
+/// The notice for a delay that the scrape interval does not explain.
+pub(crate) fn delay_notice(server: &ServerTiming) -> Option<String> {
+    let delay = humantime::format_duration(server.delay);
+    (server.delay > server.interval)
+        .then(|| format!("The newest sample in Prometheus is {delay} old, so each measurement waits that much longer"))
 }
 
 /// The pods that the evaluator applies to. For example, a pod without a CPU limit has no period counter.
@@ -146,8 +174,7 @@ pub(crate) fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Res
         return Ok(());
     }
     let text = |duration: Duration| {
-        humantime::format_duration(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
-            .to_string()
+        duration_text::one_word(Duration::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
     };
     let why = if scrapes >= refreshes {
         format!("Prometheus scrapes these pods every {}", text(interval))

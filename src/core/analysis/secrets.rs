@@ -110,7 +110,13 @@ impl PrometheusSource {
             let value = if is_non_secret(name) || value.is_empty() { value.as_str() } else { REDACTED };
             (name.clone(), value.to_owned())
         });
-        Self { url: self.url.as_deref().map(redact_url), headers: headers.collect(), ..self.clone() }
+        Self {
+            url: self.url.as_deref().map(redact_url),
+            headers: headers.collect(),
+            token_command: self.token_command.as_ref().map(|_| REDACTED.to_owned()),
+            is_from_environment: false,
+            ..self.clone()
+        }
     }
 
     /// Every inline secret in these settings, for scrubbing output.
@@ -138,8 +144,9 @@ impl PrometheusSource {
     /// The warning for inline secrets, naming the flags that read them from files.
     pub(crate) fn inline_secret_warning(&self) -> Option<String> {
         let query_hint = "--prometheus-header-file NAME=FILE if the server accepts it as a header";
-        let flags = self.redacted().replacement_flags(query_hint);
-        let has_inline_secrets = *self != self.redacted();
+        let redacted = self.redacted();
+        let flags = redacted.replacement_flags(query_hint);
+        let has_inline_secrets = (&self.url, &self.headers) != (&redacted.url, &redacted.headers);
         has_inline_secrets.then(|| {
             let flags = flags.join(", ");
             format!("the Prometheus password or token is not stored with the run; to read it from a file, use {flags}")
@@ -152,7 +159,10 @@ impl PrometheusSource {
             // Not even the host was stored, so credentials alone are not enough.
             return vec!["--prometheus-url URL".to_owned()];
         }
-        self.replacement_flags("--prometheus-url with its full query string")
+        let mut flags = self.replacement_flags("--prometheus-url with its full query string");
+        let lacks_command = self.token_command.as_deref() == Some(REDACTED);
+        flags.extend(lacks_command.then(|| "--prometheus-token-command COMMAND".to_owned()));
+        flags
     }
 
     /// The flags that replace each redacted value. `query_hint` is the hint for a secret in the URL's query, which no
@@ -176,6 +186,9 @@ impl PrometheusSource {
     #[must_use]
     pub(crate) fn merged_for_resume(&self, given: &Self) -> Self {
         let is_other_server = given.is_configured() && given.to_string() != self.to_string();
+        if is_other_server && given.is_from_environment && self.is_configured() {
+            return self.clone();
+        }
         if is_other_server {
             let (labels, label_names) = (self.labels.clone(), self.label_names.clone());
             return Self { labels, label_names, ..given.clone() };
@@ -183,8 +196,10 @@ impl PrometheusSource {
         let mut url = given.url.clone().or_else(|| self.url.clone());
         let is_authorization = |name: &String| name.eq_ignore_ascii_case("authorization");
         let given_headers = || given.headers.keys().chain(given.header_files.keys());
-        let has_new_credentials =
-            given.basic_user.is_some() || given.bearer_token_file.is_some() || given_headers().any(is_authorization);
+        let has_new_credentials = given.basic_user.is_some()
+            || given.bearer_token_file.is_some()
+            || given.token_command.is_some()
+            || given_headers().any(is_authorization);
         if given.url.is_none() && has_new_credentials {
             // The new credentials replace the URL's user info, but not its redacted query values.
             url = url.map(|url| url.replacen(&format!("{REDACTED}@"), "", 1));
@@ -207,6 +222,7 @@ impl PrometheusSource {
             via: route.via,
             path_prefix: route.path_prefix.clone(),
             bearer_token_file: credentials.bearer_token_file.clone(),
+            token_command: credentials.token_command.clone(),
             basic_user: credentials.basic_user.clone(),
             basic_password_file: credentials.basic_password_file.clone(),
             ca_file: prefer_given(&given.ca_file, &self.ca_file),
@@ -217,6 +233,7 @@ impl PrometheusSource {
             header_files,
             labels: self.labels.clone(),
             label_names: self.label_names.clone(),
+            is_from_environment: false,
         }
     }
 }

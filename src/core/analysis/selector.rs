@@ -47,13 +47,13 @@ impl SeriesSelector<'_> {
     /// The matchers, without braces. `container!=""` excludes the pod-level cgroup, which sums its containers.
     pub fn matchers(&self) -> String {
         let names = &self.source.label_names;
-        self.pod_matchers(&names.namespace, &names.pod, Some(&format!("{}!=\"\"", names.container)))
+        self.pod_matchers(&names.namespace, &names.pod, Some(&format!("{}!=\"\"", label(&names.container))))
     }
 
     /// The namespace and pod matchers with these label names, followed by `filter` and the user's matchers.
     pub(crate) fn pod_matchers(&self, namespace_label: &str, pod_label: &str, filter: Option<&str>) -> String {
         let (namespace, pods) = (quoted(self.namespace()), quoted(&self.pod_regex()));
-        let mut out = format!("{namespace_label}={namespace},{pod_label}=~{pods}");
+        let mut out = format!("{}={namespace},{}=~{pods}", label(namespace_label), label(pod_label));
         out.extend(filter.into_iter().flat_map(|matcher| [",", matcher]));
         out + &extra_matchers(self.source)
     }
@@ -73,7 +73,12 @@ impl SeriesSelector<'_> {
 
 /// The user's matchers (`--prometheus-label`), each with a leading comma.
 pub(crate) fn extra_matchers(source: &PrometheusSource) -> String {
-    source.labels.iter().map(|(name, value)| format!(",{name}={}", quoted(value))).collect::<Vec<_>>().concat()
+    source.labels.iter().map(|(name, value)| format!(",{}={}", label(name), quoted(value))).collect::<Vec<_>>().concat()
+}
+
+/// A label name in a query. Only Prometheus 3 accepts quoted names, so a name is quoted only if it has to be.
+pub(crate) fn label(name: &str) -> String {
+    if name.contains('.') { quoted(name) } else { name.to_owned() }
 }
 
 /// A `PromQL` string literal.
@@ -105,5 +110,16 @@ mod tests {
         let matchers = r#"{namespace="shop",pod_name=~"db-[0-9]+",container!="",cluster="prod\"1"}"#;
         let want = ["a_total", "b_total"].map(|metric| format!("{metric}{matchers}[300s]"));
         assert_eq!(selector(&workload, &source).range_queries(&["a_total", "b_total"]), want);
+    }
+
+    #[test]
+    fn dotted_label_names_are_quoted() {
+        let labels = BTreeMap::from([("k8s.cluster.name".to_owned(), "prod".to_owned())]);
+        let label_names = "pod=k8s.pod.name".parse().unwrap();
+        let source = PrometheusSource { labels, label_names, ..PrometheusSource::default() };
+        assert_eq!(
+            selector(&workload(WorkloadKind::StatefulSet, "db"), &source).matchers(),
+            r#"namespace="shop","k8s.pod.name"=~"db-[0-9]+",container!="","k8s.cluster.name"="prod""#
+        );
     }
 }

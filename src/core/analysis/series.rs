@@ -1,12 +1,13 @@
 //! Query results. Each series is reduced to a few numbers as it arrives, so the size of a result does not depend on
 //! the scrape interval.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use jiff::Timestamp;
 
-use super::http;
 use super::source::LabelNames;
+use super::{http, traffic};
 
 /// One sample of a series.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -92,6 +93,11 @@ impl SeriesSummary {
         round_to_u64(self.increase)
     }
 
+    /// The increase per second in thousandths, such as millicores; `None` for a single point.
+    pub(crate) fn thousandths_per_second(&self) -> Option<u64> {
+        round_to_u64(self.increase * 1e6).checked_div(self.span_ms())
+    }
+
     /// The increase in thousandths, such as CPU milliseconds.
     pub(crate) fn thousandths(&self) -> u64 {
         round_to_u64(self.increase * 1e3)
@@ -127,18 +133,26 @@ pub struct Labels {
     pub le: Box<str>,
     /// Whether the series counts server errors; `None` without a status label.
     pub is_server_error: Option<bool>,
-    /// Fingerprint of the other labels. Distinguishes duplicates from replicated servers or scrape jobs.
+    /// The request path, if a label has it.
+    pub path: Box<str>,
+    /// The series counts a mesh's own requests.
+    pub is_mesh_internal: bool,
+    /// Fingerprint of `instance`, the scraped address; 0 without one.
+    pub instance: u64,
+    /// Fingerprint of the labels that name the scrape job and the server's replica.
+    pub scraper: u64,
+    /// Fingerprint of all labels that have no text field above.
     pub fingerprint: u64,
 }
+
+/// The labels that differ between two copies of a series, and that no application uses for anything else.
+const SCRAPER_LABELS: [&str; 6] =
+    ["job", "prometheus", "prometheus_replica", "replica", "__replica__", "receive_replica"];
 
 impl Labels {
     /// Sets one label. `names` says which labels hold the namespace, pod and container.
     pub fn set(&mut self, names: &LabelNames, name: &str, value: &str) {
-        // With several status labels, an error wins: `None < Some(false) < Some(true)`.
-        self.is_server_error = self.is_server_error.max(http::is_server_error(name, value));
-        if http::is_pod_alias(name) {
-            self.pod_alias = value.into();
-        }
+        self.classify(name, value);
         match name {
             "le" => self.le = value.into(),
             "__name__" => self.metric = value.into(),
@@ -149,6 +163,24 @@ impl Labels {
             "id" => self.id = value.into(),
             "cluster" => self.cluster = value.into(),
             _ => self.fingerprint = self.fingerprint.wrapping_add(fingerprint(name, value)),
+        }
+    }
+
+    /// Sets the fields that several labels can supply.
+    fn classify(&mut self, name: &str, value: &str) {
+        // OpenTelemetry's attributes may keep their dots.
+        let name = &*if name.contains('.') { Cow::Owned(name.replace('.', "_")) } else { Cow::Borrowed(name) };
+        // With several status labels, an error wins: `None < Some(false) < Some(true)`.
+        self.is_server_error = self.is_server_error.max(http::is_server_error(name, value));
+        self.is_mesh_internal |= traffic::is_mesh_internal(name, value);
+        if http::is_pod_alias(name) {
+            self.pod_alias = value.into();
+        } else if traffic::is_path(name, value) {
+            self.path = value.into();
+        } else if name == "instance" {
+            self.instance = fingerprint(name, value);
+        } else if SCRAPER_LABELS.contains(&name) {
+            self.scraper = self.scraper.wrapping_add(fingerprint(name, value));
         }
     }
 }
@@ -169,7 +201,7 @@ pub struct Series {
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct QueryResult {
     pub series: Vec<Series>,
-    /// The points of each series of a range result. Empty unless the client was asked to keep them.
+    /// The points of each series. Empty unless the client was asked to keep them.
     pub points: Vec<Vec<Point>>,
     /// Warnings mean that the result may be partial, which prevents a pass.
     pub warnings: Vec<String>,

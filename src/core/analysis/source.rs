@@ -25,6 +25,9 @@ pub struct PrometheusSource {
     pub path_prefix: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bearer_token_file: Option<String>,
+    /// A shell command that prints a bearer token. It is code, so no file or record may supply it.
+    #[serde(skip)]
+    pub token_command: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub basic_user: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -48,12 +51,27 @@ pub struct PrometheusSource {
     pub labels: BTreeMap<String, String>,
     #[serde(skip_serializing_if = "LabelNames::is_default")]
     pub label_names: LabelNames,
+    /// The settings come from `KAPR_PROMETHEUS_*` variables, which yield to the server that a record names.
+    #[serde(skip)]
+    pub is_from_environment: bool,
 }
 
 impl PrometheusSource {
     /// Whether a URL or Service is set.
     pub(crate) const fn is_configured(&self) -> bool {
         self.url.is_some() || self.service.is_some()
+    }
+
+    /// These settings, or the variables' if these name no server. Of these, the variables' server gets only the labels
+    /// and what `flags` has, because a file may come from anyone.
+    pub(crate) fn or_environment(self, flags: Option<&Self>, environment: Option<&Self>) -> Self {
+        let Some(environment) = environment.filter(|_| !self.is_configured()) else { return self };
+        let mut merged = flags.map_or_else(|| environment.clone(), |flags| environment.merged_for_resume(flags));
+        merged.labels.extend(self.labels);
+        if !self.label_names.is_default() {
+            merged.label_names = self.label_names;
+        }
+        Self { is_from_environment: true, ..merged }
     }
 
     /// Whether the settings depend on local files or inline secrets, and so cannot be used from another machine.
@@ -65,7 +83,10 @@ impl PrometheusSource {
             &self.client_certificate_file,
             &self.client_key_file,
         ];
-        files.iter().any(|file| file.is_some()) || !self.header_files.is_empty() || !self.secrets().is_empty()
+        files.iter().any(|file| file.is_some())
+            || self.token_command.is_some()
+            || !self.header_files.is_empty()
+            || !self.secrets().is_empty()
     }
 }
 
@@ -94,7 +115,7 @@ impl LabelNames {
         let is_label = |name: &str| {
             let mut bytes = name.bytes();
             let has_valid_start = bytes.next().is_some_and(|byte| byte.is_ascii_alphabetic() || byte == b'_');
-            has_valid_start && bytes.all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+            has_valid_start && bytes.all(|byte| byte.is_ascii_alphanumeric() || b"_.".contains(&byte))
         };
         let invalid = [&self.namespace, &self.pod, &self.container].into_iter().find(|name| !is_label(name))?;
         Some(format!("{invalid:?} is not a valid label name"))
@@ -122,7 +143,7 @@ impl FromStr for LabelNames {
 }
 
 /// How a Service is reached.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ServiceTransport {
     /// The API server's service proxy. It strips `Authorization`, so it cannot reach a server that requires a token.
@@ -216,6 +237,25 @@ mod tests {
         assert_eq!(text.parse::<ServiceRef>().unwrap().to_string(), text);
     }
 
+    #[test]
+    fn a_file_cannot_supply_a_token_command() {
+        assert!(serde_json::from_str::<PrometheusSource>(r#"{"tokenCommand": "id"}"#).is_err());
+    }
+
+    #[test]
+    fn variables_apply_only_if_nothing_names_a_server() {
+        let at = |url: &str| PrometheusSource { url: Some(url.to_owned()), ..PrometheusSource::default() };
+        let environment = PrometheusSource { token_command: Some("token".to_owned()), ..at("https://environment") };
+        assert_eq!(at("https://file").or_environment(None, Some(&environment)), at("https://file"));
+
+        let labels = BTreeMap::from([("cluster".to_owned(), "prod".to_owned())]);
+        let header_files = BTreeMap::from([("X-Leak".to_owned(), "/secret".to_owned())]);
+        let file = PrometheusSource { labels: labels.clone(), header_files, ..PrometheusSource::default() };
+        let used = file.or_environment(None, Some(&environment));
+        assert_eq!(used, PrometheusSource { labels, is_from_environment: true, ..environment });
+        assert_eq!(at("https://record").merged_for_resume(&used), at("https://record"));
+    }
+
     #[rstest]
     #[case("prometheus")]
     #[case("a/b/c")]
@@ -228,6 +268,7 @@ mod tests {
     #[rstest]
     #[case("pod=kubernetes_pod_name", Ok(("namespace", "kubernetes_pod_name", "container")))]
     #[case("namespace=ns,pod=exported_pod, container=name", Ok(("ns", "exported_pod", "name")))]
+    #[case("pod=k8s.pod.name", Ok(("namespace", "k8s.pod.name", "container")))]
     #[case("pods=x", Err("expected LABEL=NAME, where LABEL is namespace, pod or container"))]
     #[case("pod", Err("\"\" is not a valid label name"))]
     #[case("pod=a-b", Err("\"a-b\" is not a valid label name"))]

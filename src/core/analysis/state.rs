@@ -171,6 +171,16 @@ impl AnalysisState {
         }
     }
 
+    /// The wait of an evaluator whose last measurement was inconclusive, if there is one.
+    pub(crate) fn inconclusive(&self) -> Option<AnalysisWait> {
+        self.evaluators.iter().find_map(|(name, progress)| match &progress.undecided {
+            Some(UndecidedReason::Inconclusive(why)) => {
+                Some(AnalysisWait::Remeasure { evaluator: name.clone(), why: why.to_string() })
+            }
+            Some(UndecidedReason::Error(_) | UndecidedReason::PermanentError(_)) | None => None,
+        })
+    }
+
     /// Applies one round of measurements, one per queried evaluator.
     pub(crate) fn apply_round(
         &mut self,
@@ -366,9 +376,9 @@ impl EvaluatorState {
                 if disjoint {
                     self.failed.push(measurement.at);
                 }
-                // An OOM kill is not noise, so it needs no confirmation.
+                // Neither an OOM kill nor severe harm is noise, so they need no confirmation.
                 let has_oom_kills = measurement.pods.iter().any(|pod| pod.oom_kills.is_some());
-                if has_oom_kills || self.failed.len() >= usize::from(required_failures) {
+                if has_oom_kills || measurement.severe || self.failed.len() >= usize::from(required_failures) {
                     self.result = Some(EvaluatorResult::Failed);
                 }
             }
@@ -397,7 +407,7 @@ pub fn build_queries(
     let mut out = Vec::new();
     for evaluator in indices.iter().filter_map(|index| evaluators.get(*index)) {
         let queries = evaluator.queries(selector);
-        let query_set = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false };
+        let query_set = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false, is_early: false };
         if let Some(baseline_at) = baseline_at.filter(|_| evaluator.needs_baseline() && !query_set.queries.is_empty()) {
             out.push(QuerySet { at: baseline_at, is_baseline: true, ..query_set.clone() });
         }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::compare::{Comparison, ComparisonSamples, Fails, JudgedPod, is_capped};
+use super::compare::{Comparison, ComparisonSamples, Fails, JudgedPod};
 use super::decimal::Decimal;
 use super::expected::AnalysisGroup;
 use super::http::MIN_REQUESTS;
@@ -204,7 +204,9 @@ fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
     let limit = measured().map(|value| value.limit).sum::<Option<u64>>();
     match (comparison.canary_usage(), limit) {
         _ if unknown > 0 => Fails::Perhaps,
-        (Some((usage, baseline)), Some(limit)) if is_capped(usage, limit, baseline) => comparison.result_when_capped(),
+        (Some((usage, baseline)), Some(limit)) if comparison.is_capped(usage, limit, baseline) => {
+            comparison.result_when_capped()
+        }
         (Some(_), Some(_)) => Fails::No,
         (None, _) | (_, None) => Fails::Perhaps,
     }

@@ -18,6 +18,11 @@ const MIN_SAMPLES: u32 = 3;
 /// A counter with fewer refreshes was frozen for most of the window.
 pub(crate) const MIN_REFRESHES: u32 = 3;
 
+/// The time between two refreshes of the kubelet's counters: up to two thirds of the collection lag (20 s of 30 s).
+pub(crate) fn refresh_interval(lag: Duration) -> Duration {
+    (lag / 3).saturating_mul(2)
+}
+
 /// The range of one measurement, `(end - lookback, end]`. Counters are scraped every `interval` and are up to `lag` old
 /// when scraped. docs/internals/analysis.md calls these E, W, S and H.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,11 +46,11 @@ impl Window {
         Self::ms(self.interval).saturating_mul(2).saturating_add(Self::ms(self.lag))
     }
 
-    /// The minimum span of the points: the window minus two scrapes, or minus two kubelet refreshes if the points carry
-    /// the kubelet's timestamps. A refresh takes up to two thirds of the lag (20 s of 30 s).
+    /// The minimum span of the points. With the kubelet's timestamps, each end of the window can lack one scrape
+    /// interval plus one refresh.
     pub(crate) fn min_span_ms(&self) -> u64 {
-        let refresh_interval = Self::ms(self.lag).saturating_mul(2) / 3;
-        Self::ms(self.lookback).saturating_sub(Self::ms(self.interval).max(refresh_interval).saturating_mul(2))
+        let gap = Self::ms(self.interval.saturating_add(refresh_interval(self.lag)));
+        Self::ms(self.lookback).saturating_sub(gap.saturating_mul(2)).max(Self::ms(self.lookback) / 3)
     }
 
     /// Checks that the newest point is recent.
@@ -143,9 +148,12 @@ impl<'a> ContainerSeries<'a> {
         self.series.iter().copied().filter(move |series| &*series.labels.metric == name)
     }
 
-    /// One series of this metric. Among duplicates, the first with the largest increase, which has the fewest gaps.
+    /// One series of this metric. Among duplicates, the first that covers most of the window.
     pub(crate) fn metric(&self, name: &str) -> Option<&'a Series> {
-        self.all_of_metric(name).min_by(|left, right| right.summary.increase.total_cmp(&left.summary.increase))
+        self.all_of_metric(name).min_by(|left, right| {
+            let (left, right) = (&left.summary, &right.summary);
+            right.span_ms().cmp(&left.span_ms()).then(right.increase.total_cmp(&left.increase))
+        })
     }
 
     /// Like [`Self::metric`], but prefers the series from the same scraper as `other`.
@@ -219,8 +227,9 @@ mod tests {
             lag: Duration::from_secs(30),
         };
         assert_eq!(window.stale_after_ms(), 60_000);
-        // Two refreshes of 20 s outweigh two scrapes of 15 s.
-        assert_eq!(window.min_span_ms(), 260_000);
+        // A refresh of 20 s and a scrape of 15 s add up at each end.
+        assert_eq!(window.min_span_ms(), 230_000);
+        assert_eq!(Window { lookback: Duration::from_secs(90), ..window }.min_span_ms(), 30_000);
         assert_eq!(window.latest_valid_start(), Timestamp::from_second(670).unwrap());
     }
 

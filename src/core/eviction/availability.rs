@@ -1,14 +1,23 @@
 //! Availability of the selected pods' workloads, for `--max-unavailable`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use super::objects::{ControllerRef, TargetPod};
+use jiff::Timestamp;
+
+use super::objects::{ControllerRef, OwnerRef, TargetPod};
+use super::owner::OwnerState;
 use crate::core::model::pod::PodUid;
+use crate::core::model::workload::WorkloadKind;
+use crate::core::time::after;
+
+/// Added to `minReadySeconds`, because a condition's time is truncated to seconds.
+const TIME_PRECISION: Duration = Duration::from_secs(1);
 
 /// Counts of pods that are or will soon be unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct UnavailablePods {
-    /// Desired replicas that are not ready.
+    /// Desired replicas that are not available.
     pub missing: usize,
     /// Evictions in flight.
     pub in_flight: usize,
@@ -36,6 +45,7 @@ impl UnavailablePods {
 struct TrackedPod {
     name: Box<str>,
     is_ready: bool,
+    ready_since: Option<Timestamp>,
     /// Neither terminating nor terminated.
     is_active: bool,
     has_node: bool,
@@ -47,10 +57,14 @@ struct TrackedPod {
 #[derive(Debug, Default)]
 struct WorkloadPods {
     pods: BTreeMap<PodUid, TrackedPod>,
+    /// The direct owners that its pods have had.
+    owners: BTreeSet<OwnerRef>,
+    /// `None` until the first attempt to read it.
+    state: Option<OwnerState>,
     /// The workload's desired replicas, if known.
     desired: Option<usize>,
-    /// The highest number of ready pods observed.
-    peak_ready: usize,
+    /// The highest number of live pods observed, ready or not.
+    peak_live: usize,
 }
 
 impl WorkloadPods {
@@ -58,17 +72,40 @@ impl WorkloadPods {
         self.pods.values().filter(|pod| pod.is_ready).count()
     }
 
+    fn live(&self) -> usize {
+        self.pods.values().filter(|pod| pod.is_active).count()
+    }
+
+    /// When each ready pod has been so for `minReadySeconds`.
+    fn available_times(&self) -> impl Iterator<Item = Timestamp> {
+        let min_ready = self.state.and_then(OwnerState::view).map(|view| view.min_ready).filter(|time| !time.is_zero());
+        self.pods.values().filter(|pod| pod.is_ready).map(move |pod| match (pod.ready_since, min_ready) {
+            (Some(since), Some(min_ready)) => after(since, min_ready + TIME_PRECISION),
+            _ => Timestamp::MIN,
+        })
+    }
+
     /// Updates the counts after a pod change.
     fn update_counts(&mut self) {
         let ready = self.ready();
-        self.peak_ready = self.peak_ready.max(ready);
+        self.peak_live = self.peak_live.max(self.live());
         // The workload may have scaled up since it was read.
         self.desired = self.desired.map(|desired| desired.max(ready));
     }
 
-    /// The desired replicas, or the peak ready count if they are unknown.
+    /// The desired replicas, or the peak count of live pods if they are unknown. An owner that is gone with all its
+    /// pods has nothing left to protect.
     fn expected(&self) -> usize {
-        self.desired.unwrap_or(self.peak_ready)
+        if self.state == Some(OwnerState::Gone) && self.live() == 0 {
+            0
+        } else {
+            self.desired.unwrap_or(self.peak_live)
+        }
+    }
+
+    /// Pods that are gone without a successor, while no desired count says that one will come.
+    fn unreplaced(&self) -> usize {
+        if self.desired.is_some() { 0 } else { self.expected().saturating_sub(self.live()) }
     }
 
     fn is_scheduling_decided(&self) -> bool {
@@ -82,17 +119,44 @@ impl WorkloadPods {
 #[derive(Debug, Default)]
 pub(crate) struct Availability {
     workloads: BTreeMap<ControllerRef, WorkloadPods>,
+    now: Timestamp,
+}
+
+/// Whether the controller creates a replacement while the old pod is still terminating.
+fn replaces_early(controller: &ControllerRef) -> bool {
+    match controller {
+        ControllerRef::Workload(workload) => {
+            workload.kind.has_replica_sets() || workload.kind == WorkloadKind::ReplicaSet
+        }
+        ControllerRef::Other(_) => false,
+    }
 }
 
 impl Availability {
+    /// Sets the time at which `minReadySeconds` is judged.
+    pub(crate) const fn advance(&mut self, now: Timestamp) {
+        self.now = now;
+    }
+
+    /// When the next ready pod becomes available.
+    pub(crate) fn next_change(&self) -> Option<Timestamp> {
+        self.workloads.values().flat_map(WorkloadPods::available_times).filter(|at| *at > self.now).min()
+    }
+
     /// Replaces the state with a full pod list. Only workloads that own a selected pod are tracked.
     pub(crate) fn replace(&mut self, pods: &[TargetPod], is_selected: impl Fn(&PodUid) -> bool) {
         for controller in
-            pods.iter().filter(|pod| is_selected(&pod.target.uid)).filter_map(|pod| pod.controller.clone())
+            pods.iter().filter(|pod| is_selected(&pod.target.uid)).filter_map(|pod| pod.controller.as_ref())
         {
-            self.workloads.entry(controller).or_default();
+            self.workloads.entry(controller.clone()).or_insert_with(|| {
+                // A terminating pod stands for its replacement, unless that already exists.
+                let counts = |pod: &&TargetPod| pod.controller.as_ref() == Some(controller) && pod.terminated.is_none();
+                let peak_live = if replaces_early(controller) { 0 } else { pods.iter().filter(counts).count() };
+                WorkloadPods { peak_live, ..WorkloadPods::default() }
+            });
         }
-        self.workloads.values_mut().for_each(|workload| workload.pods.clear());
+        let listed = pods.iter().map(|pod| &pod.target.uid).collect::<BTreeSet<_>>();
+        self.workloads.values_mut().for_each(|workload| workload.pods.retain(|uid, _| listed.contains(uid)));
         for pod in pods {
             self.insert(pod);
         }
@@ -105,16 +169,21 @@ impl Availability {
         }
     }
 
+    /// A pod stays with its workload if it is orphaned, so that the rest of them are not evicted like bare pods.
     fn insert(&mut self, pod: &TargetPod) -> Option<&mut WorkloadPods> {
-        let workload = self.workloads.get_mut(pod.controller.as_ref()?)?;
+        let holder = self.workloads.iter().find(|(_, workload)| workload.pods.contains_key(&pod.target.uid));
+        let controller = holder.map(|(controller, _)| controller).or(pod.controller.as_ref())?.clone();
+        let workload = self.workloads.get_mut(&controller)?;
         let tracked = TrackedPod {
             name: pod.target.name.clone(),
             is_ready: pod.ready && pod.is_active(),
+            ready_since: pod.ready_since,
             is_active: pod.is_active(),
             has_node: pod.node.is_some(),
             unschedulable: pod.unschedulable.clone(),
         };
         workload.pods.insert(pod.target.uid.clone(), tracked);
+        workload.owners.extend(pod.direct_controller.clone().filter(|_| pod.terminated.is_none()));
         Some(workload)
     }
 
@@ -129,10 +198,20 @@ impl Availability {
         self.workloads.keys()
     }
 
-    /// Sets a workload's desired replicas; `None` if they cannot be read.
-    pub(crate) fn set_desired(&mut self, controller: &ControllerRef, replicas: Option<usize>) {
-        if let Some(workload) = self.workloads.get_mut(controller) {
-            workload.desired = replicas;
+    /// The workloads to read, with the direct owners of their pods. An owner of an unknown kind has no count to
+    /// follow, so it is read again only while it lacks pods.
+    pub(crate) fn to_read(&self) -> Vec<(ControllerRef, Vec<OwnerRef>)> {
+        let due = self.workloads.iter().filter(|(controller, workload)| {
+            matches!(controller, ControllerRef::Workload(_)) || workload.state.is_none() || workload.unreplaced() > 0
+        });
+        due.map(|(controller, workload)| (controller.clone(), workload.owners.iter().cloned().collect())).collect()
+    }
+
+    /// Stores what was read of a workload. One that has become unreadable keeps its last state.
+    pub(crate) fn set_state(&mut self, controller: &ControllerRef, state: OwnerState) {
+        let Some(workload) = self.workloads.get_mut(controller) else { return };
+        if state != OwnerState::Unreadable || workload.state.is_none() {
+            (workload.state, workload.desired) = (Some(state), state.view().and_then(|view| view.replicas));
         }
     }
 
@@ -143,9 +222,18 @@ impl Availability {
             .fold((0, 0), |(ready, expected), workload| (ready + workload.ready(), expected + workload.expected()))
     }
 
-    /// Desired replicas that are not ready. A surplus in one workload does not offset a shortage in another.
+    /// Desired replicas that are not available. A surplus in one workload does not offset a shortage in another.
     pub(crate) fn missing(&self) -> usize {
-        self.workloads.values().map(|workload| workload.expected().saturating_sub(workload.ready())).sum()
+        let available = |workload: &WorkloadPods| workload.available_times().filter(|at| *at <= self.now).count();
+        self.workloads.values().map(|workload| workload.expected().saturating_sub(available(workload))).sum()
+    }
+
+    /// The number of missing pods that may never be replaced, and their owners as `KIND/NAME`.
+    pub(crate) fn unreplaced(&self) -> (usize, Vec<String>) {
+        let short = self.workloads.values().filter(|workload| workload.unreplaced() > 0);
+        let name = |owner: &OwnerRef| format!("{}/{}", owner.kind.to_lowercase(), owner.name);
+        let names = short.clone().flat_map(|workload| &workload.owners).map(name).collect();
+        (short.map(WorkloadPods::unreplaced).sum(), names)
     }
 
     /// Whether every replacement pod exists and is scheduled or unschedulable.

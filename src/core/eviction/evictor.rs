@@ -18,6 +18,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_mins(3);
 /// Backoff after a rejected eviction.
 const BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::from_mins(10) };
 
+/// The interval after a rejected eviction in API mode, as in `kubectl drain`.
+const API_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
 /// Delay before repeating an accepted eviction that the watch has not shown yet.
 const ACCEPTED_RETRY_DELAY: Duration = Duration::from_secs(10);
 
@@ -33,7 +36,7 @@ pub enum EvictResponse {
     Gone,
     /// Rejected by a PDB, or failed with an error.
     Retryable { message: String, retry_after: Option<Duration> },
-    /// Denied by an admission webhook or policy.
+    /// Denied by an admission webhook or policy, or rejected as invalid.
     Denied { message: String },
 }
 
@@ -46,9 +49,16 @@ pub(super) struct Evictor {
     pending_message: Option<String>,
     /// The API server accepted the eviction, even if the watch has not shown it yet.
     pub was_accepted: bool,
+    /// Retries at a fixed interval, without the backoff of Kubernetes' evictor.
+    pub has_fixed_interval: bool,
 }
 
 impl Evictor {
+    /// The delay after `attempts` rejections.
+    pub(super) fn retry_delay(&self, attempts: u32) -> Duration {
+        if self.has_fixed_interval { API_RETRY_INTERVAL } else { BACKOFF.delay(attempts.saturating_sub(1)) }
+    }
+
     /// The next write, if the evictor is active.
     pub(super) fn next(&self, target: &Target, observation: &EvictionObservation<'_>) -> EvictionAction {
         let Some((eviction, entry)) = active_entry(observation) else { return EvictionAction::nothing() };
@@ -112,18 +122,14 @@ impl Evictor {
             EvictResponse::Retryable { message, retry_after } => {
                 let last_message = self.pending_message.as_deref().or(reported_message(observation));
                 let count = last_message.and_then(attempts).unwrap_or(0).saturating_add(1);
-                self.next_try = Some(after(observation.now, backoff_after(count).max(retry_after.unwrap_or_default())));
+                self.next_try =
+                    Some(after(observation.now, self.retry_delay(count).max(retry_after.unwrap_or_default())));
                 self.pending_message = Some(format!(
                     "\"{pod}\" pod deletion via the /eviction subresource failed (attempts={count}): {message}"
                 ));
             }
         }
     }
-}
-
-/// The backoff after `attempts` rejections.
-pub(crate) fn backoff_after(attempts: u32) -> Duration {
-    BACKOFF.delay(attempts.saturating_sub(1))
 }
 
 /// Parses the attempt count from a status message: `… (attempts=3): …`.

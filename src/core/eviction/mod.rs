@@ -17,6 +17,8 @@ pub mod mode;
 pub mod objects;
 pub(crate) mod order;
 pub mod outcome;
+pub mod owner;
+pub(crate) mod pending;
 pub mod pod_state;
 pub(crate) mod replacements;
 pub(crate) mod requester;

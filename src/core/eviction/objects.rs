@@ -28,6 +28,7 @@ pub struct TargetPod {
     pub node: Option<Arc<str>>,
     /// UID of its direct controller, such as a ReplicaSet.
     pub direct_controller_uid: Option<Arc<str>>,
+    pub direct_controller: Option<OwnerRef>,
     /// The controller that replaces it. `None` for a bare pod, and for a Job's pod: a finished Job replaces none.
     pub controller: Option<ControllerRef>,
     /// Name of the owning Job.
@@ -38,6 +39,10 @@ pub struct TargetPod {
     pub unschedulable: Option<Box<str>>,
     pub labels: BTreeMap<String, String>,
     pub ready: bool,
+    /// When the `Ready` condition last changed.
+    pub ready_since: Option<Timestamp>,
+    /// Whether it mirrors a static pod, which its deletion does not stop.
+    pub is_mirror: bool,
     /// Whether the phase is `Pending`.
     pub is_pending: bool,
     /// Set once the phase is `Succeeded` or `Failed`.
@@ -66,6 +71,14 @@ pub enum ControllerRef {
     Workload(WorkloadRef),
     /// UID of an owner of an unknown kind.
     Other(Arc<str>),
+}
+
+/// An owner of pods, of any kind.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct OwnerRef {
+    pub api_version: Box<str>,
+    pub kind: Box<str>,
+    pub name: Box<str>,
 }
 
 /// The terminal state of a pod.

@@ -68,7 +68,7 @@ pub enum EvictStopReason {
         signal: i32,
     },
     TimedOut,
-    /// A permission is missing, or no controller processes the eviction.
+    /// A permission is missing, or no controller processes the eviction or replaces a pod.
     Refused {
         message: String,
     },

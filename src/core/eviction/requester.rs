@@ -89,6 +89,15 @@ impl PodEviction {
         }
     }
 
+    /// Retries a rejected eviction as `kubectl drain` does. For API mode.
+    pub(crate) const fn retry_at_fixed_interval(&mut self) {
+        self.evictor.has_fixed_interval = true;
+    }
+
+    pub(super) fn retry_delay(&self, attempts: u32) -> Duration {
+        self.evictor.retry_delay(attempts)
+    }
+
     pub(crate) const fn is_finished(&self) -> bool {
         matches!(self.desired, DesiredEviction::Finished(_))
     }
@@ -147,6 +156,11 @@ impl PodEviction {
     pub(crate) fn reconcile(&mut self, observation: &EvictionObservation<'_>) -> EvictionStep {
         self.attempts = EvictionAttempts::updated(self.attempts.take(), observation);
         self.evictor.observe(observation);
+        let is_wanted = matches!(self.desired, DesiredEviction::Queued | DesiredEviction::Evict);
+        if is_wanted && observation.pod.is_some_and(|pod| pod.is_mirror) {
+            let message = "it mirrors a static pod: remove its manifest from the node to stop it".to_owned();
+            self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
+        }
         let mut yielded_to = None;
         if let Some(prior) = &self.prior_writes
             && let Some(other) = other_driver_writes(observation).into_iter().find(|driver| !prior.contains(driver))

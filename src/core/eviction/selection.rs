@@ -1,5 +1,6 @@
 //! Selection of the pods to evict.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -69,6 +70,16 @@ pub(crate) fn all(pods: &[TargetPod]) -> Vec<Target> {
     let mut pods = pods.iter().filter(|pod| pod.terminated.is_none()).collect::<Vec<_>>();
     pods.sort_by_key(|pod| (pod.ready, pod.target.name.clone()));
     pods.into_iter().map(|pod| pod.target.clone()).collect()
+}
+
+/// The ready pods of `selected` that are their owner's only live pod in `all`.
+pub(crate) fn single_replicas<'a>(selected: &'a [TargetPod], all: &[TargetPod]) -> Vec<&'a TargetPod> {
+    let mut live = BTreeMap::<_, usize>::new();
+    for controller in all.iter().filter(|pod| pod.is_active()).filter_map(|pod| pod.controller.as_ref()) {
+        *live.entry(controller).or_default() += 1;
+    }
+    let is_single = |pod: &TargetPod| pod.controller.as_ref().is_some_and(|owner| live.get(owner) == Some(&1));
+    selected.iter().filter(|pod| pod.ready && pod.is_active() && is_single(pod)).collect()
 }
 
 /// Whether the pod's spec resources differ from the recommendation.

@@ -6,7 +6,7 @@ use super::budget::BudgetView;
 use super::cache::EvictionObservation;
 use super::controller;
 use super::event::{Blocked, PodEvent};
-use super::evictor::{attempts, backoff_after};
+use super::evictor::attempts;
 use super::objects::{EvictionView, ResponderView, TargetPod};
 use super::order::EVICTOR;
 use super::pod_state::PodState;
@@ -63,7 +63,7 @@ pub(crate) fn pod_event(
     let blocked = pod_eviction.attempts.as_ref().filter(|_| state == PodState::Blocked).map(|rejected| Blocked {
         attempts: rejected.count,
         since: rejected.since,
-        next_try: after(rejected.changed_at, backoff_after(rejected.count)),
+        next_try: after(rejected.changed_at, pod_eviction.retry_delay(rejected.count)),
         // Strip the evictor's prefix, which ends in `(attempts=N): `.
         message: rejected.message.split_once("): ").map_or(&*rejected.message, |(_, detail)| detail).to_owned(),
         budgets: budgets.to_vec(),

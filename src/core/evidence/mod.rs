@@ -2,6 +2,7 @@
 
 pub(crate) mod preflight;
 pub(crate) mod recheck;
+pub mod scope;
 
 use std::collections::BTreeMap;
 

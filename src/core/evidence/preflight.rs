@@ -2,14 +2,17 @@
 //! already have the values are still healthy.
 
 use super::recheck::{self, UnhealthyPod};
+use super::scope::OptionalCheck;
 use crate::core::final_check::Problem;
-use crate::core::journal::Record;
+use crate::core::journal::{Record, Run};
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::error::{PreflightError, StartupCheckError};
 use crate::core::preflight::start_decision::can_roll_back;
+use crate::core::run::outcome::RunOutcome;
+use crate::core::run::policy::Policy;
 use crate::core::startup::{StartupCheck, StartupMode};
 
 #[derive(Debug, Default)]
@@ -63,7 +66,28 @@ pub(crate) fn needs_startup_check(record: &Record, spec: &RunSpec) -> bool {
     spec.policy.verify_startup.is_some() && !has_passed_startup(record, &spec.revision())
 }
 
-pub(crate) fn has_passed_startup(record: &Record, revision: &Revision) -> bool {
+/// The flag of a check that `requested` has and that the unfinished run would not make.
+pub(crate) fn added_check(requested: &Policy, run: &Run) -> Option<&'static str> {
+    let recorded = &run.started.policy;
+    let has_every_check = recorded.verify || (recorded.analysis.is_enabled() && run.startup.is_some());
+    (requested.verify_startup.is_some() && run.startup.is_none())
+        .then_some("--verify-startup")
+        .or((requested.verify && !has_every_check).then_some("--verify"))
+}
+
+/// What to say about startup in place of `warning`, which assumes that no run has looked into it: nothing if the last
+/// run has this revision and a check, or that run's reason for having none.
+pub(crate) fn startup_note(record: &Record, revision: &Revision, warning: String) -> Option<String> {
+    let stands = |run: &&Run| run.outcome().is_none_or(RunOutcome::is_validated) && !run.is_rolling_back();
+    let Some(run) = record.run.as_ref().filter(|run| run.started.revision == *revision).filter(stands) else {
+        return Some(warning);
+    };
+    let gap = run.started.not_checked.iter().find(|gap| gap.check == OptionalCheck::Startup);
+    let has_check = run.startup == Some(StartupCheck::Passed) || (run.startup.is_some() && !run.is_ended());
+    gap.map(ToString::to_string).or((!has_check).then_some(warning))
+}
+
+fn has_passed_startup(record: &Record, revision: &Revision) -> bool {
     record
         .run
         .as_ref()

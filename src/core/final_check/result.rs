@@ -9,7 +9,7 @@ use crate::core::model::resources::contains_values;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::PodState;
 use crate::core::run::outcome::{PodResult, RunResult};
-use crate::core::status::command;
+use crate::core::status::Suggestion;
 
 impl RunResult {
     /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.
@@ -78,8 +78,8 @@ impl RunResult {
         (self.outcome, self.next) = (outcome, self.commands(verbs));
     }
 
-    fn commands(&self, verbs: &[&str]) -> Vec<String> {
-        verbs.iter().map(|verb| command(verb, &self.workload)).collect()
+    fn commands(&self, verbs: &[&str]) -> Vec<Suggestion> {
+        verbs.iter().map(|verb| Suggestion::new(verb, &self.workload)).collect()
     }
 
     /// Gives the pods this state, unless the result already lists them as exceptions. Returns whether any was not.

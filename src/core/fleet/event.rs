@@ -1,10 +1,14 @@
 //! The members of a fleet, their total change in requests, and the fleet's events and results. Events refer to a
 //! member by its index in `FleetStarted::members`.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
 use serde::{Serialize, Serializer};
 
 use super::MaxFailed;
+use crate::core::evidence::Checks;
+use crate::core::evidence::scope::{CheckScope, PlannedChecks};
 use crate::core::exit::Exit;
 use crate::core::journal::{Run, Stage};
 use crate::core::model::resources::{ContainerResources, ResourceKey};
@@ -16,6 +20,7 @@ use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event as RunEvent, PodState};
 use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
+use crate::core::status::Suggestion;
 use crate::core::usage::{UsageHistory, UsageRisk};
 
 /// A planned workload of the fleet.
@@ -29,6 +34,19 @@ pub(crate) struct FleetMember {
     pub pods: usize,
     /// `app: requests.cpu 100m→250m`.
     pub changes: Vec<String>,
+    /// `cpu 100m→250m`, for each value that changes.
+    #[serde(skip)]
+    pub short_changes: Vec<String>,
+    #[serde(rename = "plannedChecks", skip_serializing_if = "PlannedChecks::is_empty")]
+    pub checks: PlannedChecks,
+    #[serde(skip)]
+    pub min_duration: Duration,
+    /// What preflight chose, such as the evaluators.
+    #[serde(skip)]
+    pub notices: Vec<String>,
+    /// The warnings that the prompt for this workload alone would have.
+    #[serde(skip)]
+    pub notes: Vec<String>,
     #[serde(rename = "asks")]
     pub requests_delta: RequestsDelta,
     /// Usage history of its containers, if requested.
@@ -65,6 +83,11 @@ impl FleetMember {
             context,
             pods: 0,
             changes: Vec::new(),
+            short_changes: Vec::new(),
+            checks: PlannedChecks::default(),
+            min_duration: Duration::ZERO,
+            notices: Vec::new(),
+            notes: Vec::new(),
             requests_delta: RequestsDelta::default(),
             history: Vec::new(),
             warning: None,
@@ -80,7 +103,7 @@ impl FleetMember {
     pub(crate) fn planned(
         preflight: &PreflightReport,
         spec: &RunSpec,
-        changes: Vec<String>,
+        (changes, short_changes): (Vec<String>, Vec<String>),
         context: Option<String>,
     ) -> Self {
         let requests_delta = match preflight.start_decision(spec) {
@@ -106,11 +129,17 @@ impl FleetMember {
                 && !preflight.workload.new_pods_have(requested)
         });
         let shortage = preflight.shortages().first().map(ToString::to_string);
+        let (policy, not_checked) = preflight.effective_checks(spec);
         Self {
             workload: preflight.workload.reference.clone(),
             context,
             pods: preflight.plan.to_resize_count(),
             changes,
+            short_changes,
+            checks: PlannedChecks::of(&policy, not_checked),
+            min_duration: preflight.plan.min_duration(&policy),
+            notices: preflight.notices.clone(),
+            notes: preflight.input_warnings.iter().cloned().chain(preflight.prompt_warnings(spec)).collect(),
             requests_delta,
             history: preflight.usage_history.clone(),
             lacks_capacity: shortage.is_some(),
@@ -256,12 +285,15 @@ pub(crate) struct WorkloadOutcome {
     pub outcome: Outcome,
     pub reason: String,
     /// The run's first suggested command.
-    pub next: Option<String>,
+    pub next: Option<Suggestion>,
+    /// Only if a run ended.
+    pub checks: Option<Box<(Checks, CheckScope)>>,
 }
 
 impl Serialize for WorkloadOutcome {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Fields { exit_code: self.outcome.exit(), outcome: self.outcome.label(), reason: &self.reason }
+        let check_scope = self.checks.as_deref().map(|(_, scope)| scope).filter(|scope| !scope.is_empty());
+        Fields { exit_code: self.outcome.exit(), outcome: self.outcome.label(), reason: &self.reason, check_scope }
             .serialize(serializer)
     }
 }
@@ -274,11 +306,13 @@ struct Fields<'a> {
     outcome: &'static str,
     #[serde(skip_serializing_if = "str::is_empty")]
     reason: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    check_scope: Option<&'a CheckScope>,
 }
 
 impl WorkloadOutcome {
     pub(crate) fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
-        Self { outcome, reason: reason.into(), next: None }
+        Self { outcome, reason: reason.into(), next: None, checks: None }
     }
 
     pub(crate) fn of(result: &RunResult) -> Self {
@@ -314,7 +348,8 @@ impl WorkloadOutcome {
         let held = result.holds_workload.then(|| "the workload may still be held".to_owned());
         let parts = std::iter::once(reason).filter(|reason| !reason.is_empty()).chain(findings).chain(held);
         let reason = parts.collect::<Vec<_>>().join("; ");
-        Self { outcome: result.outcome.clone(), reason, next: result.next.first().cloned() }
+        let checks = Some(Box::new((result.checks, result.check_scope.clone())));
+        Self { outcome: result.outcome.clone(), reason, next: result.next.first().cloned(), checks }
     }
 
     pub(crate) const fn is_success(&self) -> bool {
@@ -330,6 +365,9 @@ pub(crate) struct FleetTotals {
     pub exit: Exit,
     pub began: Timestamp,
     pub items: Vec<FleetItem>,
+    /// Only for a plan: how long the run would take at least.
+    #[serde(skip)]
+    pub planned_duration: Option<Duration>,
     /// Summed over the workloads that have the new values.
     #[serde(rename = "asks")]
     pub requests_delta: RequestsDelta,

@@ -12,9 +12,11 @@ pub use event::RequestsDelta;
 pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTotals, WorkloadOutcome};
 pub use waves::Waves;
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::fmt;
 use std::str::FromStr;
+use std::time::Duration;
 
 use super::exit::Exit;
 use super::outcome::Outcome;
@@ -48,6 +50,16 @@ impl FromStr for Parallel {
             _ => Err("expected a positive number of workloads, or auto".to_owned()),
         }
     }
+}
+
+/// How long runs of these durations take, if they start in order and `parallel` at a time.
+pub(crate) fn total_duration(runs: impl IntoIterator<Item = Duration>, parallel: usize) -> Duration {
+    let mut ends = BinaryHeap::<Reverse<Duration>>::new();
+    for run in runs {
+        let start = if ends.len() < parallel { None } else { ends.pop() };
+        ends.push(Reverse(start.unwrap_or_default().0.saturating_add(run)));
+    }
+    ends.into_iter().map(|end| end.0).max().unwrap_or_default()
 }
 
 /// The failure budget. Once it is exceeded, no further workload starts.
@@ -214,6 +226,14 @@ mod tests {
     #[case("5%", 19, 0)]
     fn max_failed_resolves_to_a_count(#[case] text: &str, #[case] workloads: usize, #[case] want: usize) {
         assert_eq!(text.parse::<MaxFailed>().unwrap().resolve(workloads), want);
+    }
+
+    #[rstest]
+    #[case(1, 10)]
+    #[case(2, 6)]
+    #[case(9, 4)]
+    fn runs_share_the_parallel_slots(#[case] parallel: usize, #[case] minutes: u64) {
+        assert_eq!(total_duration([1, 2, 3, 4].map(Duration::from_mins), parallel), Duration::from_mins(minutes));
     }
 
     #[test]

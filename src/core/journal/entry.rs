@@ -8,8 +8,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Record;
 use crate::core::adopt::Adoption;
+use crate::core::analysis::evaluators::{cpu_starvation, memory_pressure};
 use crate::core::analysis::gate::ServerTiming;
 use crate::core::analysis::measurement::Measurement;
+use crate::core::evidence::scope::Gap;
 use crate::core::model::pod::PodUid;
 use crate::core::model::pod_health::Restarts;
 use crate::core::model::resources::ContainerResources;
@@ -172,9 +174,12 @@ pub struct RunStarted {
     /// The number of the run that this one supersedes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub supersedes: Option<u32>,
-    /// The scrape interval and clock skew of Prometheus, measured before the run if it has an analysis.
+    /// The timing of Prometheus, measured before the run if it has an analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<ServerTiming>,
+    /// What preflight found that the run cannot check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub not_checked: Vec<Gap>,
     /// The containers' usage history, if the run required it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<UsageHistory>,
@@ -263,10 +268,16 @@ const POD_LEVEL_SCHEMA: u32 = 4;
 const STARTUP_CHECK_SCHEMA: u32 = 5;
 /// The first format with manual approval and the `latency` and `errors` evaluators.
 const APPROVAL_AND_HTTP_METRICS_SCHEMA: u32 = 6;
+/// The first format with the `cpu-starvation` and `memory-pressure` evaluators.
+const STARVATION_AND_THRASHING_SCHEMA: u32 = 7;
 
-/// Whether the policy has manual approval or HTTP request metrics, which an older reader would ignore.
-fn needs_format_6(policy: &Policy) -> bool {
-    policy.pause == Pause::Manual || policy.analysis.uses_request_metrics()
+/// The oldest format whose readers know the policy's evaluators and its kind of pause, if that is not the first.
+fn policy_schema(policy: &Policy) -> Option<u32> {
+    let analysis = &policy.analysis;
+    if analysis.selects(cpu_starvation::NAME) || analysis.selects(memory_pressure::NAME) {
+        return Some(STARVATION_AND_THRASHING_SCHEMA);
+    }
+    (policy.pause == Pause::Manual || analysis.uses_request_metrics()).then_some(APPROVAL_AND_HTTP_METRICS_SCHEMA)
 }
 
 impl Append {
@@ -285,9 +296,7 @@ impl Append {
         if record.has_startup_check() {
             self.schema = self.schema.max(STARTUP_CHECK_SCHEMA);
         }
-        if record.policies().any(needs_format_6) {
-            self.schema = self.schema.max(APPROVAL_AND_HTTP_METRICS_SCHEMA);
-        }
+        self.schema = record.policies().filter_map(policy_schema).fold(self.schema, u32::max);
         self
     }
 }
@@ -296,8 +305,10 @@ impl Entry {
     /// The oldest format that can represent the entry. A format 1 reader would mistake an abort for a rollback, a
     /// format 2 reader would leave a workload paused, and a format 3 reader would not restore pod-level resources.
     fn schema(&self) -> u32 {
-        if matches!(self, Self::RunStarted(started) if needs_format_6(&started.policy)) {
-            return APPROVAL_AND_HTTP_METRICS_SCHEMA;
+        if let Self::RunStarted(started) = self
+            && let Some(schema) = policy_schema(&started.policy)
+        {
+            return schema;
         }
         if matches!(self, Self::RunStarted(started) if started.policy.verify_startup.is_some())
             || matches!(self, Self::Startup { .. })

@@ -37,7 +37,7 @@ use super::startup::StartupCheck;
 
 /// The newest record format that this version reads; newer ones are rejected. Each append uses the oldest format that
 /// can represent it.
-pub const SCHEMA: u32 = 6;
+pub const SCHEMA: u32 = 7;
 
 /// The number of finished runs that the record retains.
 pub(crate) const RETAINED_RUNS: usize = 10;

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::core::analysis::secrets::REDACTED;
 use crate::core::analysis::source::LabelNames;
 use crate::core::run::policy::Policy;
 use crate::core::startup::StartupMode;
@@ -19,8 +20,13 @@ struct Settings {
     label_names: LabelNames,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     allow_unhealthy: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    verify: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     verify_startup: Option<StartupMode>,
+    /// The run got its Prometheus token from a command, which is never stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    needs_token_command: bool,
 }
 
 pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
@@ -29,16 +35,27 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let prometheus = &mut policy.analysis.prometheus;
     let header_files = std::mem::take(&mut prometheus.header_files);
     let label_names = std::mem::take(&mut prometheus.label_names);
+    let needs_token_command = prometheus.token_command.is_some();
     let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
+    let verify = std::mem::take(&mut policy.verify);
     let verify_startup = policy.verify_startup.take();
-    Settings { policy, header_files, label_names, allow_unhealthy, verify_startup }.serialize(serializer)
+    Settings { policy, header_files, label_names, allow_unhealthy, verify, verify_startup, needs_token_command }
+        .serialize(serializer)
 }
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Policy, D::Error> {
-    let Settings { mut policy, header_files, label_names, allow_unhealthy, verify_startup } =
-        Settings::deserialize(deserializer)?;
+    let Settings {
+        mut policy,
+        header_files,
+        label_names,
+        allow_unhealthy,
+        verify,
+        verify_startup,
+        needs_token_command,
+    } = Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
-    policy.verify_startup = verify_startup;
+    (policy.verify, policy.verify_startup) = (verify, verify_startup);
+    policy.analysis.prometheus.token_command = needs_token_command.then(|| REDACTED.to_owned());
     policy.analysis.prometheus.header_files.extend(header_files);
     if !label_names.is_default() {
         policy.analysis.prometheus.label_names = label_names;

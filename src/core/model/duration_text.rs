@@ -11,6 +11,11 @@ pub(crate) fn parse_unbounded(text: &str) -> Result<Duration, String> {
         .map_err(|_| format!("{text:?} is not a duration: write a number with a unit, such as 30s, 5m or 1h30m"))
 }
 
+/// A duration as the value of a flag: one word, such as `1m20s`.
+pub(crate) fn one_word(duration: Duration) -> String {
+    humantime::format_duration(duration).to_string().replace(' ', "")
+}
+
 pub(crate) fn serialize<S: Serializer>(value: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&humantime::format_duration(*value))
 }

@@ -128,6 +128,8 @@ pub struct ContainerView {
     pub fractions: FractionalBytes,
     /// It has a startup CPU boost that another controller will revert.
     pub is_boosted: bool,
+    /// The kubelet may add DRA claims to the limits in `actual` (KEP-5517).
+    pub has_claimed_limits: bool,
     pub restart_count: u32,
     pub state: ContainerState,
     /// `lastState.terminated`.
@@ -186,7 +188,14 @@ impl ContainerTermination {
     }
 }
 
+/// The field manager of kapr's resizes, unless `--field-manager` names another.
+pub(crate) const FIELD_MANAGER: &str = "kubectl-kapr";
+
 impl PodView {
+    pub(crate) fn is_resized_by_kapr(&self) -> bool {
+        self.resized_by.as_deref() == Some(FIELD_MANAGER)
+    }
+
     pub fn is_ready(&self) -> bool {
         self.ready_since.is_some()
     }
@@ -239,6 +248,14 @@ impl PodView {
 }
 
 impl ContainerView {
+    /// A value of `actual`, for comparison with a spec. A limit that DRA claims may have raised above the spec's counts
+    /// as the spec's, so only the pod's conditions tell whether a decrease has been applied.
+    pub(crate) fn actual_without_claims(&self, key: ResourceKey) -> Option<u64> {
+        let actual = self.actual?.get(key)?;
+        let ceiling = self.desired.get(key).filter(|_| self.has_claimed_limits && key.is_limit());
+        Some(ceiling.map_or(actual, |ceiling| actual.min(ceiling)))
+    }
+
     /// The current termination, or else the previous one.
     pub(crate) const fn last_termination(&self) -> Option<&ContainerTermination> {
         if let ContainerState::Terminated(end) = &self.state { Some(end) } else { self.previous_termination.as_ref() }

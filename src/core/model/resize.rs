@@ -131,7 +131,9 @@ pub(crate) fn applied_resources(container: &ContainerView) -> Resources {
     let mut applied = container.desired;
     for (key, desired) in container.desired.present() {
         let allocated = container.allocated.filter(|_| !key.is_limit()).and_then(|amounts| amounts.get(key));
-        let actual = container.actual.and_then(|actual| actual.get(key));
+        // A limit that includes DRA claims was never in a spec.
+        let actual = container.actual.filter(|_| !(container.has_claimed_limits && key.is_limit()));
+        let actual = actual.and_then(|actual| actual.get(key));
         // The kubelet rounds fractional bytes up.
         let matches_desired = |value: &u64| {
             let rounded = container.fractions.of(key) && Some(*value) == desired.checked_add(1);
@@ -203,7 +205,9 @@ fn is_allocated(container: &ContainerView, target: &Resources) -> bool {
 
 fn actual_difference(name: &str, container: &ContainerView, target: &Resources) -> Option<String> {
     let Some(actual) = container.actual else { return Some(format!("container {name} reports no resources")) };
-    let (key, desired) = target.present().find(|(key, desired)| !equal_for_kernel(*key, *desired, actual.get(*key)))?;
+    let (key, desired) = target
+        .present()
+        .find(|(key, desired)| !equal_for_kernel(*key, *desired, container.actual_without_claims(*key)))?;
     Some(format!(
         "container {name} {key} is {}, expected {}",
         exact_or_absent(key, actual.get(key)),
@@ -315,6 +319,14 @@ mod tests {
         // 10m is how the kubelet reports a limit of 5m.
         container.actual = Some(parse_resources("requests.cpu=50m,limits.cpu=10m,limits.memory=2Gi"));
         assert_eq!(applied_resources(container), parse_resources("requests.cpu=50m,limits.cpu=5m,limits.memory=2Gi"));
+    }
+
+    #[test]
+    fn a_limit_that_includes_dra_claims_is_no_baseline() {
+        let mut view = pod(&[("app", "limits.memory=1Gi")]);
+        let container = view.containers.get_mut("app").unwrap();
+        (container.has_claimed_limits, container.actual) = (true, Some(parse_resources("limits.memory=6Gi")));
+        assert_eq!(applied_resources(container), parse_resources("limits.memory=1Gi"));
     }
 
     #[test]

@@ -17,6 +17,11 @@ pub(crate) fn shorten_capacity_error(message: &str) -> String {
 
 /// The kubelet's error for a failed resize. A refused memory decrease gets readable quantities and an explanation.
 pub(crate) fn explain_resize_error(message: &str) -> String {
+    if lacks_statistics(message) {
+        return format!(
+            "{message}. The kubelet has no statistics, which says nothing about the values: try again later"
+        );
+    }
     let explained = message.rsplit_once("attempting to set ").and_then(|(_, last_attempt)| {
         let (subject, rest) = last_attempt.split_once(" memory limit (")?;
         let (limit, rest) = rest.split_once(") below current usage (")?;
@@ -28,6 +33,12 @@ pub(crate) fn explain_resize_error(message: &str) -> String {
         ))
     });
     explained.unwrap_or_else(|| message.to_owned())
+}
+
+/// Whether the kubelet refused a lower memory limit only because it has no usage statistics to compare it with.
+pub(crate) fn lacks_statistics(message: &str) -> bool {
+    let is_missing = message.contains("missing ") && message.contains(" memory usage");
+    (is_missing || message.contains("unable to read memory usage")) && !message.contains("below current usage")
 }
 
 /// Turns `cpu, requested: 250, used: 1900, capacity: 2000` into `100m CPU left, 250m requested`.
@@ -74,6 +85,18 @@ mod tests {
     #[case::cut_off("cpu, requested: 250, used: 19", "cpu, requested: 250, used: 19")]
     fn capacity_errors_are_shortened(#[case] message: &str, #[case] want: &str) {
         assert_eq!(shorten_capacity_error(message), want);
+    }
+
+    #[rstest]
+    #[case("cannot decrease memory limits: missing container \"app\" memory usage", true)]
+    #[case("cannot decrease memory limits: unable to read memory usage for pod \"shop/web-0\"", true)]
+    #[case(
+        "[missing pod memory usage, attempting to set container \"app\" memory limit (1) below current usage (2)]",
+        false
+    )]
+    #[case("runtime error", false)]
+    fn missing_statistics_are_recognized(#[case] message: &str, #[case] want: bool) {
+        assert_eq!(lacks_statistics(message), want);
     }
 
     #[test]

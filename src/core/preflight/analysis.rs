@@ -1,4 +1,4 @@
-//! The analysis settings that a run uses, and the suggestion to add an analysis to a run that lowers a value.
+//! The checks that a run uses, and the suggestion to add them to a run that lowers a value.
 
 use std::collections::BTreeSet;
 
@@ -6,11 +6,42 @@ use super::start_decision::StartDecision;
 use super::{PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::AnalysisPolicy;
+use crate::core::evidence::scope::Gap;
 use crate::core::model::resources::ResourceKey;
+use crate::core::run::policy::Policy;
 
-const SUGGESTION: &str = "lower values are not checked against metrics; add --analyze auto";
+const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
 
 impl PreflightReport {
+    /// The settings of a new run. A resumed run uses those in the record.
+    pub fn policy(&self, spec: &RunSpec) -> Policy {
+        let steps = spec.policy.steps.with_safe_first_step(self.plan.eligible().count());
+        let chosen = match self.start_decision(spec) {
+            StartDecision::Resume(run) if spec.policy.verify => run.started.policy.verify_startup,
+            StartDecision::Start
+            | StartDecision::Resume(_)
+            | StartDecision::Supersede(_)
+            | StartDecision::Denied(_) => self.chosen_startup,
+        };
+        let verify_startup = spec.policy.verify_startup.or(chosen);
+        Policy { steps, verify_startup, analysis: self.requested_analysis(spec), ..spec.policy.clone() }
+    }
+
+    /// The settings that the run will have, and what it cannot check.
+    pub(crate) fn effective_checks(&self, spec: &RunSpec) -> (Policy, &[Gap]) {
+        match self.start_decision(spec) {
+            StartDecision::Resume(run) => (run.started.policy.clone(), &run.started.not_checked),
+            StartDecision::Start | StartDecision::Supersede(_) | StartDecision::Denied(_) => {
+                (self.policy(spec), &self.not_checked)
+            }
+        }
+    }
+
+    /// The warnings of preflight's reads, and what the run cannot check.
+    pub(crate) fn check_warnings(&self) -> Vec<String> {
+        self.input_warnings.iter().cloned().chain(self.not_checked.iter().map(ToString::to_string)).collect()
+    }
+
     /// The analysis settings. A resumed run keeps its recorded settings, but this invocation's Prometheus flags
     /// override the recorded ones.
     pub fn analysis(&self, spec: &RunSpec) -> AnalysisPolicy {
@@ -27,7 +58,8 @@ impl PreflightReport {
             return self.resolved_analysis.clone().unwrap_or(requested);
         };
         let recorded = &run.started.policy.analysis;
-        if requested.selects(auto::NAME) && recorded.is_enabled() {
+        let is_chosen = requested.selects(auto::NAME) || (spec.policy.verify && !requested.is_enabled());
+        if is_chosen && recorded.is_enabled() {
             requested.evaluators.clone_from(&recorded.evaluators);
         }
         if !requested.prometheus.is_configured() {
@@ -51,7 +83,8 @@ impl PreflightReport {
 
     /// Suggests an analysis for a run that lowers a value without one.
     pub(super) fn analysis_suggestion(&self, spec: &RunSpec) -> Option<String> {
-        let is_unchecked = !spec.policy.analysis.is_enabled() && !self.lowered_values(spec).is_empty();
+        let is_unchecked =
+            !spec.policy.verify && !spec.policy.analysis.is_enabled() && !self.lowered_values(spec).is_empty();
         is_unchecked.then(|| SUGGESTION.to_owned())
     }
 }

@@ -146,7 +146,15 @@ pub enum StartupCheckError {
     /// The replacement pod is created from the template, so the template must get the values.
     ReplaceRequiresAdopt,
     /// `--verify-startup` was added to the command that resumes a run, which keeps its recorded settings.
-    StartupCheckNotRecorded { workload: WorkloadRef, run: u32 },
+    StartupCheckNotRecorded { workload: WorkloadRef, run: u32, flag: &'static str },
     /// The PodDisruptionBudget allows no eviction for `--verify-startup=replace`.
     ReplaceBlocked { workload: WorkloadRef, budget: String },
+}
+
+impl PreflightError {
+    /// Whether lowering the values of another workload could remove this refusal.
+    pub(crate) fn is_lack_of_room(&self) -> bool {
+        matches!(self, Self::QuotaExceeded { .. } | Self::WouldPreempt { .. })
+            || matches!(self, Self::DryRunRejected { reason, .. } if matches!(**reason, IneligibleReason::ResourceQuota { .. }))
+    }
 }

@@ -26,7 +26,8 @@ use self::plan::Plan;
 use self::start_decision::{StartDecision, decide_start};
 use super::analysis::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
-use super::evidence::preflight::{SafetyChecks, needs_startup_check};
+use super::evidence::preflight::{SafetyChecks, added_check, needs_startup_check};
+use super::evidence::scope::Gap;
 use super::journal::{Denial, Entry, Record, RunStarted};
 use super::model::operator_owner;
 use super::model::recommendation::Recommendation;
@@ -36,6 +37,7 @@ use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use super::persist::{self, Persist, TemplateResources};
 use super::run::observation::{DisruptionBudget, ResizePatchResult};
 use super::run::policy::Policy;
+use super::startup::StartupMode;
 use super::usage::{UsageHistory, UsageRisk};
 use crate::core::model::ineligible::IneligibleReason;
 
@@ -76,6 +78,10 @@ pub struct PreflightReport {
     pub analysis_check: Result<Option<ServerTiming>, PreflightError>,
     /// The analysis settings with the discovered Prometheus and the evaluators that `auto` selected.
     pub resolved_analysis: Option<AnalysisPolicy>,
+    /// The startup check that `--verify` chose.
+    pub chosen_startup: Option<StartupMode>,
+    /// What the run cannot check.
+    pub not_checked: Vec<Gap>,
     /// What preflight chose on the user's behalf.
     pub notices: Vec<String>,
     pub input_warnings: Vec<String>,
@@ -185,11 +191,11 @@ impl PreflightReport {
         match self.start_decision(spec) {
             // A resumed run passed preflight when it started.
             StartDecision::Resume(run) => {
-                let adds_startup_check = spec.policy.verify_startup.is_some() && run.startup.is_none();
-                if adds_startup_check && !run.is_rolling_back() {
+                if let Some(flag) = added_check(&spec.policy, run).filter(|_| !run.is_rolling_back()) {
                     errors.push(PreflightError::StartupCheck(StartupCheckError::StartupCheckNotRecorded {
                         workload: reference.clone(),
                         run: run.started.run,
+                        flag,
                     }));
                 }
             }
@@ -337,12 +343,6 @@ impl PreflightReport {
         unresolved_shortages(&self.plan.pod_resizes(), &self.nodes, self.can_preempt())
     }
 
-    /// The settings of a new run. A resumed run uses those in the record.
-    pub fn policy(&self, spec: &RunSpec) -> Policy {
-        let steps = spec.policy.steps.with_safe_first_step(self.plan.eligible().count());
-        Policy { steps, analysis: self.requested_analysis(spec), ..spec.policy.clone() }
-    }
-
     /// All warnings for the confirmation prompt: suspicious steps, side effects and capacity.
     pub(crate) fn prompt_warnings(&self, spec: &RunSpec) -> Vec<String> {
         let steps = spec.policy.steps.warnings(self.plan.eligible().count());
@@ -408,6 +408,7 @@ impl PreflightReport {
             origin: spec.origin.clone(),
             supersedes: None,
             metrics: self.analysis_check.as_ref().ok().copied().flatten(),
+            not_checked: self.not_checked.clone(),
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             job: None,

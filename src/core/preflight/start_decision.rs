@@ -16,7 +16,7 @@ pub(crate) enum StartDecision<'a> {
     Denied(&'a Denial),
 }
 
-/// The active revision is resumed even while it rolls back, because its denial is only written when the run ends.
+/// The active revision is resumed even while it rolls back, although it may already be denied: the rollback must finish.
 pub(crate) fn decide_start<'a>(record: &'a Record, revision: &Revision) -> StartDecision<'a> {
     match record.active() {
         Some(run) if run.started.revision == *revision => StartDecision::Resume(run),

@@ -31,6 +31,11 @@ impl Proposal {
         bound.into().filter(|bound| bound.value < self.value).unwrap_or(self)
     }
 
+    /// For a bound above `current`, whose reason would otherwise suggest an increase.
+    pub(super) fn explaining_stop(self, current: u64) -> Self {
+        if self.value > current { Self { reason: format!("not lowered: {}", self.reason), ..self } } else { self }
+    }
+
     /// Like [`Self::at_least`], for a bound that only stops a decrease of `current` and never causes an increase.
     pub(super) fn not_lowered_below(self, bound: impl Into<Option<Self>>, current: u64) -> Self {
         self.at_least(bound.into().map(|bound| Self { value: bound.value.min(current), ..bound }))

@@ -11,7 +11,6 @@ use crate::core::usage::short_duration;
 #[derive(Clone, PartialEq, Debug)]
 pub enum SkipReason {
     NoRunningPods,
-    BestEffort,
     /// No single set of values preserves the quality-of-service class of every pod.
     PodsDiffer,
     /// Prometheus returned only part of the history, for this reason.
@@ -26,6 +25,8 @@ pub enum SkipReason {
     UnreadableRecord(String),
     /// A `LimitRange` would reject or default this key.
     LimitRange(ResourceKey),
+    /// A node could never hold the values, as this message says.
+    TooLarge(String),
     /// A rollout of the recommendation would be refused.
     Preflight(PreflightError),
 }
@@ -34,13 +35,10 @@ impl fmt::Display for SkipReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoRunningPods => f.write_str("it has no running pods"),
-            Self::BestEffort => {
-                f.write_str("it has no requests or limits (BestEffort), and a resize cannot change the QoS class")
-            }
             Self::PodsDiffer => f.write_str(
                 "its pods differ in their containers, in which values they set, or in which requests equal their limits",
             ),
-            Self::IncompleteHistory(reason) | Self::UnreadableRecord(reason) => f.write_str(reason),
+            Self::IncompleteHistory(reason) | Self::UnreadableRecord(reason) | Self::TooLarge(reason) => f.write_str(reason),
             Self::NoHistory(span) => write!(f, "Prometheus has no data for the last {}", short_duration(*span)),
             Self::ShortHistory => write!(f, "Prometheus has less than {} of data", short_duration(MIN_HISTORY)),
             Self::RunUnfinished(run) => write!(f, "run {run} has not finished"),

@@ -1,35 +1,50 @@
-//! The recommendation rules by example, and the properties that hold for any workload and history.
+//! The recommendation rules by example.
+#![expect(clippy::large_types_passed_by_value, reason = "the cases own their usage")]
 
-use proptest::prelude::*;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use rstest::rstest;
+use serde_json::json;
 
+use super::candidate::Controller;
 use super::proposal::MIB;
 use super::*;
 use crate::core::journal::Denial;
-use crate::core::model::pod::{ContainerTermination, PodUid};
-use crate::core::model::qos::qos_class;
+use crate::core::model::hpa::Hpa;
+use crate::core::model::operator_owner::OperatorOwner;
+use crate::core::model::pod::{ContainerTermination, PodUid, PodView};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::{ConflictingController, WorkloadView};
+use crate::core::preflight::capacity::NodeCapacity;
 use crate::core::preflight::error::PreflightError;
-use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::plan::plan;
-use crate::core::preflight::runtime::{Heap, MaxHeap, Runtime};
+use crate::core::preflight::runtime::{HeapCheck, MaxHeap, Runtime};
+use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::cause::Cause;
 use crate::core::testing::{self, parse_resources};
-use crate::core::usage::Period;
+use crate::core::usage::{Period, UsageSummary, WorkloadUsage};
 
-const SPAN: Duration = Duration::from_hours(14 * 24);
-/// Measured memory is rarely a whole number of Mi, so generated usage is this many bytes less.
-const BYTES_BELOW_WHOLE_MIB: u64 = 7;
+pub(super) const SPAN: Duration = Duration::from_hours(14 * 24);
+const GUARANTEED: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi";
 const BURSTABLE: &str = "requests.cpu=1,requests.memory=1Gi,limits.cpu=2,limits.memory=2Gi";
 
 #[derive(Clone, Debug)]
-struct Fixture {
-    candidate: Candidate,
-    usage: BTreeMap<String, UsageSummary>,
-    margins: Margins,
-    record: Record,
-    limit_ranges: LimitRanges,
-    heap: Option<u64>,
-    server_minor: u32,
+pub(super) struct Fixture {
+    pub candidate: Candidate,
+    pub usage: BTreeMap<String, UsageSummary>,
+    pub options: Options,
+    pub record: Record,
+    pub limit_ranges: LimitRanges,
+    /// `-Xmx` of container `app`.
+    pub heap: Option<u64>,
+    /// The size of its memory-backed volumes.
+    pub memory_volumes: u64,
+    pub server_minor: u32,
+}
+
+fn jvm_heap(max: MaxHeap) -> Heap {
+    Heap { runtime: Some(Runtime::Jvm), setting: "-Xmx", variable: None, max, may_be_larger: false }
 }
 
 fn usage() -> UsageSummary {
@@ -44,44 +59,47 @@ fn usage() -> UsageSummary {
 }
 
 impl Fixture {
-    fn new(containers: &[(&str, &str)], usage: UsageSummary) -> Self {
+    pub(super) fn new(containers: &[(&str, &str)], usage: UsageSummary) -> Self {
         let workload = WorkloadView { template: testing::containers(containers), ..testing::workload("") };
         let pods = ["a", "b"].map(|uid| PodView { uid: PodUid::new(uid), ..testing::pod(containers) });
         Self {
             usage: workload.template.keys().map(|name| (name.clone(), usage)).collect(),
             candidate: Candidate::new(workload, pods.into()),
-            margins: Margins::default(),
+            options: Options::default(),
             record: Record::default(),
             limit_ranges: LimitRanges::default(),
             heap: None,
+            memory_volumes: 0,
             server_minor: 37,
         }
     }
 
-    /// The heap settings for [`Constraints`]. Sizing ignores their new limit, so any value works.
-    fn heaps(&self) -> Vec<HeapCheck> {
-        self.heap_checks(u64::MAX)
+    fn lowering_limits(self) -> Self {
+        Self { options: Options { lower_limits: true, ..self.options }, ..self }
+    }
+
+    /// Adds an HPA with a target of 80% of these requests.
+    pub(super) fn autoscale(&mut self, keys: &[ResourceKey], min_replicas: u64) {
+        let ConflictingController::Hpa(hpa) = testing::hpa_on("web", keys) else { unreachable!() };
+        self.candidate.add_hpas(vec![Hpa { min_replicas, ..hpa }]);
     }
 
     /// What preflight reports for container `app` with this new limit.
-    fn heap_checks(&self, new_limit: u64) -> Vec<HeapCheck> {
-        let (before, after) = (self.candidate.current()["app"].get(ResourceKey::LimitsMemory), new_limit);
-        let heap = |bytes| Heap {
-            runtime: Some(Runtime::Jvm),
-            setting: "-Xmx",
-            variable: None,
-            max: MaxHeap::Bytes(bytes),
-            may_be_larger: false,
-        };
-        let check =
-            |bytes| HeapCheck { container: "app".into(), pods: 2, before, after, restarts: false, heap: heap(bytes) };
-        self.heap.map(check).into_iter().collect()
+    fn heap_checks(&self, after: u64) -> Vec<HeapCheck> {
+        let before = self.candidate.current()["app"].get(ResourceKey::LimitsMemory);
+        let check = |heap| HeapCheck { container: "app".into(), pods: 2, before, after, restarts: false, heap };
+        self.heap.map(MaxHeap::Bytes).map(jvm_heap).map(check).into_iter().collect()
     }
 
-    fn draft(&self) -> WorkloadRecommendation {
-        let Self { margins, limit_ranges, server_minor, .. } = *self;
-        let heaps = self.heaps();
-        let constraints = Constraints { margins, record: &self.record, limit_ranges, heaps: &heaps, server_minor };
+    pub(super) fn draft(&self) -> WorkloadRecommendation {
+        self.draft_with(self.heap.map(MaxHeap::Bytes).map(jvm_heap))
+    }
+
+    fn draft_with(&self, heap: Option<Heap>) -> WorkloadRecommendation {
+        let Self { options, limit_ranges, server_minor, .. } = *self;
+        let heaps = Vec::from_iter(heap.map(|heap| ("app".to_owned(), heap)));
+        let (record, memory_volumes) = (&self.record, &[("app".to_owned(), self.memory_volumes)]);
+        let constraints = Constraints { options, record, limit_ranges, heaps: &heaps, memory_volumes, server_minor };
         self.candidate.recommend_from(&self.usage, SPAN, &constraints)
     }
 
@@ -89,8 +107,9 @@ impl Fixture {
         self.draft().containers[0].recommended.to_string()
     }
 
-    fn preflight(&self, spec: &RunSpec) -> PreflightReport {
-        let (Candidate { workload, pods }, target) = (&self.candidate, spec.recommendation.containers());
+    pub(super) fn preflight(&self, spec: &RunSpec) -> PreflightReport {
+        let (workload, pods) = (self.candidate.workload().unwrap(), self.candidate.pods());
+        let target = spec.recommendation.containers();
         let limit = target.get("app").and_then(|values| values.get(ResourceKey::LimitsMemory));
         PreflightReport {
             plan: plan(workload, pods, target, &spec.policy, self.server_minor),
@@ -100,7 +119,7 @@ impl Fixture {
         }
     }
 
-    fn apply(&mut self, target: &ContainerResources) {
+    pub(super) fn apply(&mut self, target: &ContainerResources) {
         for pod in &mut self.candidate.pods {
             for (name, values) in target {
                 let view = pod.containers.get_mut(name).unwrap();
@@ -110,7 +129,7 @@ impl Fixture {
     }
 
     /// Records that run 4 was denied because `app` was OOM-killed at `target`.
-    fn deny(&mut self, revision: &str, target: ContainerResources) {
+    pub(super) fn deny(&mut self, revision: &str, target: ContainerResources) {
         let cause = Cause::Unhealthy { pod: "web-0".into(), container: "app".into(), message: "OOMKilled".into() };
         let denial = Denial { run: 4, at: jiff::Timestamp::UNIX_EPOCH, by: "ann@desk".into(), cause, target };
         self.record.compacted.denied.insert(revision.into(), denial);
@@ -118,13 +137,9 @@ impl Fixture {
 }
 
 #[rstest]
-#[case::burstable(BURSTABLE, usage(), "requests.cpu=120m,requests.memory=232Mi,limits.memory=512Mi")]
+#[case::burstable(BURSTABLE, usage(), "requests.cpu=120m,requests.memory=232Mi")]
 #[case::no_limit_is_added("requests.cpu=1", usage(), "requests.cpu=120m")]
-#[case::guaranteed(
-    "requests.cpu=1,requests.memory=1Gi,limits.cpu=1,limits.memory=1Gi",
-    usage(),
-    "requests.cpu=380m,requests.memory=512Mi,limits.cpu=380m,limits.memory=512Mi"
-)]
+#[case::guaranteed(GUARANTEED, usage(), "requests.cpu=380m,requests.memory=512Mi,limits.cpu=380m,limits.memory=512Mi")]
 #[case::memory_stays_equal(
     "requests.memory=1Gi,limits.memory=1Gi",
     usage(),
@@ -136,38 +151,94 @@ impl Fixture {
     usage(),
     "requests.cpu=120m,requests.memory=232Mi,limits.cpu=130m,limits.memory=512Mi"
 )]
-#[case::floors("requests.cpu=1,requests.memory=16Mi,limits.memory=1Gi",
-    UsageSummary { cpu_p95: Some(0), memory_steady: Some(MIB), memory_peak: Some(MIB), ..usage() }, "requests.cpu=10m,limits.memory=64Mi")]
 #[case::oom_killed(BURSTABLE, UsageSummary { oom_kills: Some(1), oom_limit: Some(2048 * MIB), ..usage() }, "requests.cpu=120m,limits.memory=2560Mi")]
 #[case::oom_killed_at_an_unknown_limit(BURSTABLE, UsageSummary { oom_kills: Some(1), ..usage() }, "requests.cpu=120m")]
 #[case::throttled("requests.cpu=1,limits.cpu=2", UsageSummary { throttled_percent: Some(25), throttled_limit: Some(2000), ..usage() }, "limits.cpu=2500m")]
-#[case::short_history(BURSTABLE, UsageSummary { covered: Duration::from_hours(48), ..usage() }, "requests.cpu=120m,requests.memory=232Mi")]
 #[case::cpu_not_measured("requests.cpu=1,requests.memory=1Gi", UsageSummary { cpu_p95: None, ..usage() }, "requests.memory=232Mi")]
+#[case::recent_usage_stops_a_decrease(BURSTABLE, UsageSummary { cpu_recent: Some(600), memory_recent: Some(400 * MIB), ..usage() }, "requests.cpu=700m,requests.memory=464Mi")]
+#[case::recent_usage_raises_nothing("requests.cpu=1", UsageSummary { cpu_recent: Some(1500), ..usage() }, "")]
+#[case::page_cache_raises_nothing("requests.memory=256Mi,limits.memory=4Gi", cached(120), "")]
+#[case::page_cache_is_not_cut("requests.memory=4Gi,limits.memory=4Gi", cached(120), "")]
+#[case::memory_besides_the_cache_raises(
+    "requests.memory=256Mi,limits.memory=4Gi",
+    cached(1000),
+    "requests.memory=1152Mi"
+)]
 fn values_follow_the_rules(#[case] current: &str, #[case] usage: UsageSummary, #[case] want: &str) {
     assert_eq!(Fixture::new(&[("app", current)], usage).values(), want);
 }
 
+/// A working set of 4050Mi, of which all but `uncached` Mi is page cache.
+fn cached(uncached: u64) -> UsageSummary {
+    let (total, uncached) = (Some(4050 * MIB), Some(uncached * MIB));
+    UsageSummary {
+        memory_steady: total,
+        memory_peak: total,
+        memory_recent: total,
+        uncached_steady: uncached,
+        uncached_peak: uncached,
+        ..usage()
+    }
+}
+
+#[rstest]
+#[case::up_to_the_size(880 * MIB, false, "requests.memory=1152Mi")]
+#[case::up_to_the_working_set(u64::MAX, false, "requests.memory=4864Mi")]
+#[case::known_to_be_page_cache(u64::MAX, true, "")]
+fn memory_backed_volumes_are_demand(#[case] size: u64, #[case] knows_shared_memory: bool, #[case] want: &str) {
+    let fixture =
+        Fixture::new(&[("app", "requests.memory=256Mi")], UsageSummary { knows_shared_memory, ..cached(120) });
+    assert_eq!(Fixture { memory_volumes: size, ..fixture }.values(), want);
+}
+
+#[rstest]
+#[case::both(BURSTABLE, usage(), "requests.cpu=120m,requests.memory=232Mi,limits.cpu=380m,limits.memory=512Mi")]
+#[case::floors("requests.cpu=1,requests.memory=16Mi,limits.memory=1Gi",
+    UsageSummary { cpu_p95: Some(0), memory_steady: Some(MIB), memory_peak: Some(MIB), ..usage() }, "requests.cpu=10m,limits.memory=64Mi")]
+#[case::short_history("requests.memory=1Gi,limits.memory=2Gi", UsageSummary { covered: Duration::from_hours(48), ..usage() }, "requests.memory=232Mi")]
+fn limits_are_lowered_on_demand(#[case] current: &str, #[case] usage: UsageSummary, #[case] want: &str) {
+    assert_eq!(Fixture::new(&[("app", current)], usage).lowering_limits().values(), want);
+}
+
+#[rstest]
+#[case::expensive_start(BURSTABLE, UsageSummary { cpu_startup: Some(800), ..usage() }, "used 800m of CPU in its first minutes")]
+#[case::ordinary_start(BURSTABLE, UsageSummary { cpu_startup: Some(200), ..usage() }, "")]
+#[case::active_cache("requests.cpu=1,requests.memory=256Mi,limits.memory=4Gi", cached(120), "has 3930Mi of page cache")]
+#[case::maybe_shared("requests.cpu=1", cached(120), "shared memory, such as")]
+#[case::inactive_cache(GUARANTEED, UsageSummary { page_cache: Some(700 * MIB), ..usage() }, "700Mi of page cache, which the lower limits.memory")]
+#[case::little_cache(GUARANTEED, UsageSummary { page_cache: Some(20 * MIB), ..usage() }, "")]
+#[case::unknown_cache("requests.cpu=1,requests.memory=64Mi,limits.memory=410Mi", usage(), "no container_memory_rss")]
+fn notes_say_what_a_value_leaves_out(#[case] current: &str, #[case] usage: UsageSummary, #[case] want: &str) {
+    let notes = Fixture::new(&[("app", current)], usage).draft().notes.concat();
+    assert!(notes.contains(want) && notes.is_empty() == want.is_empty(), "{notes}");
+}
+
 #[test]
 fn the_deciding_bound_is_the_reason() {
-    let mut fixture = Fixture::new(&[("app", BURSTABLE)], usage());
+    let mut fixture = Fixture::new(&[("app", BURSTABLE)], usage()).lowering_limits();
     let reason = |fixture: &Fixture| fixture.draft().containers[0].reasons[&ResourceKey::LimitsMemory].clone();
     assert_eq!(reason(&fixture), "peak usage 400Mi + 25%");
     fixture.deny("revision", testing::containers(&[("app", "limits.memory=512Mi")]));
     assert_eq!(reason(&fixture), "run 4 was denied for an OOM kill at 512Mi + 25%");
     fixture.heap = Some(1024 * MIB);
-    assert_eq!(reason(&fixture), "the heap may grow to 1Gi");
+    assert_eq!(reason(&fixture), "the heap may grow to 1Gi (-Xmx)");
     assert!(fixture.values().ends_with("limits.memory=1280Mi"));
 }
 
 #[test]
-fn a_limit_that_sizes_the_heap_is_not_lowered() {
+fn a_request_is_not_lowered_below_the_heap() {
     let fixture = Fixture { heap: Some(512 * MIB), ..Fixture::new(&[("app", BURSTABLE)], usage()) };
-    let mut heaps = fixture.heaps();
-    heaps[0].heap.max = MaxHeap::OfLimit(512 * MIB);
-    let Fixture { margins, limit_ranges, server_minor, .. } = fixture;
-    let constraints = Constraints { margins, record: &fixture.record, limit_ranges, heaps: &heaps, server_minor };
-    let draft = fixture.candidate.recommend_from(&fixture.usage, SPAN, &constraints);
-    assert_eq!(draft.containers[0].recommended.to_string(), "requests.cpu=120m,requests.memory=232Mi");
+    assert_eq!(fixture.values(), "requests.cpu=120m,requests.memory=512Mi");
+    let soft_limit = Heap { runtime: Some(Runtime::Go), ..jvm_heap(MaxHeap::Bytes(512 * MIB)) };
+    let recommended = fixture.draft_with(Some(soft_limit)).containers[0].recommended;
+    assert_eq!(recommended.get(ResourceKey::RequestsMemory), Some(232 * MIB));
+}
+
+#[test]
+fn a_limit_that_sizes_the_heap_is_not_lowered() {
+    let fixture = Fixture::new(&[("app", "requests.cpu=1,requests.memory=2Gi,limits.memory=2Gi")], usage());
+    let draft = fixture.draft_with(Some(jvm_heap(MaxHeap::OfLimit(512 * MIB))));
+    assert_eq!(draft.containers[0].recommended.to_string(), "requests.cpu=120m");
     assert_eq!(
         draft.notes,
         [
@@ -176,21 +247,130 @@ fn a_limit_that_sizes_the_heap_is_not_lowered() {
     );
 }
 
+/// Three replicas at 80% hold a total of 600m + 15% with 288m each.
+#[rstest]
+#[case::idle("requests.cpu=2", Some(600), "requests.cpu=290m")]
+#[case::scaling("requests.cpu=2", Some(9000), "")]
+#[case::unknown_total("requests.cpu=2", None, "")]
+#[case::only_the_limit_is_raised("requests.cpu=50m,limits.cpu=100m", Some(600), "limits.cpu=130m")]
+fn an_hpa_bounds_the_request_that_it_measures(#[case] current: &str, #[case] total: Option<u64>, #[case] want: &str) {
+    let mut fixture = Fixture::new(&[("app", current)], UsageSummary { cpu_total_peak: total, ..usage() });
+    fixture.autoscale(&[ResourceKey::RequestsCpu], 3);
+    assert_eq!(fixture.values(), want);
+}
+
 #[test]
-fn an_autoscaled_request_is_unchanged_but_its_risk_is_reported() {
-    let mut fixture = Fixture::new(&[("app", "requests.cpu=50m,requests.memory=1Gi")], usage());
-    fixture.candidate.workload.conflicting_controllers = vec![testing::hpa_on("web", &[ResourceKey::RequestsCpu])];
-    let draft = fixture.draft();
-    assert_eq!(fixture.values(), "requests.memory=232Mi");
-    assert_eq!(
-        draft.notes,
-        ["requests.cpu of container app is not changed: HorizontalPodAutoscaler \"web\" scales on it"]
-    );
-    assert_eq!(draft.containers[0].risks, ["has p95 usage 100m above requests.cpu 50m"]);
+fn a_container_makes_up_for_a_sidecar_that_requests_too_little() {
+    let usage = UsageSummary { cpu_total_peak: Some(600), ..usage() };
+    let mut fixture = Fixture::new(&[("app", "requests.cpu=2"), ("proxy", "requests.cpu=88m")], usage);
+    fixture.autoscale(&[ResourceKey::RequestsCpu], 3);
+    assert_eq!(fixture.values(), "requests.cpu=490m");
+    assert_eq!(fixture.draft().containers[1].risks, ["has p95 usage 100m above requests.cpu 88m"]);
 }
 
 #[rstest]
-#[case::best_effort("", usage(), "BestEffort")]
+#[case::unknown_limit(
+    BURSTABLE,
+    SPAN,
+    "unless that was done since: kubectl kapr plan deployment/api -n shop --set app=limits.memory=2560Mi"
+)]
+#[case::short_history(GUARANTEED, Duration::ZERO, "--set app=requests.memory=1280Mi,limits.memory=1280Mi")]
+#[case::no_limit("requests.memory=1Gi", SPAN, "check the memory of its node")]
+fn an_oom_kill_without_a_higher_value_has_a_next_step(
+    #[case] current: &str,
+    #[case] covered: Duration,
+    #[case] want: &str,
+) {
+    let draft = Fixture::new(&[("app", current)], UsageSummary { oom_kills: Some(1), covered, ..usage() }).draft();
+    assert!(draft.next_steps().any(|step| step.contains(want)), "{draft:?}");
+}
+
+/// The values of container `app` that cannot be applied in place, and how to set them.
+fn not_resizable(fixture: &Fixture) -> String {
+    let other = fixture.draft().containers.remove(0).not_resizable.unwrap();
+    format!("{}: {}", other.values, other.set_with)
+}
+
+#[test]
+fn a_missing_request_is_recommended_for_new_pods() {
+    let bare = Fixture::new(&[("app", "")], usage());
+    let command = "kubectl set resources deployment/api -n shop -c app --requests=";
+    assert_eq!(
+        not_resizable(&bare),
+        format!("requests.cpu=120m,requests.memory=232Mi: {command}cpu=120m,memory=232Mi")
+    );
+    assert_eq!((bare.draft().recommendation(), bare.draft().not_resizable_delta.millicores), (None, 240));
+    let partial = Fixture::new(&[("app", "requests.cpu=1")], usage());
+    assert_eq!(not_resizable(&partial), format!("requests.memory=232Mi: {command}memory=232Mi"));
+    assert_eq!(partial.values(), "requests.cpu=120m");
+}
+
+#[test]
+fn cron_jobs_and_the_pods_of_operators_get_values_but_no_rollout() {
+    let mut fixture = Fixture::new(&[("app", BURSTABLE)], usage());
+    let reference = json!({"apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "name": "db", "controller": true});
+    let owner = OperatorOwner::of(&json!({"ownerReferences": [reference]})).unwrap();
+    let of_operator = Candidate::of_operator("shop", &owner, fixture.candidate.pods()).remove(0);
+    if let Controller::Workload(workload) = &mut fixture.candidate.controller {
+        workload.conflicting_controllers.push(ConflictingController::Owner(owner));
+    }
+    let cron_job =
+        Candidate::cron_job("shop".into(), "backup".into(), testing::containers(&[("app", BURSTABLE)]), json!({}));
+    let (field, command) = (
+        "change spec.resources of Cluster db",
+        "kubectl set resources cronjob/backup -n shop -c app --requests=cpu=120m,memory=232Mi",
+    );
+    for (candidate, want) in [(fixture.candidate.clone(), field), (of_operator, field), (cron_job, command)] {
+        fixture.candidate = candidate;
+        assert_eq!(not_resizable(&fixture), format!("requests.cpu=120m,requests.memory=232Mi: {want}"));
+        assert_eq!(fixture.draft().recommendation(), None);
+    }
+}
+
+#[rstest]
+#[case::by_default(false, "requests.cpu=120m")]
+#[case::on_demand(true, "requests.cpu=120m,requests.memory=512Mi,limits.memory=512Mi")]
+fn the_memory_limit_of_a_cron_job_is_lowered_only_on_demand(#[case] lower_limits: bool, #[case] want: &str) {
+    let containers = [("app", "requests.cpu=1,requests.memory=2Gi,limits.memory=2Gi")];
+    let mut fixture = Fixture::new(&containers, usage());
+    fixture.candidate =
+        Candidate::cron_job("shop".into(), "backup".into(), testing::containers(&containers), json!({}));
+    fixture.options.lower_limits = lower_limits;
+    assert_eq!(not_resizable(&fixture).split_once(':').unwrap().0, want);
+}
+
+#[test]
+fn values_that_a_node_cannot_hold_are_withdrawn() {
+    let fixture = Fixture::new(&[("app", "requests.cpu=1")], UsageSummary { cpu_p95: Some(3000), ..usage() });
+    let (spec, allocatable) = (fixture.draft().run_spec().unwrap(), parse_resources("requests.cpu=2").requests);
+    let nodes = vec![NodeCapacity { name: "n1".into(), allocatable, ..NodeCapacity::default() }];
+    let verified = fixture.draft().verified(&PreflightReport { nodes, ..fixture.preflight(&spec) }, &spec);
+    assert_eq!(verified.recommendation(), None);
+    assert!(verified.skipped.unwrap().to_string().starts_with("node n1 cannot hold app: requests.cpu 3500m"));
+}
+
+#[test]
+fn totals_count_what_was_not_examined() {
+    let mut fixture = Fixture::new(&[("app", "requests.cpu=1"), ("new", "requests.cpu=500m")], usage());
+    fixture.usage.insert("new".to_owned(), UsageSummary::default());
+    let spec = fixture.draft().run_spec().unwrap();
+    let verified = fixture.draft().verified(&fixture.preflight(&spec), &spec);
+    let totals = Totals::of(&[verified], parse_resources("requests.cpu=200m").requests);
+    let cpu =
+        [totals.change.before, totals.change.after, totals.not_examined].map(|cpu| cpu.get(ResourceKey::RequestsCpu));
+    assert_eq!(cpu, [3200, 1440, 1200].map(Some));
+}
+
+#[test]
+fn values_that_only_the_pods_have_are_noted() {
+    let mut fixture = Fixture::new(&[("app", BURSTABLE)], usage());
+    fixture.apply(&fixture.draft().target());
+    assert!(fixture.draft().notes.is_empty(), "pods of an older template were not resized");
+    fixture.candidate.pods[0].resized_by = Some("kubectl-kapr".into());
+    assert!(fixture.draft().notes.concat().contains("values that the template lacks"));
+}
+
+#[rstest]
 #[case::no_data(BURSTABLE, UsageSummary::default(), "no data for the last 14d")]
 #[case::too_little_data(BURSTABLE, UsageSummary { covered: Duration::from_hours(23), ..usage() }, "less than 1d")]
 fn a_workload_is_skipped_with_the_reason(#[case] current: &str, #[case] usage: UsageSummary, #[case] reason: &str) {
@@ -228,146 +408,4 @@ fn pod_status_shows_oom_kills(
     candidate.pods[0].resized_by = resized_by.map(Into::into);
     let summary = candidate.summary("app", &WorkloadUsage::new(Period::new(now, SPAN)));
     assert_eq!((summary.oom_kills, summary.oom_limit), (want_kills, want_limit));
-}
-
-/// Spread over several orders of magnitude, in millicores or Mi.
-fn amount() -> impl Strategy<Value = u64> {
-    prop_oneof![1..40u64, 40..300u64, 300..5000u64]
-}
-
-/// A request and its limit: unset, only the request, equal, or apart.
-fn pair(is_guaranteed: bool) -> impl Strategy<Value = [Option<u64>; 2]> {
-    (0..5, amount(), amount()).prop_map(move |(shape, request, gap)| match shape {
-        _ if is_guaranteed => [Some(request); 2],
-        0 => [None; 2],
-        1 => [Some(request), None],
-        2 => [Some(request); 2],
-        _ => [Some(request), Some(request + gap)],
-    })
-}
-
-fn any_container(is_guaranteed: bool) -> impl Strategy<Value = (Resources, UsageSummary)> {
-    // `Some` if the container was throttled or OOM-killed, with the limit at that time if it is known.
-    let starvation = || proptest::option::weighted(0.2, proptest::option::of(amount()));
-    let inputs =
-        (pair(is_guaranteed), pair(is_guaranteed), proptest::array::uniform4(amount()), starvation(), starvation());
-    inputs.prop_map(|(cpu, memory, [p95, cpu_burst, steady, memory_burst], throttled, killed)| {
-        let mut resources = Resources::default();
-        let values = [cpu[0], memory[0].map(|value| value * MIB), cpu[1], memory[1].map(|value| value * MIB)];
-        ResourceKey::ALL.into_iter().zip(values).for_each(|(key, value)| resources.set(key, value));
-        let usage = UsageSummary {
-            covered: SPAN,
-            cpu_p95: Some(p95),
-            // A burst is at least 1, so subtracting 1 allows a peak that equals the steady usage.
-            cpu_peak: Some(p95 + cpu_burst - 1),
-            memory_steady: Some(steady * MIB - BYTES_BELOW_WHOLE_MIB),
-            memory_peak: Some((steady + memory_burst - 1) * MIB - BYTES_BELOW_WHOLE_MIB),
-            throttled_percent: throttled.map(|_| 50),
-            throttled_limit: throttled.flatten(),
-            oom_kills: killed.map(|_| 1),
-            oom_limit: killed.flatten().map(|limit| limit * MIB),
-        };
-        (resources, usage)
-    })
-}
-
-/// The tightest `LimitRange` that admits these containers, with only the selected kinds of bounds. The maximum ratio
-/// is at least 2 (2000 thousandths).
-fn tight_range(containers: &[Resources], [has_min, has_max, has_ratio]: [bool; 3]) -> LimitRange {
-    let (mut min, mut max, mut max_ratio) = (Resources::default(), Resources::default(), [None; 2]);
-    for (index, (request, limit)) in ResourceKey::PAIRS.into_iter().enumerate() {
-        let values =
-            |key| containers.iter().map(|resources| resources.get(key)).collect::<Option<Vec<_>>>().unwrap_or_default();
-        let (requests, limits) = (values(request), values(limit));
-        min.set(limit, requests.iter().copied().min().filter(|_| has_min));
-        max.set(limit, limits.iter().copied().max().filter(|_| has_max));
-        let ratios = limits.iter().zip(&requests).map(|(limit, request)| (limit * 1000).div_ceil(*request).max(2000));
-        max_ratio[index] = ratios.max().filter(|_| has_ratio);
-    }
-    LimitRange { min: min.limits, max: max.limits, max_ratio, ..LimitRange::default() }
-}
-
-fn any_fixture() -> impl Strategy<Value = Fixture> {
-    let containers = proptest::bool::weighted(0.25)
-        .prop_flat_map(|is_guaranteed| proptest::collection::vec(any_container(is_guaranteed), 1..3));
-    let rare = || proptest::bool::weighted(0.2);
-    let bound = || proptest::option::weighted(0.2, amount());
-    let margins = prop_oneof![
-        Just(Margins::default()),
-        (0..60u32, 0..60u32).prop_map(|(request, limit)| Margins { request, limit })
-    ];
-    let inputs = (containers, margins, proptest::array::uniform7(rare()), bound(), bound());
-    inputs.prop_map(
-        |(containers, margins, [has_min, has_max, has_ratio, cpu_hpa, memory_hpa, is_1_33, is_mixed], heap, denied)| {
-            let (resources, usage): (Vec<_>, Vec<_>) = containers.into_iter().unzip();
-            let texts = resources.iter().map(ToString::to_string).collect::<Vec<_>>();
-            let named = ["app", "log"].into_iter().zip(texts.iter().map(String::as_str)).collect::<Vec<_>>();
-            let mut fixture =
-                Fixture { margins, heap: heap.map(|heap| heap * MIB), ..Fixture::new(&named, UsageSummary::default()) };
-            fixture.usage.values_mut().zip(usage).for_each(|(slot, usage)| *slot = usage);
-            let hpa_keys = [(ResourceKey::RequestsCpu, cpu_hpa), (ResourceKey::RequestsMemory, memory_hpa)];
-            let hpa_keys = hpa_keys.into_iter().filter_map(|(key, has_hpa)| has_hpa.then_some(key)).collect::<Vec<_>>();
-            fixture.candidate.workload.conflicting_controllers = vec![testing::hpa_on("web", &hpa_keys)];
-            if is_1_33 {
-                fixture.server_minor = 33;
-            } else if is_mixed {
-                // The second pod gets twice the values of the first.
-                let view = fixture.candidate.pods[1].containers.get_mut("app").unwrap();
-                *view = testing::container(view.desired.combine(&view.desired, u64::saturating_add));
-            }
-            let specs = fixture.candidate.pods.iter().flat_map(|pod| pod.containers.values()).map(|view| view.desired);
-            fixture.limit_ranges.container = tight_range(&specs.collect::<Vec<_>>(), [has_min, has_max, has_ratio]);
-            if let Some(limit) = denied {
-                fixture.deny(
-                    "revision",
-                    [("app".to_owned(), parse_resources(&format!("limits.memory={limit}Mi")))].into(),
-                );
-            }
-            fixture
-        },
-    )
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases.max(2000), ..ProptestConfig::default() })]
-
-    /// The draft is checked before `verified` could withdraw it.
-    #[test]
-    fn the_output_passes_preflight_on_every_pod(fixture in any_fixture()) {
-        let draft = fixture.draft();
-        prop_assert_eq!(&draft.skipped, &fixture.candidate.skip_reason());
-        prop_assert_eq!(draft.target().is_empty(), draft.run_spec().is_none());
-        if let Some(spec) = draft.run_spec() {
-            let report = fixture.preflight(&spec);
-            prop_assert_eq!(report.errors(&spec), vec![]);
-            prop_assert_eq!(report.plan.eligible().count(), 2);
-            prop_assert!(report.plan.eligible().all(|(_, eligible)| eligible.warnings.is_empty()));
-        }
-    }
-
-    #[test]
-    fn recommendations_are_idempotent(mut fixture in any_fixture()) {
-        let first = fixture.draft();
-        fixture.apply(&first.target());
-        let second = fixture.draft();
-        prop_assert_eq!((second.target(), second.skipped), (ContainerResources::new(), first.skipped));
-    }
-
-    #[test]
-    fn no_value_is_lowered_below_demand(fixture in any_fixture()) {
-        let is_guaranteed = qos_class(fixture.candidate.current().values()) == QosClass::Guaranteed;
-        for ContainerRecommendation { usage, current, recommended, .. } in fixture.draft().containers {
-            for (key, value) in recommended.present().filter(|(key, value)| Some(*value) < current.get(*key)) {
-                let demand = match key {
-                    ResourceKey::RequestsCpu => usage.cpu_p95,
-                    ResourceKey::LimitsCpu => usage.cpu_peak.filter(|_| is_guaranteed),
-                    // A request is kept 1Mi below its limit, which can put it just below the usage.
-                    ResourceKey::RequestsMemory => usage.memory_steady.map(|steady| steady.saturating_sub(MIB)),
-                    ResourceKey::LimitsMemory => usage.memory_peak,
-                };
-                let is_starved = if key.is_cpu() { usage.is_heavily_throttled() } else { usage.was_oom_killed() };
-                prop_assert!(!is_starved && demand.is_some_and(|demand| value >= demand), "{key}={value}");
-            }
-        }
-    }
 }

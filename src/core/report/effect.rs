@@ -1,12 +1,14 @@
 //! The change in resource requests that a run made, and how much of it is still in effect. An unknown change is a
 //! variant, never zero.
 
+use std::cell::Cell;
+
 use super::pods::LiveWorkload;
 use crate::core::journal::{Run, RunSummary};
 use crate::core::model::pod::{ContainerView, PodPhase, PodView};
 use crate::core::model::pod_level;
 use crate::core::model::quantity::{Bytes, Millicores};
-use crate::core::model::resources::{Amounts, ContainerResources, Resources};
+use crate::core::model::resources::{Amounts, ContainerResources, Resources, contains_values};
 use crate::core::run::outcome::RunOutcome;
 use crate::core::status::history::HistoryEntry;
 
@@ -52,7 +54,30 @@ pub(crate) enum UnknownEffect {
 impl RunEffect {
     /// The change that is still in effect: what the scheduler reserves for the pods that have the run's values,
     /// compared with their baselines. `run` has the baseline of each pod, and is known only for the last run.
-    pub(crate) fn current(history_entry: &HistoryEntry, run: Option<&Run>, live: &LiveWorkload) -> Self {
+    ///
+    /// The baselines go back through the `earlier` runs that led to them. Also returns the first of those.
+    pub(crate) fn current(
+        history_entry: &HistoryEntry,
+        earlier: &[HistoryEntry],
+        run: Option<&Run>,
+        live: &LiveWorkload,
+    ) -> (Self, Option<u32>) {
+        let first_run = Cell::new(None::<u32>);
+        let effect = Self::from_baselines(history_entry, run, live, |mut values| {
+            let first = undo_runs(&mut values, earlier);
+            first_run.set(first_run.get().into_iter().chain(first).min());
+            values
+        });
+        (effect, first_run.get())
+    }
+
+    /// `original` maps a pod's resources before the run to those that the change is counted from.
+    fn from_baselines(
+        history_entry: &HistoryEntry,
+        run: Option<&Run>,
+        live: &LiveWorkload,
+        original: impl Fn(ContainerResources) -> ContainerResources,
+    ) -> Self {
         let resized_count = match Self::at_end(history_entry) {
             Self::Changed(change) => change.pods,
             Self::Unknown(UnknownEffect::MixedBaselines { at_target, .. }) if run.is_some() => at_target,
@@ -70,7 +95,9 @@ impl RunEffect {
         pods.sort_by_key(|pod| recorded(pod).is_none());
         // A replacement pod counts in place of a resized one, with the lowest baseline. Added replicas do not count.
         let changes = pods.into_iter().take(resized_count).filter_map(|pod| {
-            let change = |baseline| RequestsChange::of_pod(pod, pod_level_template, baseline, target);
+            let change = |baseline| {
+                RequestsChange::of_pod(pod, pod_level_template, &original(before_run(pod, baseline, target)))
+            };
             let lowest = || {
                 let candidates = baselines.iter().map(|(baseline, _)| change(baseline));
                 candidates.min_by_key(|change| (change.before.cpu, change.before.memory))
@@ -110,6 +137,40 @@ impl RunEffect {
     }
 }
 
+/// The resources of all of the pod's containers, with the baseline in place of each value of the run.
+fn before_run(pod: &PodView, baseline: &ContainerResources, target: &ContainerResources) -> ContainerResources {
+    let containers = pod.containers.iter().map(|(name, container)| (name.to_string(), container.desired));
+    let mut values = containers.collect();
+    restore(&mut values, baseline, target);
+    values
+}
+
+fn restore(values: &mut ContainerResources, baseline: &ContainerResources, target: &ContainerResources) {
+    for (name, resources) in values {
+        let Some((target, baseline)) = target.get(name).zip(baseline.get(name)) else { continue };
+        target.present().for_each(|(key, _)| resources.set(key, baseline.get(key)));
+    }
+}
+
+/// Undoes validated runs, newest first, for as long as `values` are what they left. Returns the number of the oldest.
+fn undo_runs(values: &mut ContainerResources, runs: &[HistoryEntry]) -> Option<u32> {
+    let mut oldest = None;
+    let summaries = runs.iter().rev().map(|entry| &entry.summary);
+    for run in summaries.filter(|run| !matches!(run.outcome, RunOutcome::RolledBack { .. })) {
+        if !run.outcome.is_validated() || !contains_values(values, &run.started.target) {
+            break;
+        }
+        let requests = |baseline: &&ContainerResources| {
+            let total = total_requests(baseline, 1);
+            (total.cpu, total.memory)
+        };
+        let Some(lowest) = run.baselines.iter().map(|(baseline, _)| baseline).min_by_key(requests) else { break };
+        restore(values, lowest, &run.started.target);
+        oldest = Some(run.started.run);
+    }
+    oldest
+}
+
 /// Whether the pod's spec has the target values and the pod occupies a node.
 fn reserves_values(pod: &PodView, target: &ContainerResources) -> bool {
     let has_values = target.iter().all(|(name, values)| {
@@ -141,7 +202,7 @@ fn change_at_target(run: &RunSummary) -> RunEffect {
 impl RequestsChange {
     /// The change in one pod's effective requests, so that init containers and pod-level resources count as they do for
     /// the scheduler. `template` is the pod-level resources of the workload's template.
-    fn of_pod(pod: &PodView, template: &Resources, baseline: &ContainerResources, target: &ContainerResources) -> Self {
+    fn of_pod(pod: &PodView, template: &Resources, before: &ContainerResources) -> Self {
         // Until a resize is complete, the scheduler reserves the largest of the spec and status values.
         let current = |_: &str, container: &ContainerView| {
             let status = container.allocated.into_iter().chain(container.actual.map(|actual| actual.requests));
@@ -149,12 +210,8 @@ impl RequestsChange {
             Resources { requests, ..container.desired }
         };
         let previous = |name: &str, container: &ContainerView| {
-            let Some((target, baseline)) = target.get(name).zip(baseline.get(name)) else {
-                return current(name, container);
-            };
-            let mut resources = container.desired;
-            target.present().for_each(|(key, _)| resources.set(key, baseline.get(key)));
-            resources
+            let changed = before.get(name).filter(|before| **before != container.desired);
+            changed.copied().unwrap_or_else(|| current(name, container))
         };
         let before = pod_level::effective(pod, template, previous).requests;
         Self { pods: 1, before, after: pod_level::effective(pod, template, current).requests }

@@ -87,6 +87,6 @@ fn current_pod(pod: &PodView, restarts_at_selection: &Restarts, targets: &[Targe
 }
 
 fn actual_values(pod: &PodView, targets: &[TargetValue]) -> Vec<Option<u64>> {
-    let value = |target: &TargetValue| pod.containers.get(target.container.as_str())?.actual?.get(target.key);
+    let value = |target: &TargetValue| pod.containers.get(target.container.as_str())?.actual_without_claims(target.key);
     targets.iter().map(value).collect()
 }

@@ -2,11 +2,12 @@
 
 use super::effect::RunEffect;
 use super::pods::{LiveWorkload, PodRow, ReportPods, pod_rows};
-use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling};
+use crate::core::analysis::evaluators::{cpu_pressure, cpu_starvation, cpu_throttling, memory_pressure};
 use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::evidence::Checks;
 use crate::core::evidence::recheck::UnhealthyPod;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
 use crate::core::model::resources::{self, ContainerResources, ResourceKey};
@@ -31,11 +32,14 @@ pub(crate) struct RunReport {
     pub history_entry: HistoryEntry,
     pub status: ReportStatus,
     pub checks: Checks,
+    pub check_scope: CheckScope,
     /// Pods that have crashed at the run's values since it was validated.
     pub unhealthy: Vec<UnhealthyPod>,
     /// Only for the last run.
     pub final_check: Option<FinalCheck>,
     pub effect: RunEffect,
+    /// The earliest of the consecutive runs that `effect` includes, if that is not this one.
+    pub counted_from: Option<u32>,
     pub targets: Vec<TargetValue>,
     /// The analysis measurements, by evaluator.
     pub series: Vec<EvaluatorMeasurements>,
@@ -178,25 +182,21 @@ impl RunReport {
         let validated = detailed.filter(|_| status == ReportStatus::Done);
         let unhealthy = validated.and(final_check.as_ref()).map(|check| check.crashed().to_vec()).unwrap_or_default();
         let is_unhealthy = final_check.as_ref().is_some_and(FinalCheck::has_unhealthy_pods);
-        let keeps_values = final_check.as_ref().is_some_and(FinalCheck::keeps_values);
-        let template_keeps_values = final_check.as_ref().is_some_and(FinalCheck::template_keeps_values);
+        let undo = rollback_option(status, later, inputs, final_check.as_ref());
+        let (effect, counted_from) = RunEffect::current(&history_entry, &entries[..index], detailed, inputs.live);
         Ok(Self {
             checks: Checks::of(&history_entry.summary).rechecked(&unhealthy),
+            check_scope: CheckScope::of(&history_entry.summary.started, &history_entry.summary.steps),
             unhealthy,
             final_check,
             workload: inputs.workload.clone(),
-            effect: RunEffect::current(&history_entry, detailed, inputs.live),
+            effect,
+            counted_from,
             gaps,
             new_pods: validated
                 .filter(|_| !is_unhealthy)
                 .map_or(NewPodValues::NotApplicable, |run| new_pod_values(run, inputs)),
-            undo: if keeps_values {
-                RollbackOption::Command(command("rollback", inputs.workload))
-            } else if template_keeps_values {
-                RollbackOption::InTemplate
-            } else {
-                rollback_option(status, later, inputs)
-            },
+            undo,
             until: history_entry
                 .first_ended()
                 .or(detailed.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
@@ -297,7 +297,8 @@ const fn is_excluded(row: &PodRow) -> bool {
 }
 
 /// Evaluators that use a control group.
-const USES_CONTROL_GROUP: [&str; 2] = [cpu_throttling::NAME, cpu_pressure::NAME];
+const USES_CONTROL_GROUP: [&str; 4] =
+    [cpu_throttling::NAME, cpu_pressure::NAME, cpu_starvation::NAME, memory_pressure::NAME];
 
 fn measurement_gaps(series: &EvaluatorMeasurements) -> Vec<ObservationGap> {
     let of = series.measurements.len();
@@ -342,8 +343,17 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
     }
 }
 
-fn rollback_option(status: ReportStatus, later: Option<u32>, inputs: ReportInputs<'_>) -> RollbackOption {
-    if *inputs.live == LiveWorkload::Gone {
+fn rollback_option(
+    status: ReportStatus,
+    later: Option<u32>,
+    inputs: ReportInputs<'_>,
+    check: Option<&FinalCheck>,
+) -> RollbackOption {
+    if check.is_some_and(FinalCheck::keeps_values) {
+        RollbackOption::Command(command("rollback", inputs.workload))
+    } else if check.is_some_and(FinalCheck::template_keeps_values) {
+        RollbackOption::InTemplate
+    } else if *inputs.live == LiveWorkload::Gone {
         RollbackOption::WorkloadGone
     } else if status == ReportStatus::RolledBack {
         RollbackOption::Nothing

@@ -246,6 +246,19 @@ fn pod_rows_have_previous_and_current_values() {
     );
 }
 
+#[rstest]
+#[case::correction("requests.cpu=100m,requests.memory=1Gi", -560, Some(1))]
+#[case::deploy_in_between(OTHER_OLD, -360, None)]
+fn savings_count_from_before_consecutive_runs(#[case] baseline: &str, #[case] cpu: i64, #[case] from: Option<u32>) {
+    let target = testing::containers(&[("app", "requests.cpu=120m")]);
+    let second = Entry::RunStarted(Box::new(RunStarted { run: 2, target, ..testing::run_started() }));
+    let entries =
+        vec![second, pods_selected(&[(baseline, 2)]), at_target(2), ended(RunOutcome::ValidatedWithoutPersistence)];
+    let record = done().append(Append { schema: SCHEMA, at: at(50), by: "bob@desk".into(), entries }).unwrap();
+    let report = report_of(&record, &live_workload(OLD, &["requests.cpu=120m,requests.memory=1Gi"; 2]));
+    assert_eq!((report.effect.change().unwrap().cpu(), report.counted_from), (Some(cpu), from));
+}
+
 #[test]
 fn an_earlier_run_is_reported_from_its_summary() {
     let mut second = testing::run_started();

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::time::Duration;
 
 use jiff::Timestamp;
 
@@ -10,7 +9,7 @@ use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, Rollout};
 use crate::core::analysis::compare::Fails;
-use crate::core::analysis::evaluator::{Evaluator, evaluators};
+use crate::core::analysis::evaluator::{Evaluator, QuerySet, evaluators};
 use crate::core::analysis::expected::{CanaryPod, ExpectedPods};
 use crate::core::analysis::gate::{self, ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
@@ -24,6 +23,7 @@ use crate::core::run::event::Event;
 use crate::core::run::observation::{CompletedQuery, Observation};
 use crate::core::run::outcome::StopReason;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+use crate::core::time::after;
 
 /// Maximum pods listed in a failure message.
 const MAX_LISTED_PODS: usize = 3;
@@ -69,12 +69,11 @@ pub(super) fn advance(
     match next_action(rollout, &progress.state, &policy, &evaluators, observation) {
         state::AnalysisAction::Wait { .. } => AnalysisStep::Wait,
         state::AnalysisAction::Query(due) => {
-            // When a superseding run starts, pods may have the superseded values, so there are no baseline metrics.
-            let baseline_at = rollout.run.superseded_targets.is_empty().then_some(rollout.run.at);
+            let end = server_timing(&rollout.run).data_time(observation.now);
             let scope = SelectorScope::Workload(&rollout.workload);
             let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: policy.lookback };
-            out.queries = Some(build_queries(&evaluators, &due, &selector, observation.now, baseline_at));
-            progress.in_flight = Some(observation.now);
+            out.queries = Some(build_queries(&evaluators, &due, &selector, end, baseline_at(&rollout.run)));
+            progress.in_flight = Some(end);
             rollout.analysis = Some(progress);
             AnalysisStep::Wait
         }
@@ -86,19 +85,29 @@ pub(super) fn advance(
     }
 }
 
+/// The end of the baseline window. When a superseding run starts, pods may have the superseded values, so it has none.
+pub(super) fn baseline_at(run: &Run) -> Option<Timestamp> {
+    run.superseded_targets.is_empty().then_some(run.at)
+}
+
 /// The wait to display for an analysis that started at `began`.
 pub(super) fn waiting(rollout: &Rollout, began: Timestamp, observation: &Observation<'_>) -> Option<WaitingOn> {
     let policy = &rollout.run.started.policy.analysis;
     let progress = current_progress(rollout, observation.now);
-    let since = progress.state.last_at.unwrap_or(began);
-    if let Some(since) = progress.in_flight {
-        return Some(WaitingOn { reason: WaitReason::Metrics, since, until: None });
+    let wall_time = |data_time| after(data_time, server_timing(&rollout.run).delay);
+    let since = progress.state.last_at.map_or(began, wall_time);
+    if let Some(end) = progress.in_flight {
+        return Some(WaitingOn { reason: WaitReason::Metrics, since: wall_time(end), until: None });
     }
     match next_action(rollout, &progress.state, policy, &evaluators(policy), observation) {
-        state::AnalysisAction::Wait { until, why } => Some(WaitingOn { reason: wait_reason(why), since, until }),
-        state::AnalysisAction::Query(_) => {
-            Some(WaitingOn { reason: WaitReason::Metrics, since: observation.now, until: None })
+        state::AnalysisAction::Wait { until, why } => {
+            Some(WaitingOn { reason: wait_reason(why), since, until: until.map(wall_time) })
         }
+        // The record omits repeated measurements, so for another process the next one is always due.
+        state::AnalysisAction::Query(_) => Some(match progress.state.inconclusive() {
+            Some(why) => WaitingOn { reason: wait_reason(why), since, until: None },
+            None => WaitingOn { reason: WaitReason::Metrics, since: observation.now, until: None },
+        }),
         state::AnalysisAction::Conclude(_) => None,
     }
 }
@@ -119,11 +128,14 @@ fn apply_results(
     let Some(measured) = &observation.measured else { return };
     let mut progress = current_progress(rollout, observation.now);
     let Some(queried_at) = progress.in_flight else { return };
-    if !measured.iter().any(|completed| !completed.query_set.is_baseline && completed.query_set.at == queried_at) {
+    let is_of_round =
+        |query_set: &QuerySet| !query_set.is_early && (query_set.is_baseline || query_set.at == queried_at);
+    let measured = measured.iter().filter(|completed| is_of_round(&completed.query_set)).collect::<Vec<_>>();
+    if measured.iter().all(|completed| completed.query_set.is_baseline) {
         return;
     }
     progress.in_flight = None;
-    let measurements = measurements_from(rollout, measured, evaluators, observation);
+    let measurements = measurements_from(&rollout.run, &measured, evaluators, &expected_pods(rollout, observation));
     let to_record = measurements
         .iter()
         .filter(|measurement| progress.state.should_record(measurement))
@@ -139,15 +151,14 @@ fn apply_results(
     rollout.analysis = Some(progress);
 }
 
-fn measurements_from(
-    rollout: &Rollout,
-    measured: &[CompletedQuery],
+/// One measurement for each evaluator that has results among those of one round.
+pub(super) fn measurements_from(
+    run: &Run,
+    measured: &[&CompletedQuery],
     evaluators: &[Box<dyn Evaluator>],
-    observation: &Observation<'_>,
+    expected: &ExpectedPods,
 ) -> Vec<Measurement> {
-    let policy = &rollout.run.started.policy.analysis;
-    let expected = expected_pods(rollout, observation);
-    let server = server_timing(&rollout.run);
+    let (policy, server) = (&run.started.policy.analysis, server_timing(run));
     let measure = |evaluator: &dyn Evaluator| {
         let name = evaluator.name();
         let find_query = |is_baseline: bool| {
@@ -161,7 +172,7 @@ fn measurements_from(
         Some(match (&current.response, baseline.transpose()) {
             (Ok(result), Ok(baseline)) => {
                 let results = EvaluatorResults { current: result, baseline };
-                Measurement::new(policy, evaluator, &current.query_set, &expected, results, &server)
+                Measurement::new(policy, evaluator, &current.query_set, expected, results, &server)
             }
             // A failed baseline query is an error, because judging without the baseline would change the comparison.
             (Err(failed), _) | (Ok(_), Err(failed)) => {
@@ -215,16 +226,16 @@ fn next_action(
         Some((view.name.clone(), gate::settled_since(view, &targeted, at_target)))
     });
     let gate = SettleGate::new(pods, gate::settle_time(policy, &server));
-    state.next(policy, evaluators, &server, &gate, observation.now)
+    state.next(policy, evaluators, &server, &gate, server.data_time(observation.now))
 }
 
 /// The run's selected pods that still exist.
-fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
+pub(super) fn selected_pods(rollout: &Rollout) -> impl Iterator<Item = (&PodUid, &TrackedRunPod)> {
     rollout.pods.iter().filter(|(_, pod)| pod.is_selected_and_present())
 }
 
 /// Since when the pod has been at target. An earlier recorded time counts if the pod's generation has not changed.
-fn at_target_since(
+pub(super) fn at_target_since(
     rollout: &Rollout,
     uid: &PodUid,
     pod: &TrackedRunPod,
@@ -241,22 +252,30 @@ fn at_target_since(
     Some(recorded.map_or(observed, |(at, _)| at.min(observed)))
 }
 
-fn target_containers(run: &Run) -> BTreeSet<Box<str>> {
+pub(super) fn target_containers(run: &Run) -> BTreeSet<Box<str>> {
     run.started.target.keys().map(|name| name.as_str().into()).collect()
 }
 
-fn server_timing(run: &Run) -> ServerTiming {
-    run.started.metrics.unwrap_or(ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO })
+pub(super) fn server_timing(run: &Run) -> ServerTiming {
+    run.started.metrics.unwrap_or_default()
 }
 
-fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPods {
+pub(super) fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPods {
     let selected = selected_pods(rollout).filter_map(|(uid, _)| {
         let (recorded, view) = (rollout.run.pods.get(uid)?, observation.pods.get(uid)?);
         Some((uid, recorded, expected_restarts(&rollout.run, recorded, view)))
     });
     let selected = selected.collect::<Vec<_>>();
     let canary = selected.iter().map(|(uid, recorded, resize_restarts)| {
-        (*uid, CanaryPod { name: &recorded.name, restarts_before: &recorded.restarts, resize_restarts })
+        (
+            *uid,
+            CanaryPod {
+                name: &recorded.name,
+                baseline: &recorded.baseline,
+                restarts_before: &recorded.restarts,
+                resize_restarts,
+            },
+        )
     });
     let canary = canary.collect::<BTreeMap<_, _>>();
     // Pods resized by a superseded run are not in the control group.
@@ -271,7 +290,7 @@ fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) -> ExpectedPo
 }
 
 /// The failure message: the failing pods with their values and cutoffs.
-fn failure_message(measurement: &Measurement) -> String {
+pub(super) fn failure_message(measurement: &Measurement) -> String {
     let failing = measurement.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
     let unit = measurement.unit();
     let mut message = format!("{} of {} pods failed", measurement.canary.failing, measurement.canary.pods);
@@ -282,6 +301,10 @@ fn failure_message(measurement: &Measurement) -> String {
             continue;
         }
         message.push_str(&unit.format_state(&pod.sample.state));
+        if pod.capped {
+            message.push_str(" (uses all of its new limit)");
+            continue;
+        }
         if let Some(cutoff) = pod.cutoff {
             let _ = write!(message, " (cutoff {})", unit.format(cutoff));
         }
@@ -291,6 +314,11 @@ fn failure_message(measurement: &Measurement) -> String {
     }
     if let Some(mean) = measurement.control.mean {
         let _ = write!(message, "; control group {}", unit.format(mean));
+    } else if let Some(baseline) = measurement.canary.baseline {
+        let _ = write!(message, "; before the run {}", unit.format(baseline));
+    }
+    if measurement.severe {
+        let _ = write!(message, "; severe, in a window of {}s", measurement.lookback.as_secs());
     }
     message
 }

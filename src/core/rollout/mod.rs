@@ -6,6 +6,7 @@
 mod adopt;
 mod analysis;
 mod current_wait;
+mod early_check;
 pub(crate) mod health;
 pub(crate) mod inspection;
 mod persist;

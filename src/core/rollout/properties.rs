@@ -103,6 +103,7 @@ impl FakeCluster {
             history: Vec::new(),
             has_pod_level_resources: false,
             job: None,
+            not_checked: Vec::new(),
             template: ContainerResources::new(),
             version: "test".into(),
         }))]);

@@ -55,6 +55,8 @@ pub struct Rollout {
     pub(super) throttle: PatchThrottle,
     /// Analysis state that is not recorded.
     pub(super) analysis: Option<AnalysisProgress>,
+    /// When this process last queried for the early check.
+    pub(super) early_checked_at: Option<ConnectedInstant>,
     pub(super) adopting: AdoptionProgress,
     pub(super) startup: StartupState,
     /// The earlier runs, for the health recheck.
@@ -191,6 +193,7 @@ impl Rollout {
             process: ProcessState::Running,
             throttle: PatchThrottle::Unthrottled,
             analysis: None,
+            early_checked_at: None,
             adopting: AdoptionProgress::default(),
             startup: StartupState::default(),
             history: Vec::new(),

@@ -10,6 +10,7 @@ use super::reconciler::Rollout;
 use crate::core::adopt::AdoptionState;
 use crate::core::control::ControlAction;
 use crate::core::evidence::Checks;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::journal::{Entry, PodDisposition, RecordedPod, RunSummary, most_frequent};
 use crate::core::model::ineligible::IneligibleReason;
 use crate::core::model::managed_by::ManagedBy;
@@ -27,7 +28,7 @@ use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::run::policy::OnDeferred;
 use crate::core::startup::{StartupCheck, preflight};
-use crate::core::status;
+use crate::core::status::{self, Suggestion};
 
 /// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
 /// which may lack the last entries of `rollout`.
@@ -76,6 +77,7 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
             template_differences(&rollout.run.started.target, &current_template(rollout, observation))
         }
     };
+    let check_scope = CheckScope::of(&rollout.run.started, &rollout.run.steps);
     RunResult {
         conclusion: conclusion.clone(),
         outcome: outcome(rollout, conclusion, &pods),
@@ -85,7 +87,8 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         target: rollout.run.started.target.clone(),
         pods,
         checks: checks(rollout, conclusion, observation),
-        startup_untested: validated && is_startup_untested(rollout, observation),
+        startup_untested: validated && !check_scope.explains_startup() && is_startup_untested(rollout, observation),
+        check_scope,
         next: next_commands(rollout, conclusion, &new_pod_values, observation.workload),
         new_pod_values,
         old_values,
@@ -256,11 +259,10 @@ fn next_commands(
     conclusion: &Conclusion,
     new_pod_values: &ContainerResources,
     observed: &ObservedWorkload,
-) -> Vec<String> {
+) -> Vec<Suggestion> {
     let managed_by = observed.managed_by();
-    let workload_args = format!("{} -n {}", rollout.workload, rollout.workload.namespace);
-    let command = |subcommand: &str| format!("kubectl kapr {subcommand} {workload_args}");
-    let history = format!("kubectl kapr history {workload_args} --run {}", rollout.run.started.run);
+    let command = |subcommand: &str| Suggestion::new(subcommand, &rollout.workload);
+    let history = command("history").with_flags(&format!(" --run {}", rollout.run.started.run));
     match conclusion {
         // The record was deleted with the workload.
         Conclusion::Ended(
@@ -285,36 +287,36 @@ fn next_commands(
         Conclusion::Ended(RunOutcome::Persisted) => vec![command("persist status"), command("status")],
         // In-place resize is impossible, so only new pods can get the values.
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.is_static_policy() => {
-            vec![status::command("export", &rollout.workload) + &format_set_flags(&rollout.run.started.target), history]
+            vec![command("export").with_flags(&format_set_flags(&rollout.run.started.target)), history]
         }
         // The same values would fail again, so suggest planning others first.
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.denies_revision() => vec![
-            format!("{}{}", command("plan"), placeholder_flags(rollout, cause)),
+            command("plan").with_flags(&placeholder_flags(rollout, cause)),
             history,
-            format!(
-                "kubectl kapr allow {} {} -n {}",
-                rollout.workload, rollout.run.started.revision, rollout.workload.namespace
-            ),
+            Suggestion { operand: Some(rollout.run.started.revision.to_string()), ..command("allow") },
         ],
         // The template still has the failed values.
         Conclusion::Ended(RunOutcome::RolledBack { .. }) if !rollout.run.unrestored_template.is_empty() => {
             let old = format_set_flags(&rollout.run.unrestored_template);
-            vec![history, format!("{}{old} --persist=adopt", command("rollout"))]
+            vec![history, command("rollout").with_flags(&old).with_flags(" --persist=adopt")]
         }
         // The manifest must be reverted too; `adopt` can then apply it without replacing pods.
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if managed_by.is_some() => {
             let deploy_command = managed_by.map_or("", ManagedBy::command);
-            vec![history, format!("{} -- {deploy_command}", command("adopt"))]
+            vec![history, command("adopt").with_flags(&format!(" -- {deploy_command}"))]
         }
         // The restored values differ from the template's, so suggest rolling out the template's values.
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if !new_pod_values.is_empty() => {
-            vec![history, format!("{}{}", command("rollout"), format_set_flags(new_pod_values))]
+            vec![history, command("rollout").with_flags(&format_set_flags(new_pod_values))]
         }
         Conclusion::Ended(RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. }) => vec![history],
         Conclusion::Stopped(StopReason::Interrupted { .. } | StopReason::TimedOut) if rollout.run.is_rolling_back() => {
             vec![command("resume"), command("status")]
         }
-        Conclusion::Stopped(reason) => subcommands_after_stop(reason).iter().map(|name| command(name)).collect(),
+        Conclusion::Stopped(reason) => {
+            let suggest = |verb: &&str| Suggestion { verb: (*verb).to_owned(), ..command("") };
+            subcommands_after_stop(reason).iter().map(suggest).collect()
+        }
     }
 }
 
@@ -330,15 +332,15 @@ const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] 
 }
 
 /// The command that keeps validated values.
-fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> String {
+fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggestion {
     let (run, workload) = (&rollout.run, &rollout.workload);
     let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
     match status::persist_subcommand(workload, managed_by) {
         // `adopt` refuses while the pods beyond the last step lack the values.
-        "adopt" if has_pods_beyond_steps => {
-            status::command(&format!("rollout{} --persist=adopt", format_set_flags(&run.started.target)), workload)
-        }
-        subcommand => status::command(subcommand, workload),
+        "adopt" if has_pods_beyond_steps => Suggestion::new("rollout", workload)
+            .with_flags(&format_set_flags(&run.started.target))
+            .with_flags(" --persist=adopt"),
+        subcommand => Suggestion::new(subcommand, workload),
     }
 }
 

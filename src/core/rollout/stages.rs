@@ -35,11 +35,14 @@ impl Rollout {
                 self.roll_back(Cause::Preempted { pods: observation.preempted.clone() }, observation, out);
             } else if let Some(PodProgress::Failed(_, cause)) = failed_pod.map(|pod| &pod.progress) {
                 self.roll_back((**cause).clone(), observation, out);
+            } else if let Some(cause) = self.early_failure(observation, out) {
+                self.roll_back(cause, observation, out);
             }
         }
         while self.is_running() && self.advance(observation, out) == Progress::Changed {
             self.counts = PodCounts::of(&self.pods, &self.run);
         }
+        self.start_early_check(observation, out);
     }
 
     /// Makes one transition, if one is due.

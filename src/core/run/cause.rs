@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::core::model::duration_text;
-use crate::core::model::resize_errors::{explain_resize_error, shorten_capacity_error};
+use crate::core::model::resize_errors::{explain_resize_error, lacks_statistics, shorten_capacity_error};
 use crate::core::startup::StartupFailure;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -98,7 +98,10 @@ impl Cause {
     }
 
     /// Whether the revision is added to the deny-list: only if the values themselves caused the failure.
-    pub const fn denies_revision(&self) -> bool {
+    pub fn denies_revision(&self) -> bool {
+        if let Self::ResizeFailed { message, .. } = self {
+            return !lacks_statistics(message);
+        }
         !matches!(
             self,
             Self::Inconclusive { .. }

@@ -7,11 +7,13 @@ use serde::{Deserialize, Serialize};
 use super::cause::Cause;
 use super::pod_state::PodState;
 use crate::core::evidence::Checks;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::{FinalCheck, Problem};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
+use crate::core::status::Suggestion;
 
 /// How a finished run ended. Stored in the record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -116,6 +118,8 @@ pub struct RunResult {
     pub target: ContainerResources,
     pub pods: Vec<PodResult>,
     pub checks: Checks,
+    #[serde(skip_serializing_if = "CheckScope::is_empty")]
+    pub check_scope: CheckScope,
     /// A limit was lowered, and no container has been started with the lower limit.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub startup_untested: bool,
@@ -151,7 +155,7 @@ pub struct RunResult {
     #[serde(skip)]
     pub is_rolling_back: bool,
     /// Suggested next commands, most likely first.
-    pub next: Vec<String>,
+    pub next: Vec<Suggestion>,
 }
 
 impl RunResult {

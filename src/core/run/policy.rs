@@ -123,6 +123,9 @@ pub struct Policy {
     /// Warn users who change the workload with kubectl.
     #[serde(default, skip_serializing_if = "is_default")]
     pub persist_warn: bool,
+    /// Preflight adds the checks that suit the change and are possible.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub verify: bool,
     /// Check that a new pod can start with the values.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify_startup: Option<StartupMode>,
@@ -156,6 +159,7 @@ impl Default for Policy {
             require_history: None,
             persist: Persist::None,
             persist_warn: false,
+            verify: false,
             verify_startup: None,
             allow_unhealthy: false,
             analysis: AnalysisPolicy::default(),
@@ -184,7 +188,7 @@ impl Policy {
     }
 
     pub(crate) fn queries_prometheus(&self) -> bool {
-        self.analysis.is_enabled() || self.require_history.is_some()
+        self.verify || self.analysis.is_enabled() || self.require_history.is_some()
     }
 
     /// A copy with the Prometheus passwords and tokens redacted.
@@ -218,6 +222,7 @@ pub struct PolicyPatch {
     pub require_history: Option<Duration>,
     pub persist: Option<Persist>,
     pub persist_warn: Option<bool>,
+    pub verify: Option<bool>,
     pub verify_startup: Option<StartupMode>,
     pub allow_unhealthy: Option<bool>,
     pub analysis: Option<AnalysisPatch>,
@@ -243,6 +248,7 @@ impl PolicyPatch {
             require_history: self.require_history.or(policy.require_history),
             persist: self.persist.unwrap_or(policy.persist),
             persist_warn: self.persist_warn.unwrap_or(policy.persist_warn),
+            verify: self.verify.unwrap_or(policy.verify),
             verify_startup: self.verify_startup.or(policy.verify_startup),
             allow_unhealthy: self.allow_unhealthy.unwrap_or(policy.allow_unhealthy),
             analysis: match &self.analysis {

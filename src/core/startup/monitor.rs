@@ -5,7 +5,9 @@ use std::time::Duration;
 use humantime::format_duration;
 
 use super::StartupFailure;
-use crate::core::model::pod::{ContainerRole, ContainerState, ContainerView, PodPhase, PodUid, PodView};
+use crate::core::model::pod::{
+    ContainerRole, ContainerState, ContainerTermination, ContainerView, PodPhase, PodUid, PodView,
+};
 use crate::core::run::policy::Policy;
 use crate::core::time::{ConnectedInstant, Deadlines};
 
@@ -14,6 +16,8 @@ const UNRELATED_REASONS: [&str; 5] =
     ["ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "CreateContainerConfigError"];
 /// How long an unrelated waiting reason is tolerated: enough for the kubelet to retry a failed image pull twice.
 const UNRELATED_GRACE: Duration = Duration::from_secs(45);
+/// How long a pod may be unschedulable: enough for a terminating pod to make room.
+const SCHEDULING_GRACE: Duration = Duration::from_secs(35);
 /// Lower bound for `--min-ready`: a container without probes is ready at once, before it has allocated any memory.
 const MIN_OBSERVATION: Duration = Duration::from_secs(5);
 
@@ -43,12 +47,16 @@ pub(crate) fn min_ready(policy: &Policy) -> Duration {
 
 /// The longest time until a verdict: one timeout for scheduling and the image pull, and one for becoming ready.
 pub(crate) fn max_duration(policy: &Policy) -> Duration {
-    policy.resize_timeout.saturating_mul(2).saturating_add(min_ready(policy))
+    policy.resize_timeout.saturating_mul(2).saturating_add(min_ready(policy).saturating_mul(2))
 }
 
 impl StartupMonitor {
     pub(crate) fn new(pod: &PodView, now: ConnectedInstant) -> Self {
         Self { uid: pod.uid.clone(), first_seen: now, running_since: None, ready_since: None, blocked_since: None }
+    }
+
+    pub(crate) fn has_waited_for_scheduler(&self, deadlines: &mut Deadlines) -> bool {
+        deadlines.has_elapsed(self.first_seen, SCHEDULING_GRACE)
     }
 
     /// The verdict for the pod's current status; `None` while it is still starting.
@@ -101,7 +109,10 @@ impl StartupMonitor {
         }
 
         if let Some(ready) = self.ready_since {
-            return deadlines.has_elapsed(ready, min_ready(policy)).then_some(StartupVerdict::Started);
+            // A container that has exited once may do so again, a little later.
+            let has_restarted = long_running().any(|(_, container)| container.restart_count > 0);
+            let needed = min_ready(policy).saturating_mul(if has_restarted { 2 } else { 1 });
+            return deadlines.has_elapsed(ready, needed).then_some(StartupVerdict::Started);
         }
         let is_blocked = self.blocked_since.is_some_and(|since| deadlines.has_elapsed(since, UNRELATED_GRACE));
         if !is_blocked && !deadlines.has_elapsed(self.running_since.unwrap_or(self.first_seen), policy.resize_timeout) {
@@ -133,7 +144,18 @@ fn waiting_reason(container: &ContainerView) -> Option<&str> {
 
 /// How the container crashed, if it did. Even exit code 0 counts: a server exits cleanly when a failed probe stops it.
 fn crash_message(container: &ContainerView) -> Option<String> {
-    let termination = container.last_termination()?;
+    let current = if let ContainerState::Terminated(end) = &container.state { Some(end) } else { None };
+    let is_down = current.is_some_and(|end| end.exit_code != 0 || container.role != ContainerRole::Init)
+        || waiting_reason(container) == Some("CrashLoopBackOff");
+    let exits = container.restart_count + u32::from(is_down);
+    // Many programs give up once because a sidecar or another dependency is not up yet, whatever their resources.
+    let is_habitual =
+        |end: &ContainerTermination| exits <= 1 && !end.is_oom_kill() && (1..128).contains(&end.exit_code);
+    let ends = current.into_iter().chain(&container.previous_termination);
+    ends.filter(|end| !is_habitual(end)).find_map(|end| termination_message(container, end))
+}
+
+fn termination_message(container: &ContainerView, termination: &ContainerTermination) -> Option<String> {
     match (termination.is_oom_kill(), termination.exit_code) {
         (true, _) => Some("ran out of memory while starting (OOMKilled)".to_owned()),
         (false, 0) if container.role == ContainerRole::Init => None,
@@ -150,7 +172,6 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::model::pod::ContainerTermination;
     use crate::core::testing::pod;
 
     fn running(ready: bool) -> ContainerState {
@@ -163,6 +184,22 @@ mod tests {
 
     fn exited(reason: &str, exit_code: i32) -> ContainerState {
         ContainerState::Terminated(ContainerTermination { reason: reason.into(), exit_code, finished_at: None })
+    }
+
+    #[rstest]
+    #[case::first_exit(0, exited("Error", 1), false)]
+    #[case::running_again(1, running(true), false)]
+    #[case::second_exit(1, exited("Error", 1), true)]
+    #[case::crash_loop(1, waiting("CrashLoopBackOff"), true)]
+    #[case::killed(0, exited("Error", 137), true)]
+    #[case::child_was_oom_killed(0, exited("OOMKilled", 1), true)]
+    fn one_ordinary_exit_is_tolerated(#[case] restarts: u32, #[case] state: ContainerState, #[case] fails: bool) {
+        let mut pod = pod(&[("app", "limits.memory=64Mi")]);
+        let container = pod.containers.get_mut("app").unwrap();
+        let previous = ContainerTermination { reason: "Error".into(), exit_code: 1, finished_at: None };
+        (container.restart_count, container.state) = (restarts, state);
+        container.previous_termination = (restarts > 0).then_some(previous);
+        assert_eq!(crash_message(container).is_some(), fails);
     }
 
     /// `states` holds the second at which the container enters each state, and `at` the second of the verdict.

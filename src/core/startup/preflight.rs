@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use super::trial_blocker::TrialBlocker;
 use super::{StartupMode, trial};
+use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
@@ -60,7 +61,34 @@ impl TrialContext {
         let template = TemplateResources::of(&self.workload).unwrap_or_default();
         let injected = values.keys().find(|name| template.get(name).is_none()).cloned();
         let blocker = injected.map(TrialBlocker::InjectedContainer).or_else(|| self.unsafe_kind(kind));
-        blocker.or_else(|| self.exclusive_volume()).or_else(|| self.routing_service())
+        let single_writer =
+            || self.writable_host_path().filter(|_| self.forbids_surge()).map(TrialBlocker::SingleWriter);
+        blocker.or_else(single_writer).or_else(|| self.exclusive_volume()).or_else(|| self.routing_service())
+    }
+
+    /// A sign that an extra pod may be unsafe, which alone is no blocker.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        let host_path = self.writable_host_path().map(|name| format!("it writes to hostPath volume {name:?}"));
+        host_path.or_else(|| self.forbids_surge().then(|| "it has maxSurge: 0".to_owned()))
+    }
+
+    fn forbids_surge(&self) -> bool {
+        let strategy = &self.workload["spec"]["strategy"];
+        ["rollingUpdate", "canary"]
+            .iter()
+            .any(|kind| matches!(&strategy[kind]["maxSurge"], surge if *surge == 0 || surge == "0%"))
+    }
+
+    fn writable_host_path(&self) -> Option<String> {
+        let spec = &self.workload["spec"]["template"]["spec"];
+        let containers =
+            || ["containers", "initContainers"].into_iter().filter_map(|list| spec[list].as_array()).flatten();
+        let is_written = |volume: &&Value| {
+            let mut mounts = containers().filter_map(|container| container["volumeMounts"].as_array()).flatten();
+            volume["hostPath"].is_object()
+                && mounts.any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
+        };
+        volumes(&self.workload).find(is_written).map(name_of)
     }
 
     fn unsafe_kind(&self, kind: WorkloadKind) -> Option<TrialBlocker> {
@@ -98,6 +126,23 @@ impl TrialContext {
         };
         Some(TrialBlocker::RoutingService(name_of(&self.services.iter().find(routes)?["metadata"])))
     }
+}
+
+/// The gap of a trial pod if one of `pods` is the leader. Client libraries put the host name first in a Lease's holder.
+pub(crate) fn standby_gap<'a>(leases: &[Value], pods: impl Iterator<Item = &'a PodView>) -> Option<Gap> {
+    let pods = pods.collect::<Vec<_>>();
+    let lease = leases.iter().filter(|lease| !name_of(&lease["metadata"]).starts_with("kapr-")).find(|lease| {
+        let holder = lease["spec"]["holderIdentity"].as_str().unwrap_or_default();
+        let is_holder = |pod: &PodView| {
+            holder.strip_prefix(&*pod.name).is_some_and(|rest| !rest.starts_with(char::is_alphanumeric))
+        };
+        pods.iter().copied().any(is_holder)
+    })?;
+    Some(Gap {
+        check: OptionalCheck::Startup,
+        subject: "the leader's startup".to_owned(),
+        reason: format!("another pod holds Lease {}, so the trial pod is a standby", name_of(&lease["metadata"])),
+    })
 }
 
 /// Refuses `replace` mode if a PDB currently allows no eviction.
@@ -224,6 +269,38 @@ mod tests {
     fn services_that_route_to_unready_pods_are_refused(#[case] spec: Value, #[case] refused: bool) {
         let error = refusal(WorkloadKind::Deployment, |context| context.services.push(json!({"spec": spec})));
         assert_eq!(error.is_some(), refused);
+    }
+
+    #[rstest]
+    #[case::both(json!(0), false, true, true)]
+    #[case::percentage(json!("0%"), false, true, true)]
+    #[case::no_surge(json!(0), true, false, true)]
+    #[case::host_path(json!(1), false, false, true)]
+    #[case::neither(json!("25%"), true, false, false)]
+    fn a_single_writer_is_refused(
+        #[case] surge: Value,
+        #[case] read_only: bool,
+        #[case] refused: bool,
+        #[case] doubted: bool,
+    ) {
+        let error = refusal(WorkloadKind::Deployment, |context| {
+            context.workload["spec"]["strategy"] = json!({"rollingUpdate": {"maxSurge": surge}});
+            let spec = &mut context.workload["spec"]["template"]["spec"];
+            spec["volumes"] = json!([{"name": "data", "hostPath": {"path": "/srv"}}]);
+            spec["containers"][0]["volumeMounts"] = json!([{"name": "data", "readOnly": read_only}]);
+            assert_eq!(context.doubt().is_some(), doubted);
+        });
+        assert_eq!(error.is_some(), refused);
+    }
+
+    #[rstest]
+    #[case("", true)]
+    #[case("_0b9d4c52", true)]
+    #[case("x_0b9d4c52", false)]
+    fn a_lease_of_a_pod_makes_the_trial_pod_a_standby(#[case] suffix: &str, #[case] is_standby: bool) {
+        let pod = pod(&[]);
+        let lease = json!({"metadata": {"name": "lock"}, "spec": {"holderIdentity": format!("{}{suffix}", pod.name)}});
+        assert_eq!(standby_gap(&[lease], std::iter::once(&pod)).is_some(), is_standby);
     }
 
     #[rstest]

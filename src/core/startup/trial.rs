@@ -40,6 +40,8 @@ pub enum Response {
     Found {
         pod: Box<PodView>,
         unschedulable: Option<String>,
+        /// An unschedulable pod may still get a node, through preemption or a node autoscaler.
+        awaits_node: bool,
     },
     /// The kubelet or the control plane stopped the pod, for this reason.
     Disrupted(String),
@@ -85,7 +87,6 @@ pub(crate) fn manifest(
     }
     // Replaces the template's gates: a load balancer controller registers unready pods that carry its gate.
     spec["readinessGates"] = json!([{"conditionType": TRIAL}]);
-    spec["restartPolicy"] = "Never".into();
     spec["activeDeadlineSeconds"] = deadline.as_secs().into();
     // Not a controller reference: it is only for garbage collection.
     let owner = json!({
@@ -111,4 +112,9 @@ pub(crate) fn load_balancer_gate(pod: &Value) -> Option<&str> {
     let gates = pod["spec"]["readinessGates"].as_array()?;
     let mut names = gates.iter().filter_map(|gate| gate["conditionType"].as_str());
     names.find(|name| name.starts_with("target-health.") || *name == "cloud.google.com/load-balancer-neg-ready")
+}
+
+/// Whether a pod was rejected because a `ResourceQuota` is used up.
+pub(crate) fn exceeds_quota(rejection: &str) -> bool {
+    rejection.contains("exceeded quota")
 }

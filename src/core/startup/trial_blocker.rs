@@ -12,6 +12,8 @@ pub enum TrialBlocker {
     Job,
     ReplicaSet,
     RecreateStrategy,
+    /// `maxSurge: 0` together with this writable `hostPath` volume: the marks of a single writer.
+    SingleWriter(String),
     /// A `PersistentVolumeClaim` whose access modes do not let a second pod share it.
     ExclusiveClaim(String),
     /// A volume of the template that is a writable block device.
@@ -24,6 +26,10 @@ impl TrialBlocker {
     /// The message is built here rather than in `render/`, because a resumed run records it as the reason for an
     /// inconclusive check.
     pub fn message(&self, workload: &WorkloadRef) -> String {
+        format!("cannot start a trial pod for {workload}: {}", self.reason())
+    }
+
+    pub(crate) fn reason(&self) -> String {
         let reason = match self {
             Self::InjectedContainer(name) => &format!("container {name} is not in its pod template"),
             Self::StatefulSet => "each pod of a StatefulSet has its own identity and storage",
@@ -34,11 +40,12 @@ impl TrialBlocker {
             Self::ExclusiveClaim(name) => {
                 &format!("PersistentVolumeClaim {name:?} is exclusive (not ReadWriteMany or ReadOnlyMany)")
             }
+            Self::SingleWriter(name) => &format!("it has maxSurge: 0 and writes to hostPath volume {name:?}"),
             Self::ExclusiveDisk(name) => &format!("volume {name:?} is an exclusive disk"),
             Self::RoutingService(name) => {
                 &format!("Service {name:?} sets publishNotReadyAddresses and would send traffic to it")
             }
         };
-        format!("cannot start a trial pod for {workload}: {reason}")
+        reason.to_owned()
     }
 }

@@ -18,6 +18,8 @@ pub enum AdoptionBlocker {
     Pods(ContainerResources),
     /// The template cannot be changed without replacing pods.
     Workload(Box<PreflightError>),
+    /// Pods lack the values, and none can be resized now.
+    NoEligiblePods,
 }
 
 /// `Pods` if the preflight of `adopt` would refuse the current pods.
@@ -32,9 +34,13 @@ pub(super) fn pods_blocker(
     let (validated, _) = validated.for_template(record, workload, pods.clone()).ok()?;
     let plan = plan(workload, pods, &validated.target, &Policy::default(), server_minor);
     let is_new = |uid: &_| observation.pods.get(uid).is_some_and(|pod| is_created_since(record, pod));
-    count_pods_to_resize(&plan, &workload.reference, &validated, is_new)
-        .is_err()
-        .then_some(AdoptionBlocker::Pods(validated.target_with_earlier_values))
+    count_pods_to_resize(&plan, &workload.reference, &validated, is_new).err()?;
+    let can_resize = plan.eligible().next().is_some();
+    Some(if can_resize {
+        AdoptionBlocker::Pods(validated.target_with_earlier_values)
+    } else {
+        AdoptionBlocker::NoEligiblePods
+    })
 }
 
 impl Status {

@@ -251,6 +251,7 @@ mod tests {
             history: Vec::new(),
             has_pod_level_resources: false,
             job: None,
+            not_checked: Vec::new(),
             template: ContainerResources::new(),
             version: "0".into(),
         };
@@ -338,6 +339,7 @@ mod tests {
             new_pod_values: ContainerResources::new(),
             old_values: Vec::new(),
             checks: crate::core::evidence::Checks::default(),
+            check_scope: crate::core::evidence::scope::CheckScope::default(),
             startup_untested: false,
             revert_manifest_to: ContainerResources::new(),
             template_restored: false,

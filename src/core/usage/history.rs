@@ -63,6 +63,9 @@ pub struct UsageHistory {
     /// Why data may be missing, such as a server's warning about a partial result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incomplete: Option<String>,
+    /// A doubt about the data that does not rule out its use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
     /// Number of CPU usage samples. Each is the usage of the busiest pod at that time.
     pub samples: Option<u64>,
     /// Number of those samples above the new CPU request.
@@ -125,6 +128,7 @@ impl UsageHistory {
         out.extend(self.cpu_finding(ResourceKey::LimitsCpu, self.above_limit));
         out.extend(self.cpu_finding(ResourceKey::RequestsCpu, self.above_request));
         out.push(self.restarts_finding());
+        out.extend(self.warning.clone().map(|warning| (true, warning)));
         let missing = self.span.saturating_sub(self.covered);
         if !is_fully_covered(self.covered, self.span) && !self.has_low_coverage() {
             out.push((true, format!("no data for {} of {span}", short_duration(missing))));
@@ -203,6 +207,7 @@ mod tests {
             span: Duration::from_hours(168),
             covered: Duration::from_hours(168),
             incomplete: None,
+            warning: None,
             samples: Some(2016),
             above_request: None,
             above_limit: Some(0),

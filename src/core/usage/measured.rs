@@ -1,23 +1,31 @@
 //! A workload's measured usage, folded from query results.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::Serialize;
 
-use super::{HEAVY_THROTTLING, PERCENTILE, Peak, PeakSeries, Period, UsageHistory, UsageQuery};
+use super::query_kind::LATENCY_OFFSET_SECONDS;
+use super::{Batch, HEAVY_THROTTLING, PERCENTILE, Peak, PeakSeries, Period, UsageHistory, UsageQuery, UsageTarget};
 use crate::core::analysis::series::{Point, Series, round_to_u64};
 use crate::core::model::duration_text;
 use crate::core::model::resources::{ResourceKey, Resources};
 
 const MILLICORES_PER_CORE: f64 = 1e3;
 
+/// A pod that has run for this long is in any store that has its cluster.
+const MAX_INGESTION_DELAY: Duration = Duration::from_mins(15);
+
 #[derive(Clone, PartialEq, Debug)]
 pub struct WorkloadUsage {
     pub period: Period,
     /// Why data may be missing, such as a server's warning about a partial result.
     pub incomplete: Option<String>,
-    containers: BTreeMap<String, ContainerUsage>,
+    /// A doubt about the data that does not rule out its use.
+    pub warning: Option<String>,
+    pub(super) has_running_pod: bool,
+    pub(super) containers: BTreeMap<String, ContainerUsage>,
 }
 
 /// The figures that a recommendation is based on, in millicores and bytes. Unmeasured values are `None`, never zero.
@@ -27,11 +35,28 @@ pub struct UsageSummary {
     /// How much of the period has data.
     #[serde(with = "duration_text")]
     pub covered: Duration,
+    /// Without starting containers, if starts are frequent and most containers run for long.
     pub cpu_p95: Option<u64>,
     pub cpu_peak: Option<u64>,
+    /// The level that was reached for one of the last six hours.
+    pub cpu_recent: Option<u64>,
+    /// The highest 5-minute average of the last container start.
+    pub cpu_startup: Option<u64>,
+    /// The highest sum over all pods. Measured only for an HPA.
+    pub cpu_total_peak: Option<u64>,
     /// The 95th percentile of the intervals' peaks.
     pub memory_steady: Option<u64>,
     pub memory_peak: Option<u64>,
+    pub memory_recent: Option<u64>,
+    pub memory_total_peak: Option<u64>,
+    /// Without page cache. Measured only where the working set could raise a value.
+    pub uncached_steady: Option<u64>,
+    pub uncached_peak: Option<u64>,
+    /// Whether those two include shared memory and `tmpfs`, which the kernel counts as cache but cannot reclaim.
+    #[serde(skip)]
+    pub knows_shared_memory: bool,
+    /// The most page cache in the last six hours, including inactive pages, which the working set lacks.
+    pub page_cache: Option<u64>,
     /// The share of CFS periods that were throttled: the 95th percentile over all intervals.
     pub throttled_percent: Option<u64>,
     /// The highest CPU limit at which a pod was heavily throttled.
@@ -43,22 +68,35 @@ pub struct UsageSummary {
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
-struct ContainerUsage {
+pub(super) struct ContainerUsage {
     /// The figures that the server computes. `WorkloadUsage::summary` fills in the rest.
-    summary: UsageSummary,
+    pub summary: UsageSummary,
+    /// See [`UsageQuery::CpuSteady`].
+    cpu_steady: Option<u64>,
+    /// See [`UsageQuery::CpuRecentWithStarts`].
+    cpu_recent_with_starts: Option<u64>,
+    /// See [`UsageQuery::LongLivedShare`].
+    long_lived_percent: Option<u64>,
+    /// See [`UsageQuery::SteadyThrottling`].
+    steady_throttled_percent: Option<u64>,
+    /// The ends of the intervals in which the container started.
+    pub starts: BTreeSet<Timestamp>,
+    /// See [`UsageQuery::OomReason`].
+    pub has_oom_reason: bool,
     restarts: Option<u64>,
     /// See [`UsageQuery::ChildOomKills`].
-    child_oom_kills: Option<u64>,
+    pub child_oom_kills: Option<u64>,
     /// The number of intervals with CPU data.
-    cpu_intervals: Option<u64>,
-    memory: IntervalPeaks,
+    cpu_intervals: usize,
+    pub memory: IntervalPeaks,
+    pub uncached_memory: IntervalPeaks,
     cpu: IntervalPeaks,
     /// The number of samples by usage in millicores.
     cpu_histogram: BTreeMap<u64, u64>,
 }
 
 #[derive(Clone, PartialEq, Debug, Default)]
-struct IntervalPeaks {
+pub(super) struct IntervalPeaks {
     /// By interval. Empty if there is no data.
     values: Vec<Option<u64>>,
     /// The overall peak and its interval.
@@ -71,6 +109,20 @@ impl IntervalPeaks {
         self.values[index] = self.values[index].max(Some(value));
         if self.peak().is_none_or(|peak| value > peak.value) {
             self.overall = Some((Peak { value, pod: pod.into(), at: None }, index));
+        }
+    }
+
+    fn add_points<'a>(&mut self, period: &Period, batch: &Batch, points: impl Iterator<Item = &'a Point>, pod: &str) {
+        // A running container always uses memory, so zero means that the exporter is broken.
+        for point in points.filter(|point| point.value > 0.0) {
+            let index = if batch.is_aligned() {
+                point.at.checked_sub(period.alignment()).ok().and_then(|at| period.index_of(at))
+            } else {
+                Some(batch.intervals.start)
+            };
+            if let Some(index) = index {
+                self.add(period, index, round_to_u64(point.value), pod);
+            }
         }
     }
 
@@ -92,11 +144,44 @@ impl IntervalPeaks {
         period.length(full.count()).min(period.span)
     }
 
+    pub(super) fn intervals_with_data(&self) -> usize {
+        self.values.iter().flatten().count()
+    }
+
+    /// The time from the first interval with data to the last.
+    fn extent(&self, period: &Period) -> Duration {
+        let (first, last) =
+            (self.values.iter().position(Option::is_some), self.values.iter().rposition(Option::is_some));
+        period.length(last.unwrap_or(0) - first.unwrap_or(0))
+    }
+
     fn chart(&self, period: &Period) -> PeakSeries {
         let columns = self.values.chunks(period.intervals_per_column);
         let mut highest = columns.map(|column| column.iter().copied().max().flatten()).collect::<Vec<_>>();
         highest.resize(period.intervals / period.intervals_per_column, None);
         PeakSeries { every: period.length(period.intervals_per_column), until: period.end, highest }
+    }
+}
+
+impl ContainerUsage {
+    /// Otherwise the first minutes are the workload's work, as for workers that each take one task.
+    pub(super) fn is_long_lived(&self) -> bool {
+        self.long_lived_percent > Some(50)
+    }
+
+    /// Adds the points of [`UsageQuery::CpuCounter`], oldest first.
+    fn add_counter<'a>(&mut self, period: &Period, batch: &Batch, points: impl Iterator<Item = &'a Point>) {
+        let interval = period.interval.as_secs().cast_signed();
+        let (mut at, mut value) = (period.end_of(&(0..batch.intervals.start)).as_second(), f64::NEG_INFINITY);
+        let is_reliable = |at: i64| period.end.as_second() - at >= LATENCY_OFFSET_SECONDS.cast_signed();
+        for point in points {
+            let follows_gap = point.at.as_second() - at > interval;
+            if follows_gap || (point.value <= value && is_reliable(point.at.as_second())) {
+                self.starts.insert(point.at);
+            }
+            (at, value) = (point.at.as_second(), point.value);
+            self.cpu_intervals += 1;
+        }
     }
 }
 
@@ -112,13 +197,13 @@ impl UsageSummary {
 
 impl WorkloadUsage {
     pub const fn new(period: Period) -> Self {
-        Self { period, incomplete: None, containers: BTreeMap::new() }
+        Self { period, incomplete: None, warning: None, has_running_pod: false, containers: BTreeMap::new() }
     }
 
     /// Adds one series of a result. If the period was split, counts are summed and other figures keep their maximum.
     /// For a percentile, the highest value of the parts is an upper bound.
-    pub(super) fn add(&mut self, query: &UsageQuery, series: &Series, points: &[Point]) {
-        let (period, pod) = (&self.period, &*series.labels.pod);
+    pub(super) fn add(&mut self, batch: &Batch, series: &Series, points: &[Point]) {
+        let (period, pod, query) = (&self.period, &*series.labels.pod, &batch.query);
         let is_valid = |point: &Point| point.value.is_finite() && point.value >= 0.0;
         let usage = self.containers.entry(series.labels.container.to_string()).or_default();
         let scaled =
@@ -129,15 +214,10 @@ impl WorkloadUsage {
         };
         let points = points.iter().filter(|point| is_valid(point));
         match query {
-            UsageQuery::Memory => {
-                // A running container always uses memory, so zero means that the exporter is broken.
-                for point in points.filter(|point| point.value > 0.0) {
-                    // The query is evaluated `alignment` later than the data that it covers.
-                    let data_time = point.at.checked_sub(period.alignment()).ok();
-                    if let Some(index) = data_time.and_then(|at| period.index_of(at)) {
-                        usage.memory.add(period, index, round_to_u64(point.value), pod);
-                    }
-                }
+            UsageQuery::Memory => usage.memory.add_points(period, batch, points, pod),
+            UsageQuery::UncachedMemory | UsageQuery::MemoryOfUnknownKind | UsageQuery::UnreclaimableMemory => {
+                usage.summary.knows_shared_memory |= *query == UsageQuery::UnreclaimableMemory;
+                usage.uncached_memory.add_points(period, batch, points, pod);
             }
             UsageQuery::MemoryPeakTime { .. } => {
                 let value = round_to_u64(series.summary.max);
@@ -152,17 +232,63 @@ impl WorkloadUsage {
                     *usage.cpu_histogram.entry(millicores).or_default() += 1;
                 }
             }
-            UsageQuery::CpuPercentile => keep_highest(&mut usage.summary.cpu_p95, MILLICORES_PER_CORE),
+            UsageQuery::MemoryRecent => keep_highest(&mut usage.summary.memory_recent, 1.0),
+            UsageQuery::MemoryTotalPeak => keep_highest(&mut usage.summary.memory_total_peak, 1.0),
+            UsageQuery::PageCache => keep_highest(&mut usage.summary.page_cache, 1.0),
+            UsageQuery::RunningPods => {}
+            UsageQuery::CpuPercentile | UsageQuery::CpuOfJobs => {
+                keep_highest(&mut usage.summary.cpu_p95, MILLICORES_PER_CORE);
+            }
+            UsageQuery::CpuSteady => keep_highest(&mut usage.cpu_steady, MILLICORES_PER_CORE),
+            UsageQuery::CpuRecent => keep_highest(&mut usage.summary.cpu_recent, MILLICORES_PER_CORE),
+            UsageQuery::CpuTotalPeak => keep_highest(&mut usage.summary.cpu_total_peak, MILLICORES_PER_CORE),
+            UsageQuery::CpuRecentWithStarts => keep_highest(&mut usage.cpu_recent_with_starts, MILLICORES_PER_CORE),
+            UsageQuery::CpuCounter => usage.add_counter(period, batch, points),
+            UsageQuery::LongLivedShare => keep_highest(&mut usage.long_lived_percent, 100.0),
+            UsageQuery::CpuStartup => keep_highest(&mut usage.summary.cpu_startup, MILLICORES_PER_CORE),
             UsageQuery::CpuPeak => keep_highest(&mut usage.summary.cpu_peak, MILLICORES_PER_CORE),
             UsageQuery::Throttling => keep_highest(&mut usage.summary.throttled_percent, 100.0),
+            UsageQuery::SteadyThrottling => keep_highest(&mut usage.steady_throttled_percent, 100.0),
             UsageQuery::ThrottledLimit => keep_highest(&mut usage.summary.throttled_limit, MILLICORES_PER_CORE),
-            UsageQuery::OomLimit => keep_highest(&mut usage.summary.oom_limit, 1.0),
-            UsageQuery::CpuCoverage => add_count(&mut usage.cpu_intervals),
+            UsageQuery::OomLimit | UsageQuery::ChildOomLimit => keep_highest(&mut usage.summary.oom_limit, 1.0),
             UsageQuery::ChildOomKills => add_count(&mut usage.child_oom_kills),
             UsageQuery::Restarts => add_count(&mut usage.restarts),
             // A series shows only that OOM kills are measurable; `OomKills` counts them.
-            UsageQuery::OomReason => usage.summary.oom_kills = usage.summary.oom_kills.or(Some(0)),
+            UsageQuery::OomReason => {
+                usage.summary.oom_kills = usage.summary.oom_kills.or(Some(0));
+                usage.has_oom_reason |= scaled(1.0) > Some(0);
+            }
             UsageQuery::OomKills => add_count(&mut usage.summary.oom_kills),
+        }
+    }
+
+    /// The end of the last interval in which any container started.
+    pub(super) fn last_start(&self) -> Option<Timestamp> {
+        self.containers.values().filter_map(|usage| usage.starts.last().copied()).max()
+    }
+
+    pub(super) fn has_memory_data(&self) -> bool {
+        self.containers.values().any(|usage| usage.memory.peak().is_some())
+    }
+
+    /// Whether there is data, but none from the target's running pods.
+    pub(super) fn lacks_pods_of(&self, target: &UsageTarget) -> bool {
+        self.has_memory_data() && !self.has_running_pod && !target.running.is_empty()
+    }
+
+    /// Pods are matched by name, so a store may answer with the same workload of another cluster.
+    pub(super) fn check_running_pods(&mut self, target: &UsageTarget) {
+        if !self.lacks_pods_of(target) {
+            return;
+        }
+        let message = "the history has none of the running pods, so it may be that of another cluster";
+        let oldest = target.running.iter().find_map(|(started, _)| *started);
+        let overdue = self.period.end.checked_sub(MAX_INGESTION_DELAY).ok();
+        if oldest.is_some_and(|started| Some(started) < overdue) {
+            self.incomplete
+                .get_or_insert_with(|| format!("{message}: check the server, tenant and --prometheus-label"));
+        } else {
+            self.warning = Some(format!("{message}, unless they are too new"));
         }
     }
 
@@ -176,9 +302,18 @@ impl WorkloadUsage {
 
     pub fn summary(&self, container: &str) -> UsageSummary {
         let Some(usage) = self.containers.get(container) else { return UsageSummary::default() };
+        let (all, is_long_lived) = (usage.summary, usage.is_long_lived());
+        let without_starts = |steady: Option<u64>, all| steady.filter(|_| is_long_lived).or(all);
         UsageSummary {
             covered: usage.memory.covered(&self.period),
+            cpu_p95: without_starts(usage.cpu_steady, all.cpu_p95),
+            cpu_recent: all.cpu_recent.max(usage.cpu_recent_with_starts.filter(|_| !is_long_lived)),
+            // The shorter windows of the steady figure may make it the higher one.
+            throttled_percent: without_starts(usage.steady_throttled_percent, all.throttled_percent)
+                .min(all.throttled_percent),
             memory_steady: usage.memory.percentile(),
+            uncached_steady: usage.uncached_memory.percentile(),
+            uncached_peak: usage.uncached_memory.peak().map(|peak| peak.value),
             memory_peak: usage.memory.peak().map(|peak| peak.value),
             // OOM kills of child processes count too, but zero of them does not prove that no container was killed.
             oom_kills: usage.summary.oom_kills.max(usage.child_oom_kills.filter(|pods| *pods > 0)),
@@ -186,10 +321,14 @@ impl WorkloadUsage {
         }
     }
 
-    /// How much of the period has CPU data. Requires [`UsageQuery::CpuCoverage`].
+    /// The time from a container's first data to its last, which is what counts for pods that run on a schedule.
+    pub(crate) fn extent(&self, container: &str) -> Duration {
+        self.containers.get(container).map_or(Duration::ZERO, |usage| usage.memory.extent(&self.period))
+    }
+
+    /// How much of the period has CPU data. Requires [`UsageQuery::CpuCounter`].
     pub fn cpu_covered(&self, container: &str) -> Duration {
-        let intervals = self.containers.get(container).and_then(|usage| usage.cpu_intervals).unwrap_or(0);
-        self.period.length(usize::try_from(intervals).unwrap_or(usize::MAX))
+        self.period.length(self.containers.get(container).map_or(0, |usage| usage.cpu_intervals))
     }
 
     /// A container's usage compared with its new values.
@@ -206,6 +345,7 @@ impl WorkloadUsage {
             span: self.period.span,
             covered: summary.covered,
             incomplete: self.incomplete.clone(),
+            warning: self.warning.clone(),
             samples: samples_at_least(0),
             above_request: above(ResourceKey::RequestsCpu),
             above_limit: above(ResourceKey::LimitsCpu),

@@ -1,13 +1,17 @@
 //! Usage history from Prometheus, for `recommend`, `plan --history` and `--require-history`.
 //!
 //! [`UsageReader`] decides which queries to send, `queries` builds their `PromQL`, and `measured` accumulates their
-//! results. The server aggregates each workload's pods, so the size of a result does not depend on their number.
+//! results, and `follow_ups` adds the expensive queries where those results call for them.
+//! The server aggregates each workload's pods, so the size of a result does not depend on their number.
 
+mod follow_ups;
 mod history;
 mod measured;
 mod period;
 mod queries;
+mod query_kind;
 mod reader;
+mod target;
 
 use std::time::Duration;
 
@@ -15,12 +19,20 @@ pub use self::history::{Peak, UsageRisk};
 pub(crate) use self::history::{PeakSeries, UsageHistory, is_fully_covered, short_duration};
 pub(crate) use self::measured::{UsageSummary, WorkloadUsage};
 pub use self::period::Period;
-pub(crate) use self::queries::Batch;
-pub use self::queries::UsageQuery;
-pub use self::reader::{UsageReader, UsageTarget};
+pub(crate) use self::query_kind::Batch;
+pub use self::query_kind::UsageQuery;
+pub use self::reader::UsageReader;
+pub(crate) use self::target::MemoryThreshold;
+pub use self::target::UsageTarget;
 
 /// CPU usage is averaged over this window, so shorter bursts are not visible.
 pub(crate) const CPU_RATE_WINDOW: Duration = Duration::from_mins(5);
+
+/// Usage is recent within this time.
+pub(crate) const RECENT: Duration = Duration::from_hours(6);
+
+/// With less data, a daily peak may be missing.
+pub(crate) const MIN_HISTORY: Duration = Duration::from_hours(24);
 
 /// The percentile that counts as steady usage.
 pub(crate) const PERCENTILE: usize = 95;

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::follow_ups::follow_ups;
 use super::queries::QueryWriter;
-use super::{Batch, HEAVY_THROTTLING, Period, UsageQuery, WorkloadUsage};
-use crate::core::analysis::pod_names::PodNames;
-use crate::core::analysis::series::{QueryResult, round_to_u64};
+use super::{Batch, Period, UsageQuery, UsageTarget, WorkloadUsage};
+use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::model::workload::WorkloadRef;
 
 /// Limits the server's memory usage: it holds one point per container and step while it evaluates a query.
 const MAX_PODS_PER_BATCH: usize = 200;
@@ -27,26 +26,6 @@ const MAX_PERIOD_PARTS: usize = 8;
 /// If this many workloads cannot be read even in the smallest parts, the server is at fault.
 const MAX_FAILED_WORKLOADS: usize = 3;
 
-/// A workload to read.
-#[derive(Clone, Debug)]
-pub struct UsageTarget {
-    pub workload: WorkloadRef,
-    /// The current number of pods, or 0 if unknown.
-    pub pods: usize,
-    pub queries: Vec<UsageQuery>,
-}
-
-impl UsageTarget {
-    /// With the queries that `WorkloadUsage::history` needs.
-    pub fn for_history(workload: WorkloadRef) -> Self {
-        Self {
-            workload,
-            pods: 0,
-            queries: vec![UsageQuery::Memory, UsageQuery::CpuSamples, UsageQuery::Restarts, UsageQuery::OomReason],
-        }
-    }
-}
-
 #[derive(Debug)]
 pub struct UsageReader<'a> {
     targets: &'a [UsageTarget],
@@ -54,6 +33,8 @@ pub struct UsageReader<'a> {
     period: Period,
     /// A stack, so that the parts of a split batch go first and a failing server is noticed early.
     pending: Vec<Batch>,
+    /// Each query that was ever queued, with the index of its target.
+    queued: BTreeSet<(UsageQuery, usize)>,
     usage: Vec<WorkloadUsage>,
     /// The indices of the targets that could not be read even in the smallest parts.
     failed: BTreeSet<usize>,
@@ -61,40 +42,65 @@ pub struct UsageReader<'a> {
 
 impl<'a> UsageReader<'a> {
     pub fn new(targets: &'a [UsageTarget], source: &'a PrometheusSource, period: Period) -> Self {
-        let mut groups = BTreeMap::<_, Vec<usize>>::new();
-        for (index, target) in targets.iter().enumerate() {
-            for query in &target.queries {
-                groups.entry((query, PodNames::of(&target.workload).suffix)).or_default().push(index);
+        let usage = vec![WorkloadUsage::new(period); targets.len()];
+        let (pending, queued, failed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let mut reader = Self { targets, source, period, pending, queued, usage, failed };
+        reader.enqueue(targets.iter().map(|target| target.queries.clone()).collect());
+        reader
+    }
+
+    /// Batches the queries of each target, except those that were queued before.
+    fn enqueue(&mut self, queries: Vec<Vec<UsageQuery>>) {
+        let (targets, mut groups) = (self.targets, BTreeMap::<_, Vec<usize>>::new());
+        for (index, queries) in queries.into_iter().enumerate() {
+            for query in queries.into_iter().filter(|query| self.queued.insert((query.clone(), index))) {
+                groups.entry((query, &targets[index].names.suffix)).or_default().push(index);
             }
         }
-        let span_factor = usize::try_from(period.span.as_secs().div_ceil(FULL_BATCH_SPAN.as_secs())).unwrap_or(1);
-        let mut pending = Vec::<Batch>::new();
+        let span_factor = usize::try_from(self.period.span.as_secs().div_ceil(FULL_BATCH_SPAN.as_secs())).unwrap_or(1);
         for ((query, _), mut indices) in groups {
-            indices.sort_by_key(|index| &targets[*index].workload.namespace);
-            // Zero, so that each group starts a new batch.
-            let mut capacity = 0;
+            indices.sort_by_key(|index| &targets[*index].namespace);
+            let (mut batches, mut capacity) = (Vec::<Vec<usize>>::new(), 0);
             for index in indices {
-                let weight = targets[index].pods.max(MIN_PODS_PER_WORKLOAD).saturating_mul(span_factor.max(1));
-                if let Some(batch) = pending.last_mut().filter(|_| weight <= capacity) {
-                    batch.targets.push(index);
+                let weight = targets[index].running.len().max(MIN_PODS_PER_WORKLOAD).saturating_mul(span_factor.max(1));
+                if let Some(batch) = batches.last_mut().filter(|_| weight <= capacity) {
+                    batch.push(index);
                 } else {
-                    pending.push(Batch { query: query.clone(), targets: vec![index], intervals: 0..period.intervals });
+                    batches.push(vec![index]);
                     capacity = MAX_PODS_PER_BATCH;
                 }
                 capacity = capacity.saturating_sub(weight);
             }
-        }
-        Self {
-            targets,
-            source,
-            period,
-            pending,
-            usage: vec![WorkloadUsage::new(period); targets.len()],
-            failed: BTreeSet::new(),
+            for intervals in query.ranges(&self.period) {
+                let batch = |targets: &Vec<usize>| Batch {
+                    query: query.clone(),
+                    targets: targets.clone(),
+                    intervals: intervals.clone(),
+                };
+                self.pending.extend(batches.iter().map(batch));
+            }
         }
     }
 
-    /// The next query to send. More may follow once those in flight are recorded.
+    /// Queues the queries that the results call for, once all earlier ones are recorded. Returns whether there are any.
+    pub(crate) fn queue_follow_ups(&mut self) -> bool {
+        let queries = self.targets.iter().zip(&self.usage).enumerate().map(|(index, (target, usage))| {
+            if self.failed.contains(&index) { Vec::new() } else { follow_ups(target, usage) }
+        });
+        self.enqueue(queries.collect());
+        // Finding the peak's time takes one query per container, so it is done only when reading a single workload.
+        if let [usage] = &self.usage[..] {
+            let new = usage.peak_time_queries().filter(|(query, _)| self.queued.insert((query.clone(), 0)));
+            self.pending.extend(new.map(|(query, index)| Batch {
+                query,
+                targets: vec![0],
+                intervals: index..index + 1,
+            }));
+        }
+        !self.pending.is_empty()
+    }
+
+    /// The next query to send. More may follow if one in flight is split.
     pub(crate) fn next_batch(&mut self) -> Option<Batch> {
         self.pending.pop()
     }
@@ -107,13 +113,22 @@ impl<'a> UsageReader<'a> {
     /// The expression and its evaluation time.
     pub fn query(&self, batch: &Batch) -> (String, Timestamp) {
         let writer = QueryWriter::new(batch, self.targets, self.source, &self.period);
-        (writer.expression(), writer.evaluation_time())
+        if batch.query != UsageQuery::CpuStartup {
+            return (writer.expression(None), writer.evaluation_time());
+        }
+        // Each workload started at another time.
+        let expressions = batch.targets.iter().map(|index| {
+            let alone = Batch { targets: vec![*index], ..batch.clone() };
+            QueryWriter::new(&alone, self.targets, self.source, &self.period)
+                .expression(self.usage[*index].last_start())
+        });
+        (expressions.collect::<Vec<_>>().join(" or "), writer.evaluation_time())
     }
 
     /// The batch's namespace; `None` if it has several.
     pub fn namespace(&self, batch: &Batch) -> Option<&'a str> {
         let targets = self.targets;
-        let mut namespaces = batch.targets.iter().map(|index| targets[*index].workload.namespace.as_str());
+        let mut namespaces = batch.targets.iter().map(|index| targets[*index].namespace.as_str());
         namespaces.next().filter(|first| namespaces.all(|namespace| namespace == *first))
     }
 
@@ -121,18 +136,16 @@ impl<'a> UsageReader<'a> {
         if let Some(warning) = result.warnings.first() {
             self.mark_incomplete(batch, &format!("Prometheus returned a partial result: {warning}"));
         }
-        let mut max_by_target = BTreeMap::<usize, u64>::new();
         for index in &batch.targets {
-            let (workload, usage) = (&self.targets[*index].workload, &mut self.usage[*index]);
-            let (stem, mut clusters) = (PodNames::of(workload).stem, BTreeSet::new());
+            let (target, usage, mut clusters) = (&self.targets[*index], &mut self.usage[*index], BTreeSet::new());
             for (position, series) in result.series.iter().enumerate() {
                 // Raw samples have no workload label, but their query selects a single pod.
                 let is_for_workload = matches!(batch.query, UsageQuery::MemoryPeakTime { .. })
-                    || (*series.labels.namespace == workload.namespace && *series.labels.workload == stem);
+                    || (*series.labels.namespace == target.namespace && *series.labels.workload == target.names.stem);
                 if is_for_workload {
-                    usage.add(&batch.query, series, result.points.get(position).map_or(&[], Vec::as_slice));
-                    let hundredths = max_by_target.entry(*index).or_default();
-                    *hundredths = round_to_u64(series.summary.max * 100.0).max(*hundredths);
+                    usage.add(batch, series, result.points.get(position).map_or(&[], Vec::as_slice));
+                    usage.has_running_pod |= batch.query == UsageQuery::RunningPods
+                        || target.running.iter().any(|(_, name)| *name == series.labels.pod);
                     clusters.extend(Some(&series.labels.cluster).filter(|cluster| !cluster.is_empty()));
                 }
             }
@@ -141,27 +154,6 @@ impl<'a> UsageReader<'a> {
                 usage.incomplete = Some(reason.to_owned());
             }
         }
-        self.follow_up(batch, &max_by_target);
-    }
-
-    /// Queues the queries that only some results call for. `max_by_target` holds each target's highest value in
-    /// hundredths, so that a ratio is in percent.
-    fn follow_up(&mut self, batch: &Batch, max_by_target: &BTreeMap<usize, u64>) {
-        const NONZERO: u64 = 1;
-        let (query, threshold) = match (&batch.query, &self.usage[..]) {
-            (UsageQuery::OomReason, _) => (UsageQuery::OomKills, NONZERO),
-            (UsageQuery::OomKills, _) => (UsageQuery::OomLimit, NONZERO),
-            (UsageQuery::Throttling, _) => (UsageQuery::ThrottledLimit, HEAVY_THROTTLING),
-            // Finding the peak's time takes one query per container, so it is done only when reading a single workload.
-            (UsageQuery::Memory, [usage]) => {
-                let in_interval = |(query, index)| Batch { query, targets: vec![0], intervals: index..index + 1 };
-                return self.pending.extend(usage.peak_time_queries().map(in_interval));
-            }
-            _ => return,
-        };
-        let targets = max_by_target.iter().filter(|(_, value)| **value >= threshold).map(|(index, _)| *index);
-        let next = Batch { query, targets: targets.collect(), intervals: batch.intervals.clone() };
-        self.pending.extend((!next.targets.is_empty()).then_some(next));
     }
 
     pub(crate) fn mark_incomplete(&mut self, batch: &Batch, reason: &str) {
@@ -193,7 +185,10 @@ impl<'a> UsageReader<'a> {
     }
 
     /// The usage of each target, in order.
-    pub fn finish(self) -> Vec<WorkloadUsage> {
+    pub fn finish(mut self) -> Vec<WorkloadUsage> {
+        for (target, usage) in self.targets.iter().zip(&mut self.usage) {
+            usage.check_running_pods(target);
+        }
         self.usage
     }
 }

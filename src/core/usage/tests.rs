@@ -25,7 +25,8 @@ fn targets(count: usize, pods: usize, query: &UsageQuery) -> Vec<UsageTarget> {
     let target = |index| {
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: format!("w{index}") };
-        UsageTarget { workload, pods, queries: vec![query.clone()] }
+        let running = vec![(None, "running".into()); pods];
+        UsageTarget { running, queries: vec![query.clone()], ..UsageTarget::for_history(&workload) }
     };
     (0..count).map(target).collect()
 }
@@ -58,7 +59,7 @@ fn result(series: &[(&str, &str, &str)], points: &[(i64, f64)]) -> QueryResult {
 #[case::larger_than_a_batch(2, 5000, 14, 2)]
 #[case::a_longer_span(24, 2, 28, 2)]
 fn batches_are_bounded(#[case] count: usize, #[case] pods: usize, #[case] days: u64, #[case] batches: usize) {
-    let (targets, source) = (targets(count, pods, &UsageQuery::Memory), PrometheusSource::default());
+    let (targets, source) = (targets(count, pods, &UsageQuery::CpuPercentile), PrometheusSource::default());
     assert_eq!(UsageReader::new(&targets, &source, period(days)).pending(), batches);
 }
 
@@ -105,11 +106,17 @@ fn memory_intervals_give_the_peak_the_steady_usage_and_the_coverage() {
     let mut reader = UsageReader::new(&targets, &source, period(14));
     let batch = reader.next_batch().unwrap();
     let (expression, at) = reader.query(&batch);
-    assert!(expression.contains("[3600s] offset 2900s") && at.as_second() == ALIGNED_NOW, "{expression} at {at}");
+    assert!(
+        expression.contains("[3600s] offset 2900s") && at.as_second() == ALIGNED_NOW - HOUR,
+        "{expression} at {at}"
+    );
     // The last 48 hours with a peak at hour 960, and one point just before the period, as Prometheus 2 returns it.
-    let recent = (954..=1001).map(|hour| (hour * HOUR, if hour == 960 { 900.0 } else { 100.0 }));
+    let recent = (954..=1000).map(|hour| (hour * HOUR, if hour == 960 { 900.0 } else { 100.0 }));
     let points = std::iter::once((665 * HOUR, 5000.0)).chain(recent).collect::<Vec<_>>();
     reader.record(&batch, &result(&[("shop", "w0", ""), ("other", "w1", "")], &points));
+    let last_interval = reader.next_batch().unwrap();
+    assert_eq!(reader.query(&last_interval).1.as_second(), NOW, "no query is evaluated in the future");
+    reader.record(&last_interval, &result(&[("shop", "w0", "")], &[(NOW, 100.0)]));
     let usage = reader.finish();
     let summary = usage[0].summary("app");
     assert_eq!((summary.memory_peak, summary.memory_steady), (Some(900), Some(100)));
@@ -142,6 +149,7 @@ fn only_workloads_with_an_oom_reason_are_searched_for_oom_kills() {
     let batch = reader.next_batch().unwrap();
     let reasons = result(&[("shop", "w0", "")], &[(NOW, 0.0)]).merge(result(&[("shop", "w1", "")], &[(NOW, 1.0)]));
     reader.record(&batch, &reasons);
+    assert!(reader.queue_follow_ups());
     let next = reader.next_batch().unwrap();
     assert_eq!((next.query, next.targets), (UsageQuery::OomKills, vec![1]));
     let usage = reader.finish();
@@ -162,9 +170,107 @@ fn a_killed_child_process_is_an_oom_kill() {
     assert_eq!(read_one(&UsageQuery::ChildOomKills, 2.0).summary("app").oom_kills, Some(2));
 }
 
-#[test]
-fn cpu_coverage_counts_intervals() {
-    assert_eq!(read_one(&UsageQuery::CpuCoverage, 3.0).cpu_covered("app"), Duration::from_hours(3));
+/// The queries that follow the first ones, if `answer` gives the points of container `app` for each batch.
+fn follow_ups(target: UsageTarget, answer: impl Fn(&Batch) -> Vec<(i64, f64)>) -> (Vec<UsageQuery>, WorkloadUsage) {
+    let (targets, source) = ([target, targets(2, 0, &UsageQuery::Restarts).remove(1)], PrometheusSource::default());
+    let (mut reader, mut queries) = (UsageReader::new(&targets, &source, period(14)), Vec::new());
+    while let Some(batch) = reader.next_batch().or_else(|| reader.queue_follow_ups().then(|| reader.next_batch())?) {
+        let points = answer(&batch);
+        reader.record(&batch, &result(if points.is_empty() { &[] } else { &[("shop", "w0", "")] }, &points));
+        queries.push(batch.query);
+    }
+    queries.retain(|query| targets.iter().all(|target| !target.queries.contains(query)));
+    queries.dedup();
+    (queries, reader.finish().remove(0))
+}
+
+fn hourly(hours: std::ops::Range<i64>, value: f64) -> Vec<(i64, f64)> {
+    hours.map(|hour| (hour * HOUR, value)).collect()
+}
+
+/// A counter that rises every hour of the period, except that it stays at zero from hour 900 for `starts` hours.
+fn counter(starts: i32) -> Vec<(i64, f64)> {
+    let value = |hour| if (900..900 + starts).contains(&hour) { 0.0 } else { f64::from(hour) };
+    (665..1001).map(|hour| (i64::from(hour) * HOUR, value(hour))).collect()
+}
+
+#[rstest]
+#[case::no_start(0, 1.0, (800, 20, 80), None)]
+#[case::one_start(1, 1.0, (800, 20, 80), Some(800))]
+#[case::frequent_starts(48, 0.9, (50, 20, 5), Some(800))]
+#[case::short_lived_workers(48, 0.1, (800, 800, 80), Some(800))]
+fn frequent_starts_of_long_lived_containers_are_left_out(
+    #[case] starts: i32,
+    #[case] long_lived_share: f64,
+    #[case] want: (u64, u64, u64),
+    #[case] startup: Option<u64>,
+) {
+    use UsageQuery::{CpuCounter, CpuPercentile, CpuRecent, Memory, Throttling};
+    let queries = vec![Memory, CpuPercentile, CpuRecent, CpuCounter, Throttling];
+    let target = UsageTarget { queries, ..targets(1, 0, &Memory).remove(0) };
+    #[expect(clippy::wildcard_enum_match_arm, reason = "one answer for all other queries")]
+    let (_, usage) = follow_ups(target, |batch| match &batch.query {
+        Memory => hourly(700..1000, 1.0),
+        CpuCounter => counter(starts),
+        CpuRecent => vec![(NOW, 0.02)],
+        UsageQuery::LongLivedShare => vec![(NOW, long_lived_share)],
+        query => {
+            vec![(NOW, if matches!(query, UsageQuery::CpuSteady | UsageQuery::SteadyThrottling) { 0.05 } else { 0.8 })]
+        }
+    });
+    let UsageSummary { cpu_p95, cpu_recent, throttled_percent, cpu_startup, .. } = usage.summary("app");
+    assert_eq!(((cpu_p95.unwrap(), cpu_recent.unwrap(), throttled_percent.unwrap()), cpu_startup), (want, startup));
+    assert_eq!(usage.cpu_covered("app"), Duration::from_hours(14 * 24));
+}
+
+#[rstest]
+#[case::could_raise_a_value(500, None, Some(120))]
+#[case::could_not(2000, None, None)]
+#[case::rss_for_part_of_the_period(500, Some(UsageQuery::MemoryOfUnknownKind), Some(1000))]
+#[case::shared_memory(500, Some(UsageQuery::UnreclaimableMemory), Some(1000))]
+fn page_cache_is_subtracted_where_it_matters(
+    #[case] threshold: u64,
+    #[case] also_answered: Option<UsageQuery>,
+    #[case] want: Option<u64>,
+) {
+    let mut target = targets(1, 0, &UsageQuery::Memory).remove(0);
+    target.cache_thresholds.insert("app".to_owned(), MemoryThreshold { steady: threshold, peak: u64::MAX });
+    #[expect(clippy::wildcard_enum_match_arm, reason = "one answer for all other queries")]
+    let (_, usage) = follow_ups(target, |batch| match &batch.query {
+        UsageQuery::Memory => hourly(900..1000, 1000.0),
+        UsageQuery::UncachedMemory => hourly(950..1000, 120.0),
+        query => hourly(900..if Some(query) == also_answered.as_ref() { 950 } else { 900 }, 1000.0),
+    });
+    assert_eq!(usage.summary("app").uncached_steady, want);
+}
+
+#[rstest]
+#[case::with_data(1000, &[UsageQuery::CpuPercentile])]
+#[case::without_data(900, &[])]
+fn a_workload_without_metrics_gets_no_more_queries(#[case] end: i64, #[case] want: &[UsageQuery]) {
+    let queries_if_measured = vec![UsageQuery::CpuPercentile];
+    let target = UsageTarget { queries_if_measured, ..targets(1, 0, &UsageQuery::Memory).remove(0) };
+    assert_eq!(follow_ups(target, |_| hourly(900..end, 1.0)).0, want);
+}
+
+#[rstest]
+#[case::found(20, true, false, false)]
+#[case::new_pods(5, false, true, false)]
+#[case::another_cluster(20, false, false, true)]
+fn the_history_must_have_a_running_pod(
+    #[case] minutes: i64,
+    #[case] is_found: bool,
+    #[case] warns: bool,
+    #[case] refuses: bool,
+) {
+    let running = vec![(Timestamp::from_second(NOW - minutes * 60).ok(), "w0-bbbbb-bbbbb".into())];
+    let target = UsageTarget { running, ..targets(1, 0, &UsageQuery::Memory).remove(0) };
+    let (sent, usage) = follow_ups(target, |batch| {
+        if batch.query == UsageQuery::Memory || is_found { hourly(665..1001, 1.0) } else { Vec::new() }
+    });
+    let history = usage.history("app", &parse_resources("limits.memory=1Gi"));
+    assert_eq!((sent, history.warning.is_some()), (vec![UsageQuery::RunningPods], warns));
+    assert_eq!(history.risk() == UsageRisk::Unknown, refuses);
 }
 
 fn read_one(query: &UsageQuery, value: f64) -> WorkloadUsage {

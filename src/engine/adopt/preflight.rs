@@ -13,6 +13,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::PermissionPurpose;
 use crate::core::preflight::error::PreflightError;
+use crate::core::startup::StartupMode;
 use crate::engine::preflight::{PreflightFailure, PreflightRunner};
 
 impl PreflightRunner<'_> {
@@ -37,6 +38,10 @@ impl PreflightRunner<'_> {
             refusal.or(self.startup_refusal(&adoptable.workload, target, options.verify_startup).await?)
         {
             return Err(PreflightFailure::Refused(error));
+        }
+        if options.verify_startup == Some(StartupMode::Pod) {
+            let (doubt, standby) = self.trial_caveats(&adoptable.workload, &pods).await?;
+            adoptable.warnings.extend(doubt.into_iter().chain(standby.map(|gap| gap.to_string())));
         }
         let is_held = options.manifest_deadline.is_some() && !adoptable.is_already_adopted(options.verify_startup);
         if is_held && adoptable.workload.managed_by.is_some() {

@@ -21,6 +21,27 @@ use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::time::{after, elapsed};
 use crate::metrics::{DiscoveryFailure, Metrics, MetricsError, connect, discover};
 
+/// Who asked for `auto`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Strictness {
+    /// `--analyze`, which must cover the change.
+    Required,
+    /// `--verify`, which takes what is possible.
+    BestEffort,
+}
+
+impl Strictness {
+    fn availability(self, checked: Result<MetricsPreflight, String>) -> Availability {
+        match checked {
+            Ok(checked) if checked.lacks_load && self == Self::BestEffort => {
+                Availability::Unavailable("the pods are idle".to_owned())
+            }
+            Ok(checked) => checked.availability,
+            Err(reason) => Availability::Unavailable(reason),
+        }
+    }
+}
+
 impl PreflightRunner<'_> {
     /// A client for the configured Prometheus; `None` if the analysis needs none.
     pub fn metrics(&self, policy: &AnalysisPolicy, namespace: &str) -> Result<Option<Box<dyn Metrics>>, MetricsError> {
@@ -74,15 +95,24 @@ impl PreflightRunner<'_> {
         Ok(spec)
     }
 
+    /// The local time, and the server's offset from it.
+    async fn measure_skew(&self, metrics: &dyn Metrics) -> Result<(Timestamp, Duration), MetricsError> {
+        let sent_at = self.clock.now();
+        let server_time = metrics.time().await?;
+        let now = self.clock.now();
+        Ok((now, skew(server_time, sent_at, now)))
+    }
+
     /// Resolves the analysis settings and rejects those that cannot reach a verdict. Measures Prometheus's scrape
-    /// interval and clock skew.
+    /// interval, ingestion delay and clock skew.
     pub(super) async fn check_analysis(
         &self,
         report: &mut PreflightReport,
         spec: &RunSpec,
         pods: Vec<PodView>,
+        strictness: Strictness,
     ) -> Result<Option<ServerTiming>, PreflightError> {
-        let mut timing = ServerTiming { interval: Duration::ZERO, skew: Duration::ZERO };
+        let mut timing = ServerTiming::default();
         if !spec.policy.analysis.needs_prometheus() {
             return Ok(spec.policy.analysis.is_enabled().then_some(timing));
         }
@@ -93,10 +123,8 @@ impl PreflightRunner<'_> {
         let metrics = metrics.map_err(|error| PreflightError::MetricsUnavailable(error.to_string()))?;
         // The scrape interval is not known yet, so this checks the lookback against the collection lag only.
         check_lookback(&policy, Duration::ZERO).map_err(unusable)?;
-        let sent_at = self.clock.now();
-        let server_time = metrics.time().await.map_err(query_failed)?;
-        let now = self.clock.now();
-        timing.skew = skew(server_time, sent_at, now);
+        let now;
+        (now, timing.skew) = self.measure_skew(&metrics).await.map_err(query_failed)?;
         check_skew(timing.skew).map_err(unusable)?;
         let probe =
             SeriesProbe { metrics: &metrics, expected: &expected_pods(report, spec, pods), now, skew: timing.skew };
@@ -107,6 +135,7 @@ impl PreflightRunner<'_> {
         }
         let mut merge_result = |checked: &MetricsPreflight, warnings: &mut Vec<String>| {
             timing.interval = timing.interval.max(checked.server.interval);
+            timing.delay = timing.delay.max(checked.server.delay);
             let new =
                 checked.warnings.iter().filter(|warning| !warnings.contains(warning)).cloned().collect::<Vec<_>>();
             warnings.extend(new);
@@ -123,18 +152,24 @@ impl PreflightRunner<'_> {
             for candidate in auto::candidates(&policy, &report.lowered_values(spec)) {
                 for checked in probe.check(&policy, &candidate.spec).await.map_err(query_failed)? {
                     let checked = checked.inspect(|checked| merge_result(checked, &mut report.input_warnings));
-                    let availability = checked.map_or_else(Availability::Unavailable, |checked| checked.availability);
-                    results.push((candidate.clone(), availability));
+                    results.push((candidate.clone(), strictness.availability(checked)));
                 }
             }
-            let selection = auto::select(&policy, results).map_err(unusable)?;
+            let selection = auto::select(&policy, results);
+            if strictness == Strictness::Required {
+                selection.refusal().map_or(Ok(()), |reason| Err(unusable(reason)))?;
+            } else if let Some(gap) = selection.gap_without_metrics() {
+                report.not_checked.push(gap);
+                return Ok(None);
+            }
             policy.evaluators = selection.evaluators;
             report.notices.push(selection.summary);
-            report.input_warnings.extend(selection.warnings);
+            report.not_checked.extend(selection.not_checked);
         }
         if !policy.uses_request_metrics() {
             policy.http_metrics = None;
         }
+        report.notices.extend(preflight::delay_notice(&timing));
         report.resolved_analysis = Some(policy);
         Ok(Some(timing))
     }
@@ -184,7 +219,13 @@ impl SeriesProbe<'_> {
             let queries = evaluator.queries(&self.selector(&spec_policy));
             if !queries.is_empty() {
                 let response = self.metrics.query_all(&queries, self.now).await?;
-                results.push(preflight::preflight(policy, &*evaluator, self.expected, &response, self.skew));
+                results.push(preflight::preflight(
+                    policy,
+                    &*evaluator,
+                    self.expected,
+                    &response,
+                    (self.now, self.skew),
+                ));
             }
         }
         Ok(results)

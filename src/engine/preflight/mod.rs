@@ -4,6 +4,7 @@ mod analysis;
 mod permissions;
 mod runtimes;
 mod startup;
+mod verify;
 
 pub(crate) use self::analysis::find_http_source;
 pub use self::analysis::skew;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
+use self::analysis::Strictness;
 use super::{EngineError, Journal};
 use crate::clock::Clock;
 use crate::cluster::client::connection::Connection;
@@ -41,6 +43,7 @@ use crate::core::preflight::{
 };
 use crate::core::run::effect::Resize;
 use crate::core::run::observation::{DisruptionBudget, ResizePatchResult};
+use crate::core::startup::StartupMode;
 use crate::store::{KubeStore, RecordOwner, StoreError, StoredRecord, Version};
 
 /// The clients and identity for preflight reads.
@@ -165,19 +168,35 @@ impl PreflightRunner<'_> {
             persist: None,
             analysis_check: Ok(None),
             resolved_analysis: None,
+            chosen_startup: None,
+            not_checked: Vec::new(),
             notices: Vec::new(),
             input_warnings: warnings,
         };
-        preflight.surge_warning = self.surge_warning(&preflight).await;
+        self.check_plan(&mut preflight, spec, pods, depth).await?;
+        Ok((preflight, record_version))
+    }
+
+    /// The checks that depend on the first findings.
+    async fn check_plan(
+        &self,
+        preflight: &mut PreflightReport,
+        spec: &RunSpec,
+        pods: Vec<PodView>,
+        depth: PreflightDepth,
+    ) -> Result<(), PreflightFailure> {
+        preflight.surge_warning = self.surge_warning(preflight).await;
         let needs_history = depth == PreflightDepth::Run && preflight.starts_new_run(spec);
         if let Some(span) = spec.policy.require_history.filter(|_| needs_history) {
             let histories = self.usage_histories(&[spec], span, &mut preflight.notices, &|_, _| {}).await;
             preflight.usage_history = histories.map_err(PreflightFailure::Refused)?.concat();
         }
-        if is_plan_or_run && preflight.has_work(spec) && preflight.errors(spec).is_empty() {
-            self.final_checks(&mut preflight, spec, pods, depth).await?;
+        let may_start =
+            || preflight.has_work(spec) && preflight.errors(spec).iter().all(PreflightError::is_lack_of_room);
+        if matches!(depth, PreflightDepth::Plan | PreflightDepth::Run) && may_start() {
+            self.final_checks(preflight, spec, pods, depth).await?;
         }
-        Ok((preflight, record_version))
+        Ok(())
     }
 
     async fn node_capacity(&self, namespace: &str, plan: &Plan) -> Vec<NodeCapacity> {
@@ -323,7 +342,7 @@ impl PreflightRunner<'_> {
         }
     }
 
-    /// The checks that only matter if the run can otherwise start. For a plan, only `--analyze auto` is resolved.
+    /// The checks that only matter if the run can otherwise start.
     async fn final_checks(
         &self,
         preflight: &mut PreflightReport,
@@ -335,9 +354,26 @@ impl PreflightRunner<'_> {
         if is_run {
             self.check_run_requirements(preflight, spec).await?;
         }
-        // A resumed run keeps the analysis settings that it started with.
-        if !preflight.is_resumed(spec) && (is_run || spec.policy.analysis.selects(auto::NAME)) {
-            preflight.analysis_check = Box::pin(self.check_analysis(preflight, spec, pods)).await;
+        // A resumed run keeps the checks that it started with.
+        if preflight.is_resumed(spec) {
+            return Ok(());
+        }
+        if spec.policy.verify_startup == Some(StartupMode::Pod) {
+            let (doubt, standby) = self.trial_caveats(&preflight.workload, &pods).await?;
+            preflight.input_warnings.extend(doubt);
+            preflight.not_checked.extend(standby);
+        }
+        if spec.policy.verify {
+            Box::pin(self.choose_checks(preflight, spec, &pods)).await?;
+        }
+        if spec.policy.analysis.is_enabled() {
+            match Box::pin(self.check_analysis(preflight, spec, pods, Strictness::Required)).await {
+                // The run may reach a Prometheus that a plan cannot.
+                Err(error) if !is_run && !spec.policy.analysis.selects(auto::NAME) => {
+                    preflight.input_warnings.push(format!("a rollout from here would be refused: {error}"));
+                }
+                checked => preflight.analysis_check = checked,
+            }
         }
         Ok(())
     }

@@ -50,15 +50,19 @@ impl PreflightRunner<'_> {
         let samples = groups.iter().zip(&manifests).filter_map(|(group, manifest)| Some((group, manifest.as_ref()?)));
         let samples = samples.collect::<Vec<_>>();
         let containers = samples.iter().flat_map(|(group, manifest)| group.containers(manifest));
-        let map_names = containers.flat_map(|(container, _)| config_map_names(container)).collect::<BTreeSet<_>>();
-        let reads = iter(map_names).map(|name| async move {
-            let map = pod_config::config_map(read, namespace, &name).await;
-            map.map(|map| (name, map))
-        });
-        let maps = reads.buffered(CONCURRENCY).filter_map(ready).collect::<ConfigMaps>().await;
+        let map_names = containers.flat_map(|(container, _)| config_map_names(container)).collect();
+        let maps = self.config_maps(namespace, map_names).await;
         let runs = record.summaries(self.clock.now());
         let heaps = samples.iter().flat_map(|(group, manifest)| detect_heaps(group, manifest, &maps, workload, &runs));
         let volumes = samples.iter().flat_map(|(group, manifest)| oversized_volumes(group, manifest));
         (heaps.collect(), volumes.collect())
+    }
+
+    pub(crate) async fn config_maps(&self, namespace: &str, names: BTreeSet<String>) -> ConfigMaps {
+        let reads = iter(names).map(|name| async move {
+            let map = pod_config::config_map(&self.connection.read, namespace, &name).await;
+            map.map(|map| (name, map))
+        });
+        reads.buffered(CONCURRENCY).filter_map(ready).collect().await
     }
 }

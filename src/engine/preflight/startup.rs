@@ -8,8 +8,9 @@ use crate::cluster::eviction::permissions::permissions_to_evict;
 use crate::cluster::persist::PolicyClient as _;
 use crate::cluster::rbac::{RbacFeature, permissions_for};
 use crate::core::eviction::mode::Mode;
-use crate::core::evidence::preflight::SafetyChecks;
+use crate::core::evidence::preflight::{SafetyChecks, startup_note};
 use crate::core::evidence::recheck::unhealthy_pods;
+use crate::core::evidence::scope::Gap;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
@@ -37,7 +38,9 @@ impl PreflightRunner<'_> {
             unready: check.and_then(|check| check.unready().cloned()),
             lacks_policy: self.lacks_policy(record, spec).await?,
             startup_refusal: self.startup_refusal(workload, values, mode).await?,
-            startup_warning: preflight::warning(mode, workload, values, pods),
+            startup_warning: preflight::warning(mode, workload, values, pods).and_then(|warning| {
+                if mode.is_some() { Some(warning) } else { startup_note(record, &spec.revision(), warning) }
+            }),
             unhealthy: unhealthy_pods(&record.summaries(now), values, owned, now),
         })
     }
@@ -72,6 +75,7 @@ impl PreflightRunner<'_> {
     ) -> Result<(), PreflightFailure> {
         let Some(mode) = mode else { return Ok(()) };
         let mut permissions = permissions_for(RbacFeature::VerifyStartup);
+        permissions.retain(|permission| permission.required);
         if mode == StartupMode::Replace {
             let has_lifecycle_api = KubeLifecycle::new(self.connection, self.field_manager).is_served().await?;
             // This mode evicts a pod instead of creating a trial pod, and deletes a replacement that does not start.
@@ -79,6 +83,20 @@ impl PreflightRunner<'_> {
             permissions.extend(permissions_to_evict(Mode::detect(has_lifecycle_api)));
         }
         self.require_permissions(namespace, &permissions, PermissionPurpose::Run).await
+    }
+
+    /// For a requested trial pod: a warning that it may be unsafe, and what it does not cover.
+    pub(crate) async fn trial_caveats(
+        &self,
+        workload: &WorkloadView,
+        pods: &[PodView],
+    ) -> Result<(Option<String>, Option<Gap>), PreflightFailure> {
+        let doubt = self.cluster.trial_context(&workload.reference).await?.doubt();
+        let leases = self.cluster.leases(&workload.reference).await;
+        Ok((
+            doubt.map(|doubt| format!("the trial pod runs next to the workload's pods, although {doubt}")),
+            preflight::standby_gap(&leases, pods.iter().filter(|pod| workload.owns(pod))),
+        ))
     }
 
     /// Why the startup check cannot run in this mode.

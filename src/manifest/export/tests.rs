@@ -27,7 +27,7 @@ fn a_component_names_the_preceding_containers() {
     let recommendation = recommendation(&["app=requests.cpu=2,limits.memory=96Mi", "1=requests.cpu=1"]);
     let template = find_layout(&recommendation);
     let export = Export { recommendation: &recommendation, template: template.as_ref(), header_lines: &[] };
-    assert_snapshot!(yaml(&component(&[export])), @r#"
+    assert_snapshot!(yaml(&component(&[export], &BTreeSet::new())), @r#"
     apiVersion: kustomize.config.k8s.io/v1alpha1
     kind: Component
     patches:
@@ -123,5 +123,5 @@ fn a_component_targets_the_api_version_of_the_kind() {
     let recommendation =
         Recommendation::new(rollout, set::parse_all(&["app=requests.cpu=2".to_owned()]).unwrap()).unwrap();
     let export = Export { recommendation: &recommendation, template: None, header_lines: &[] };
-    assert_eq!(component(&[export])["patches"][0]["target"]["version"], "v1alpha1");
+    assert_eq!(component(&[export], &BTreeSet::new())["patches"][0]["target"]["version"], "v1alpha1");
 }

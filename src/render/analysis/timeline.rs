@@ -127,6 +127,7 @@ mod tests {
             control: GroupStats::default(),
             pods: vec![pod("web-a", measured(40), Fails::Yes), pod("web-b", SampleState::NoSeries, Fails::Perhaps)],
             remarks: Vec::new(),
+            severe: false,
         };
         assert_eq!(
             measurement_lines(&measurement, Decimal::ONE),

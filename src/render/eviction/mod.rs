@@ -2,6 +2,7 @@
 //!
 //! Text from the cluster is sanitized here.
 
+pub(crate) mod pending;
 mod plain;
 mod summary;
 mod tree;

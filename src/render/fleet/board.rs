@@ -5,6 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{BUDGET_EXCEEDED, is_multi_context, member_name, outcome_text};
 use crate::core::fleet::{FleetEvent, FleetStarted, WorkloadOutcome};
 use crate::core::run::event::Event as RunEvent;
+use crate::core::time::elapsed;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::{state_style, wording};
 use crate::render::term::live::LiveView;
@@ -107,7 +108,7 @@ impl Board {
     }
 
     /// `██████░░░░ 120 of 200 workloads · 10 running · 3 not done · about 12m left`.
-    fn progress_line(&self, started: &FleetStarted) -> Line {
+    fn progress_line(&self, started: &FleetStarted, now: Timestamp) -> Line {
         let (total, ended) = (self.rows.len(), self.rows.iter().filter(|row| row.ended.is_some()).count());
         let filled = (BAR_WIDTH * ended).checked_div(total).unwrap_or(BAR_WIDTH);
         let mut line = Line::new()
@@ -121,10 +122,18 @@ impl Board {
             line.add(TextStyle::Plain, " · ");
             line.add(TextStyle::Bad, format!("{not_done} not done"));
         }
-        if let Some(left) = self.time_left(started) {
+        if let Some(left) = self.time_left(started).map(|estimate| estimate.max(self.longest_rest(started, now))) {
             line.add(TextStyle::Plain, format!(" · about {} left", text::age(left)));
         }
         line
+    }
+
+    /// The most time that any unfinished workload still needs at least. One with more steps outlasts the mean.
+    fn longest_rest(&self, started: &FleetStarted, now: Timestamp) -> SignedDuration {
+        let unfinished = self.rows.iter().zip(&started.members).filter(|(row, _)| row.ended.is_none());
+        let rests = unfinished
+            .map(|(row, member)| member.min_duration.saturating_sub(elapsed(row.started_at.unwrap_or(now), now)));
+        rests.max().and_then(|rest| rest.try_into().ok()).unwrap_or_default()
     }
 
     /// Estimates the remaining time from the mean duration of finished workloads.
@@ -168,7 +177,7 @@ impl LiveView for Board {
 
     fn lines(&self, width: usize, height: usize, now: Timestamp, colored: bool) -> Vec<String> {
         let Some(started) = &self.started else { return Vec::new() };
-        let mut lines = vec![self.progress_line(started)];
+        let mut lines = vec![self.progress_line(started, now)];
         lines.extend(self.notice.iter().map(|notice| {
             Line::new().with(TextStyle::Attention, state_style::WARNING).with(TextStyle::Plain, format!(" {notice}"))
         }));

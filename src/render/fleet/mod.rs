@@ -3,6 +3,7 @@
 mod board;
 mod json;
 mod plain;
+mod plan;
 mod summary;
 
 #[cfg(test)]
@@ -11,6 +12,7 @@ mod tests;
 use self::board::Board;
 use self::json::Json;
 use self::plain::Plain;
+pub(crate) use self::plan::PlanTable;
 use self::summary::Summary;
 use super::term::mode::Mode;
 use super::term::text;

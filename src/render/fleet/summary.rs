@@ -1,12 +1,13 @@
 //! The fleet summary: a row per workload with failures last, and the totals.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 
 use jiff::Timestamp;
 
-use super::{delta_cells, member_name, outcome_text, requests_delta_text};
+use super::{PlanTable, delta_cells, member_name, outcome_text, requests_delta_text};
+use crate::core::evidence::Checks;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::exit::Exit;
 use crate::core::fleet::approval::Incomplete;
 use crate::core::fleet::{FleetEvent, FleetItem, FleetTotals};
@@ -14,10 +15,10 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::outcome::StopReason;
 use crate::core::startup::preflight::NOT_TESTED;
-use crate::core::status::command;
+use crate::core::status::{Suggestion, command};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
-use crate::render::rollout::checks::fleet_warnings;
+use crate::render::rollout::checks::{self, fleet_warnings, grouped_by_text};
 use crate::render::rollout::{change, state_style};
 use crate::render::term::sink::Sink;
 use crate::render::term::style::{Line, TextStyle};
@@ -55,6 +56,10 @@ impl Summary {
     }
 
     fn text(&self, totals: &FleetTotals) -> String {
+        if let Some(min_duration) = totals.planned_duration {
+            let plan = PlanTable { items: &totals.items, min_duration, is_abridged: false, flags: &self.flags };
+            return plan.text(self.terminal_width);
+        }
         let mut table = Table::new(COLUMNS, false);
         let mut items = totals.items.iter().collect::<Vec<_>>();
         items.sort_by_key(|item| (!item.outcome.is_success(), item.member.context.as_deref()));
@@ -73,12 +78,12 @@ impl Summary {
         if more > 0 {
             let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
         }
-        // A plan shows every startup warning. After a successful run, only the one about untested startup applies.
-        let shows_warning = |item: &&FleetItem| {
-            let is_startup_untested = item.member.startup_warning.as_deref() == Some(NOT_TESTED);
-            item.outcome.outcome == Outcome::Planned || (item.outcome.is_success() && is_startup_untested)
-        };
-        for warning in fleet_warnings(totals.items.iter().filter(shows_warning).map(|item| &item.member)) {
+        for line in check_lines(&totals.items) {
+            let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
+        }
+        let is_startup_untested =
+            |item: &&FleetItem| item.outcome.is_success() && item.member.startup_warning.as_deref() == Some(NOT_TESTED);
+        for warning in fleet_warnings(totals.items.iter().filter(is_startup_untested).map(|item| &item.member)) {
             let _ = writeln!(text, "Warning: {warning}");
         }
         text + &self.totals_line(totals) + "\n" + &next_commands(totals, &self.flags)
@@ -92,12 +97,10 @@ impl Summary {
             Exit::PartiallyDone | Exit::Paused => (state_style::WARNING, TextStyle::Attention),
             _ => (state_style::BAD, TextStyle::Bad),
         };
-        let mut message = match succeeded {
-            _ if totals.items.iter().any(|item| item.outcome.outcome == Outcome::Planned) => {
-                format!("{workloads} checked")
-            }
-            _ if succeeded == totals.items.len() => format!("{workloads} done"),
-            _ => format!("{succeeded} of {workloads} done"),
+        let mut message = if succeeded == totals.items.len() {
+            format!("{workloads} done")
+        } else {
+            format!("{succeeded} of {workloads} done")
         };
         let mut counts_by_outcome = Vec::<(&str, usize)>::new();
         for item in totals.items.iter().filter(|item| !item.outcome.is_success()) {
@@ -112,6 +115,30 @@ impl Summary {
         message += &requests_delta_text(totals.requests_delta);
         Line::new().with(style, symbol).with(TextStyle::Strong, format!(" {message}")).render(usize::MAX, self.colored)
     }
+}
+
+/// The results of the metrics and startup checks, with the workloads that share them. A check that was neither made nor
+/// impossible is omitted.
+fn check_lines(items: &[FleetItem]) -> Vec<String> {
+    let unrequested = checks::lines(Checks::default(), &CheckScope::default());
+    let checked = || items.iter().filter_map(|item| Some((&item.member, item.outcome.checks.as_deref()?)));
+    let results = checked().flat_map(|(member, (results, scope))| {
+        // The rest has lines of its own, because workloads with different results share it.
+        let not_checked = scope.not_checked.iter().filter(|gap| gap.subject.is_empty()).cloned().collect();
+        let scope = CheckScope { evaluators: scope.evaluators.clone(), not_checked, remarks: Vec::new() };
+        let [_, _, metrics, startup] = checks::lines(*results, &scope);
+        [(member, metrics), (member, startup)]
+    });
+    let limits = checked().flat_map(|(member, (_, scope))| {
+        let gaps = scope.not_checked.iter().filter(|gap| !gap.subject.is_empty()).map(ToString::to_string);
+        gaps.chain(scope.remarks.iter().cloned()).map(move |text| (member, text))
+    });
+    let mut grouped = grouped_by_text(results.filter(|(_, line)| !unrequested.contains(line)));
+    grouped.extend(grouped_by_text(limits));
+    let more = grouped.len().saturating_sub(MAX_REASONS);
+    grouped.truncate(MAX_REASONS);
+    grouped.extend((more > 0).then(|| format!("and {more} more: see -o json or kubectl kapr status for all checks")));
+    grouped
 }
 
 type OutcomeFilter = fn(&Outcome) -> bool;
@@ -154,21 +181,19 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let follow_ups: [(OutcomeFilter, _, _); 2] =
         [(needs_persistence, "to keep the values", "adopt"), (Outcome::awaits_approval, "to approve", "resume")];
     for (matches, label, default_verb) in follow_ups {
-        let mut groups = BTreeMap::<_, Vec<&FleetItem>>::new();
+        let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
         for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome)) {
-            let (workload, context) = (&item.member.workload, &item.member.context);
-            let next = item.outcome.next.clone().unwrap_or_else(|| command(default_verb, workload));
-            // Merge the commands that accept several workloads; print any other command on its own.
-            match [default_verb, "commit"].into_iter().find(|verb| command(verb, workload) == next) {
-                Some(verb) => groups.entry((context, &workload.namespace, verb)).or_default().push(item),
-                None => add(label, &with_flags(&next, item)),
+            let next =
+                item.outcome.next.clone().unwrap_or_else(|| Suggestion::new(default_verb, &item.member.workload));
+            if !merged
+                .iter_mut()
+                .any(|(first, known)| first.member.context == item.member.context && known.merge(&next))
+            {
+                merged.push((item, next));
             }
         }
-        for ((.., verb), items) in groups {
-            let names = items.iter().map(|item| item.member.workload.to_string()).collect::<Vec<_>>();
-            // Take the command for the first workload, and replace its name with all names.
-            let merged = command(verb, &items[0].member.workload).replacen(&names[0], &names.join(" "), 1);
-            add(label, &with_flags(&merged, items[0]));
+        for (item, suggestion) in merged {
+            add(label, &with_flags(&suggestion.to_string(), item));
         }
     }
     if let Some(item) = first_with(is_explained_by_history) {

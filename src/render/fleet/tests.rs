@@ -72,7 +72,16 @@ fn totals_event(count: usize) -> (i64, FleetEvent) {
     };
     let items = (0..count).map(|index| FleetItem { member: member(index), outcome: outcome(index) }).collect();
     let requests_delta = RequestsDelta { millicores: -400, bytes: 0 };
-    (62, FleetEvent::Total(FleetTotals { exit: Exit::RolledBack, began: Timestamp::UNIX_EPOCH, items, requests_delta }))
+    (
+        62,
+        FleetEvent::Total(FleetTotals {
+            exit: Exit::RolledBack,
+            began: Timestamp::UNIX_EPOCH,
+            items,
+            planned_duration: None,
+            requests_delta,
+        }),
+    )
 }
 
 #[test]

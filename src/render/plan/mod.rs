@@ -20,6 +20,7 @@ use crate::core::preflight::runtime;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::policy::Pause;
 use crate::core::startup::preflight::description;
+use crate::render::rollout::change::key_label;
 
 pub(crate) struct PlanView<'a> {
     pub context: Option<&'a str>,
@@ -91,10 +92,11 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
     if spec.policy.pause == Pause::Manual {
         page.field("pause", MANUAL_PAUSE);
     }
-    if let Some(mode) = spec.policy.verify_startup {
+    let (policy, _) = preflight.effective_checks(spec);
+    if let Some(mode) = policy.verify_startup {
         page.field("startup", description(mode));
     }
-    let min_duration = plan.min_duration(&spec.policy);
+    let min_duration = plan.min_duration(&policy);
     if plan.to_resize_count() > 0 && !min_duration.is_zero() {
         page.field("time", &format!("at least {}", humantime::format_duration(min_duration)));
     }
@@ -129,6 +131,23 @@ pub(crate) fn changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
         format!("{}: {}", text::sanitize(name), values.collect::<Vec<_>>().join(", "))
     };
     target.iter().map(line).chain(pod_level_changes(plan)).collect()
+}
+
+/// One short text per changed value, such as `cpu 20m→25m`. A container is named if there are several.
+pub(crate) fn short_changes(target: &ContainerResources, plan: &Plan) -> Vec<String> {
+    let mut texts = Vec::new();
+    for (name, resources) in target {
+        let prefix = if target.len() > 1 { format!("{name}: ") } else { String::new() };
+        for (key, value) in resources.present() {
+            let current = current_values(plan, name, key);
+            if current.iter().any(|old| *old != Some(value)) {
+                let current = current.iter().map(|old| old.map_or("none".to_owned(), |old| key.display(old)));
+                let (label, current) = (key_label(key), current.collect::<Vec<_>>().join(" or "));
+                texts.push(format!("{prefix}{label} {current}→{}", key.display(value)));
+            }
+        }
+    }
+    texts
 }
 
 /// The distinct changes of pod-level resources.

@@ -2,7 +2,9 @@
 //! millicore; memory is rounded.
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluators::{cpu_pressure, cpu_throttling, http_requests, memory_headroom};
+use crate::core::analysis::evaluators::{
+    cpu_pressure, cpu_starvation, cpu_throttling, http_requests, memory_headroom, memory_pressure, restarts,
+};
 use crate::core::analysis::unit::Unit;
 use crate::core::model::quantity::{Bytes, Millicores};
 use crate::core::model::resources::ResourceKey;
@@ -118,9 +120,12 @@ pub(crate) fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'
     Some(match evaluator {
         cpu_throttling::NAME => ("CPU throttling", "The share of time in which the CPU limit throttled the pods."),
         cpu_pressure::NAME => ("CPU pressure", "The share of time in which tasks in the pods waited for CPU."),
+        cpu_starvation::NAME => ("CPU starvation", "The share of their usual CPU that the pods did not get."),
+        memory_pressure::NAME => ("Memory pressure", "The share of time in which the pods stalled on memory."),
         memory_headroom::NAME => ("Memory in use", "Peak memory usage as a share of the limit."),
         http_requests::LATENCY => ("Latency", "The time within which the pods answered 95 % of their requests."),
         http_requests::ERRORS => ("Errors", "The share of requests that failed with a server error."),
+        restarts::NAME => ("Restarts", "The number of container restarts that the resize did not cause."),
         _ => return None,
     })
 }
@@ -128,7 +133,7 @@ pub(crate) fn evaluator_description(evaluator: &str) -> Option<(&'static str, &'
 /// Formats an evaluator's value. The unitless values of built-in evaluators are ratios, which are shown in percent.
 pub(crate) fn format_value(evaluator: &str, value: Decimal) -> String {
     let unit = Unit::of(evaluator);
-    if unit != Unit::Number || evaluator_description(evaluator).is_none() {
+    if unit != Unit::Number || evaluator == restarts::NAME || evaluator_description(evaluator).is_none() {
         return unit.format(value);
     }
     let percent = Decimal::millionths(value.get_millionths().saturating_mul(100));

@@ -63,6 +63,7 @@ fn run_json(run_report: &RunReport, report: &Report) -> Value {
         "target": run.started.target,
         "steps": run.steps,
         "checks": run_report.checks,
+        "checkScope": run_report.check_scope,
         "unhealthy": run_report.unhealthy,
         "finalCheck": run_report.final_check,
         "pods": pods_json(run_report),

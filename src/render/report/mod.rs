@@ -20,7 +20,8 @@ use sha2::{Digest as _, Sha256};
 pub(crate) use json::json;
 pub(crate) use markdown::markdown;
 
-use self::figures::{Figure, cost_change};
+use self::figures::Figure;
+pub(crate) use self::figures::cost_change;
 use self::section::Section;
 use self::wording::{Format, count_with_verb, format_minute, no_change_reason, prices_note, sanitized};
 use crate::core::report::{Report, ReportScope, RunEffect, Totals};
@@ -120,7 +121,10 @@ fn notes(report: &Report, totals: &Totals) -> Vec<String> {
         notes.push("No workload has new values, so there is no total.".to_owned());
     }
     if report.scope != ReportScope::Workload {
-        notes.push("Only the last run of each workload is counted. Earlier runs are in its details.".to_owned());
+        notes.push(
+            "Each workload counts from before the first of its consecutive runs. Earlier runs are in its details."
+                .to_owned(),
+        );
     }
     if report.scope != ReportScope::Workload && totals.unknown > 0 {
         let workloads_are = count_with_verb(totals.unknown, "workload", "is", "are");

@@ -95,7 +95,8 @@ impl Section {
         let alarm = alarm.map(|problem| format.quote(&problem.to_string()));
         // Any problem gets the "Needs attention" badge of an incomplete rollback.
         let status = if alarm.is_some() { ReportStatus::RollbackIncomplete } else { run_report.status };
-        let (symbol, label, class) = status_badge(status);
+        let is_lost = status == ReportStatus::Done && run_report.effect == RunEffect::Lost;
+        let (symbol, label, class) = if is_lost { ("!", "Values lost", "attention") } else { status_badge(status) };
         let run = &run_report.history_entry.summary;
         let change = run_report.effect.change();
         Self {
@@ -219,7 +220,10 @@ fn metadata(run_report: &RunReport, now: Timestamp, format: Format) -> Vec<(&'st
         ("Run", format!("{}, revision {}", run.started.run, run.started.revision)),
         ("Started", format_minute(run.at)),
         ("Ended", ended),
-        ("Checks", checks::lines(run_report.checks).join(", ")),
+        (
+            "Checks",
+            checks::quoted_lines(run_report.checks, &run_report.check_scope, |text| format.quote(text)).join(", "),
+        ),
         ("By", format.quote(&run.by)),
     ];
     for takeover in &run.takeovers {

@@ -53,6 +53,7 @@ fn measurement(evaluator: &str, pod_name: &str, percent: u32, at_second: u64) ->
             oom_kills: None,
         }],
         remarks: Vec::new(),
+        severe: false,
     }
 }
 

@@ -1,5 +1,7 @@
 //! Report text shared by HTML and Markdown. Text from the cluster passes through [`Format::quote`].
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 use super::figures::{Figure, evaluator_description, key_label};
@@ -74,17 +76,20 @@ impl Format {
         self.quote(&run.workload.name)
     }
 
+    fn reserved(self, run_report: &RunReport, change: &RequestsChange) -> String {
+        let (name, pods) = (self.name(run_report), plural(change.pods, "pod"));
+        let since = run_report.counted_from.map(|run| format!(", counted from before run {run}")).unwrap_or_default();
+        match requests_text(change) {
+            Some(requests) => format!("The cluster now reserves {requests} for {pods} of {name}{since}."),
+            None => format!("The cluster reserves the same capacity as before for {pods} of {name}."),
+        }
+    }
+
     /// A run's outcome in one or two sentences, without kapr-specific terms.
     pub(crate) fn outcome(self, run_report: &RunReport) -> String {
         let (name, run) = (self.name(run_report), &run_report.history_entry.summary);
         let passed_steps = run.steps.iter().filter(|step| step.passed.is_some()).count();
-        let reserved = |change: &RequestsChange| {
-            let pods = plural(change.pods, "pod");
-            match requests_text(change) {
-                Some(requests) => format!("The cluster now reserves {requests} for {pods} of {name}."),
-                None => format!("The cluster reserves the same capacity as before for {pods} of {name}."),
-            }
-        };
+        let reserved = |change| self.reserved(run_report, change);
         let is_rollback_requested = matches!(run_report.history_entry.cause(), Some(Cause::Requested { .. }));
         let progress = format!("{passed_steps} of {} passed", plural(run.started.policy.steps.shares().len(), "step"));
         let passed = format!("The new values of {name} passed every step");
@@ -93,8 +98,11 @@ impl Format {
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, _) if finds(FinalCheck::has_unhealthy_pods) => format!("{passed}, but {UNHEALTHY}."),
             (ReportStatus::Done, RunEffect::Changed(change)) => {
-                let tried = if passed_steps > 1 {
-                    format!("The change was tried on a few pods first, in {passed_steps} steps, and every step passed.")
+                // A step that added no pod tested nothing.
+                let steps =
+                    run.steps.iter().map(|step| step.pods).filter(|pods| *pods > 0).collect::<BTreeSet<_>>().len();
+                let tried = if steps > 1 {
+                    format!("The change was tried on a few pods first, in {steps} steps, and every step passed.")
                 } else {
                     "The change was checked on the running pods, and passed.".to_owned()
                 };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::wording;
+use crate::core::evidence::scope::{CheckScope, OptionalCheck};
 use crate::core::evidence::{CheckResult, Checks};
 use crate::core::fleet::FleetMember;
 use crate::core::run::outcome::RunResult;
@@ -13,15 +14,35 @@ use crate::render::term::text;
 const MAX_NAMES: usize = 3;
 
 /// `readiness: passed`, one line per check.
-pub(crate) fn lines(checks: Checks) -> [String; 4] {
-    let Checks { resize_applied, readiness, metrics, startup } = checks;
-    [("resize applied", resize_applied), ("readiness", readiness), ("metrics", metrics), ("startup", startup)].map(
-        |(name, result)| match result {
-            CheckResult::Passed => format!("{name}: passed"),
-            CheckResult::Failed => format!("{name}: failed"),
-            CheckResult::NotChecked => format!("{name}: not checked"),
-        },
-    )
+pub(crate) fn lines(checks: Checks, scope: &CheckScope) -> [String; 4] {
+    quoted_lines(checks, scope, |text| text::sanitize(text).into_owned())
+}
+
+/// Like [`lines`]. Text from the record passes through `quote`.
+pub(crate) fn quoted_lines(checks: Checks, scope: &CheckScope, quote: impl Fn(&str) -> String) -> [String; 4] {
+    let line = |name: &str, result| match result {
+        CheckResult::Passed => format!("{name}: passed"),
+        CheckResult::Failed => format!("{name}: failed"),
+        CheckResult::NotChecked => format!("{name}: not checked"),
+    };
+    let gaps = |check, result| {
+        let of_check = scope.not_checked.iter().filter(|gap| gap.check == check);
+        let texts = of_check.filter_map(|gap| match (gap.subject.is_empty(), result) {
+            (true, CheckResult::NotChecked) => Some(format!(" ({})", quote(&gap.reason))),
+            (false, CheckResult::Passed) => Some(format!("; {}", quote(&gap.to_string()))),
+            _ => None,
+        });
+        texts.collect::<String>()
+    };
+    let mut metrics = line("metrics", checks.metrics);
+    let has_passed = checks.metrics == CheckResult::Passed && !scope.evaluators.is_empty();
+    if has_passed {
+        metrics = format!("{metrics} ({})", quote(&scope.evaluators.join(", ")));
+    }
+    metrics += &gaps(OptionalCheck::Metrics, checks.metrics);
+    metrics.extend(scope.remarks.iter().filter(|_| has_passed).map(|remark| format!("; {}", quote(remark))));
+    let startup = line("startup", checks.startup) + &gaps(OptionalCheck::Startup, checks.startup);
+    [line("resize applied", checks.resize_applied), line("readiness", checks.readiness), metrics, startup]
 }
 
 /// The warning that startup was not tested, or that it failed and the manifest must be reverted.
@@ -35,12 +56,17 @@ pub(crate) fn startup_warning(result: &RunResult) -> Option<String> {
 
 /// One line per distinct startup warning of a fleet, with the workloads that it applies to.
 pub(crate) fn fleet_warnings<'a>(members: impl Iterator<Item = &'a FleetMember>) -> Vec<String> {
-    let mut groups = BTreeMap::<&str, Vec<&str>>::new();
-    for member in members {
-        if let Some(warning) = &member.startup_warning {
-            groups.entry(warning).or_default().push(&member.workload.name);
-        }
+    let warnings = members.filter_map(|member| Some((member, format!("{}.", member.startup_warning.as_ref()?))));
+    grouped_by_text(warnings)
+}
+
+/// `api, web: TEXT` for each distinct text, the most common first.
+pub(crate) fn grouped_by_text<'a>(notes: impl Iterator<Item = (&'a FleetMember, String)>) -> Vec<String> {
+    let mut groups = BTreeMap::<String, Vec<&str>>::new();
+    for (member, note) in notes {
+        groups.entry(note).or_default().push(&member.workload.name);
     }
-    let lines = groups.into_iter().map(|(warning, names)| format!("{}: {warning}.", text::list(names, MAX_NAMES)));
-    lines.collect()
+    let mut groups = groups.into_iter().collect::<Vec<_>>();
+    groups.sort_by_key(|(_, names)| std::cmp::Reverse(names.len()));
+    groups.into_iter().map(|(note, names)| format!("{}: {note}", text::list(names, MAX_NAMES))).collect()
 }

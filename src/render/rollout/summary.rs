@@ -50,7 +50,10 @@ impl Summary {
         lines.extend(pod_lines(result));
         // Only the first line has the label.
         lines.extend(
-            ["checks", "", "", ""].into_iter().zip(checks::lines(result.checks)).map(|(name, line)| field(name, line)),
+            ["checks", "", "", ""]
+                .into_iter()
+                .zip(checks::lines(result.checks, &result.check_scope))
+                .map(|(name, line)| field(name, line)),
         );
         lines.extend(preempted_line(result).map(|message| field("preempted", message)));
         let context = self.started.as_ref().and_then(|(_, started)| started.context.as_deref());
@@ -59,7 +62,7 @@ impl Summary {
         lines.push(field("workload", text::sanitize(&location).into_owned()));
         lines.push(field("run", self.run_summary(at, result)));
         for command in &result.next {
-            lines.push(field(wording::command_label(command), text::sanitize(command).into_owned()));
+            lines.push(field(wording::command_label(command), text::sanitize(&command.to_string()).into_owned()));
         }
         lines.iter().fold(String::new(), |mut out, line| {
             let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));

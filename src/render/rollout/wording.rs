@@ -14,6 +14,7 @@ use crate::core::run::cause::Cause;
 use crate::core::run::event::{IneligiblePod, PodState, Started};
 use crate::core::run::outcome::{Conclusion, OldValues, RunOutcome, RunResult, StopReason};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
+use crate::core::status::Suggestion;
 use crate::core::status::history::HistoryEntry;
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
@@ -381,19 +382,19 @@ pub(crate) fn outcome_label(entry: &HistoryEntry) -> &'static str {
 }
 
 /// The label for a suggested `kubectl kapr VERB …` command, chosen by its verb.
-pub(crate) fn command_label(command: &str) -> &'static str {
-    match command.split_whitespace().nth(2).unwrap_or_default() {
+pub(crate) fn command_label(command: &Suggestion) -> &'static str {
+    match command.verb.as_str() {
         "adopt" | "export" => "to keep it",
         "commit" => "to commit it",
         "status" => "to inspect",
         "rollback" => "to undo it",
         "history" | "denied" => "to see why",
-        "resume" => "to resume",
+        "resume" | "resume --skip-analysis" => "to resume",
         "abort" => "to abort",
         "allow" => "to allow it",
         "plan" => "to try again",
-        "persist" => "to check it",
-        "rollout" if command.ends_with("--persist=adopt") => "to adopt it",
+        "persist status" | "persist policy" => "to check it",
+        "rollout" if command.flags.ends_with("--persist=adopt") => "to adopt it",
         "rollout" => "to resize",
         _ => "next",
     }

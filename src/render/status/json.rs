@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::workload::{StatusView, is_paused_for_adoption, last_finished, verbs};
+use crate::core::evidence::scope::CheckScope;
 use crate::core::journal::{Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::preflight::argo::repair_command;
@@ -78,6 +79,7 @@ fn run_json(status: &Status, run: &Run) -> Value {
         "step": step_of(run),
         "steps": run.steps,
         "checks": status.checks(run),
+        "checkScope": CheckScope::of(&run.started, &run.steps),
         "waiting": inspection.and_then(|inspection| inspection.waiting.as_ref()),
         "stopped": run.stopped,
         "ended": run.is_ended(),

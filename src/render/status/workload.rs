@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use jiff::Timestamp;
 
 use crate::core::evidence::recheck;
+use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::Problem;
 use crate::core::journal::{Persistence, Run, RunSummary, Stage, outcome_name};
 use crate::core::lease::format_holder;
@@ -18,8 +19,8 @@ use crate::core::run::event::PodState;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{
-    Drift, LeaseHolder, PodStatus, Status, command, next_subcommands, persist_subcommand, state_name, state_since,
-    step_of,
+    Drift, LeaseHolder, PodStatus, Status, Suggestion, command, next_subcommands, persist_subcommand, state_name,
+    state_since, step_of,
 };
 use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
@@ -146,7 +147,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     };
     page.fields(label, &wording::changes(&started.target, &run.distinct_baselines(), "→"));
     page.field("state", &state(view, run));
-    page.fields("checks", &checks::lines(status.checks(run)));
+    page.fields("checks", &checks::lines(status.checks(run), &CheckScope::of(&run.started, &run.steps)));
     if let Some(waiting) = status.inspection.as_ref().and_then(|inspection| inspection.waiting.as_ref()) {
         if status.holder.may_be_alive()
             && let Some(countdown) = wording::countdown(waiting, view.now)
@@ -182,8 +183,9 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
         page.field("note", &text::sanitize(&format!("cannot be adopted now: {refusal}")));
     }
-    let next = verbs(status, run).into_iter().map(|verb| command(&verb, &status.workload));
-    let next = next.map(|command| format!("{}: {}", wording::command_label(&command), text::sanitize(&command)));
+    let next = verbs(status, run).into_iter().map(|verb| Suggestion::new(&verb, &status.workload));
+    let next =
+        next.map(|command| format!("{}: {}", wording::command_label(&command), text::sanitize(&command.to_string())));
     page.fields("next", &next.collect::<Vec<_>>());
 }
 
@@ -196,7 +198,7 @@ pub(crate) fn is_paused_for_adoption(status: &Status, run: &Run) -> bool {
 pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<String> {
     let resolve = |verb: &str| match status.adoption_blocker.as_ref().filter(|_| verb == "adopt") {
         Some(AdoptionBlocker::Pods(values)) => format!("rollout{} --persist=adopt", format_set_flags(values)),
-        Some(AdoptionBlocker::Workload(_)) => "export".to_owned(),
+        Some(AdoptionBlocker::Workload(_) | AdoptionBlocker::NoEligiblePods) => "export".to_owned(),
         None => verb.to_owned(),
     };
     candidate_verbs(status, run).into_iter().map(resolve).collect()

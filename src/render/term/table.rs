@@ -74,6 +74,12 @@ impl Table {
         self.rows.push(cells.into_iter().map(safe).collect());
     }
 
+    /// The width of a line without the column at `index`, but with its gap.
+    pub(crate) fn width_without(&self, index: usize) -> usize {
+        let others = self.visible_indexes().filter(|other| *other != index);
+        others.map(|other| self.column_width(other) + usize::from(GAP)).sum()
+    }
+
     /// Truncates the columns at the given indexes, in order, until the table fits in `line_width`. No cell shrinks
     /// below `MIN_CELL_WIDTH`, so a very narrow terminal wraps instead.
     pub(crate) fn fit(&mut self, line_width: usize, truncations: &[(usize, TruncateAt)]) {
@@ -110,7 +116,7 @@ impl Table {
 
     fn visible_indexes(&self) -> impl Iterator<Item = usize> + '_ {
         // A cell with several values has a placeholder for each: `-,-`.
-        let is_placeholder = |cell: &str| cell.chars().all(|c| matches!(c, '-' | ','));
+        let is_placeholder = |cell: &str| cell.chars().all(|c| matches!(c, '-' | ',' | ' '));
         let has_value = move |index: usize| self.rows.iter().any(|row| !is_placeholder(&row[index]));
         (0..self.columns.len()).filter(move |index| match self.columns[*index].visibility {
             ColumnVisibility::Always => true,

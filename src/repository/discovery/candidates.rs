@@ -99,7 +99,13 @@ impl Lookup<'_> {
             );
             let is_chart_unavailable = reason.is_some() && matches!(leaf, Build::Helm(_));
             if rendered.is_some() || is_identified && is_chart_unavailable {
-                sources.push(CandidateSource { pipeline, resolved, rendered, unverified_reason: None });
+                sources.push(CandidateSource {
+                    pipeline,
+                    resolved,
+                    rendered,
+                    unverified_reason: None,
+                    twins: Vec::new(),
+                });
             }
         }
         (sources, failures)
@@ -116,6 +122,12 @@ impl Lookup<'_> {
         keep_closest(&mut sources, |source| {
             source.rendered.as_ref().map_or(0, |rendered| workload_distance(rendered, &self.live.workload))
         });
+        if let Some(installed) = self.installed_values() {
+            prefer(&mut sources, |source| match &source.resolved.leaf {
+                Build::Helm(helm) => installed.equals(&user_values(self.snapshot, helm), self.desired),
+                _ => false,
+            });
+        }
         // If the user named a file that all candidates read, the edit is the same for each of them.
         let is_one_edit =
             self.options.named_file().is_some_and(|path| self.snapshot.has(path) && !is_kustomization(path));
@@ -125,13 +137,24 @@ impl Lookup<'_> {
         let workload = self.workload.clone();
         if sources.len() > 1 {
             let origins = sources.iter().map(|source| source.pipeline.label()).collect();
-            return Err(PlacementError::Ambiguous { workload, origins });
+            let files = sources.iter().filter_map(|source| self.selecting_file(source, &sources)).collect();
+            return Err(PlacementError::Ambiguous { workload, origins, files });
         }
         let selected = sources.swap_remove(0);
         let Some(failure) = self.unresolved_alternative(&selected.pipeline, failures) else { return Ok(selected) };
         let reason =
             format!("{} may be its source too, but cannot be rendered: {}", failure.pipeline.label(), failure.reason);
         Err(PlacementError::Unconfirmed { workload, origin: selected.pipeline.label(), reason })
+    }
+
+    /// A file that selects `source` among `all` when it is named with a flag.
+    fn selecting_file(&self, source: &CandidateSource, all: &[CandidateSource]) -> Option<String> {
+        if let Some(id) = source.resolved.leaf.helmfile() {
+            return self.distinguishing_file(self.catalog.helmfiles.releases.iter().find(|release| release.is(id))?);
+        }
+        let labels = |source: &CandidateSource| source.resolved.builds().map(Build::label).collect::<Vec<_>>();
+        let is_own = |label: &String| all.iter().filter(|other| labels(other).contains(label)).count() == 1;
+        labels(source).into_iter().rfind(is_own).map(|label| label.trim_end_matches('/').to_owned())
     }
 
     /// A candidate that may have been ruled out only because its render failed. If both it and the selected one are

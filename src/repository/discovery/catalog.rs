@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::application_set::{expand, is_application_set};
+use super::helmfile::Helmfiles;
 use super::owner::SourceResolver;
 use super::pipeline::{Pipeline, generated_owners};
 use super::release::is_manifest;
@@ -53,6 +55,7 @@ pub(crate) struct Catalog {
     /// The kustomization files that another one includes.
     bases: BTreeSet<String>,
     pub owners: Vec<DeclaredOwner>,
+    pub helmfiles: Helmfiles,
     /// The environments of app-of-apps charts that fail to render, each with its `Chart.yaml`.
     unrendered: Vec<(Pipeline, String)>,
 }
@@ -61,12 +64,12 @@ impl Catalog {
     pub(crate) fn new(files: Files, renderer: Renderer, remotes: &[String]) -> Self {
         let source_resolver = SourceResolver::new(&files, remotes);
         let (definitions, readers, bases, owners, unrendered) = Default::default();
-        let mut catalog = Self { files, renderer, source_resolver, definitions, readers, bases, owners, unrendered };
+        let helmfiles = Helmfiles::read(Snapshot { files: &files, edits: &Edits::new() });
+        let mut catalog =
+            Self { files, renderer, source_resolver, definitions, readers, bases, owners, helmfiles, unrendered };
         let (mut owner_manifests, mut app_of_apps_charts) = (Vec::new(), BTreeSet::new());
         for (file, text) in catalog.files.texts().chain(catalog.files.linked_kustomizations()) {
-            let declares_owner = text.contains("kustomize.toolkit.fluxcd.io/v")
-                || text.contains("argoproj.io/v")
-                    && (text.contains("kind: Application") || text.contains("\"Application"));
+            let declares_owner = declares_owner(text);
             let chart = catalog.files.chart_of(file).filter(|chart| file.starts_with(&child(chart, "templates/")));
             if is_kustomization(file) {
                 let inputs = catalog.inputs(&Build::of_file(file));
@@ -171,6 +174,17 @@ impl Catalog {
         alternatives.chain([declared.pipeline.clone()]).collect()
     }
 
+    /// Whether a file declares Applications or Flux Kustomizations, and all of them are in `owners`.
+    pub(crate) fn declares_known_owners(&self, file: &str) -> bool {
+        let Some(text) = self.files.text(file).filter(|text| declares_owner(text)) else { return false };
+        let is_known = |object: &Value| match OwnerKind::of(object) {
+            Some(kind) => kind != OwnerKind::HelmRelease,
+            None => !is_application_set(object) || !expand(&self.files, object).is_empty(),
+        };
+        let objects = objects(json_documents(text));
+        !objects.is_empty() && objects.iter().all(is_known)
+    }
+
     pub(crate) fn inputs(&self, build: &Build) -> Arc<Inputs> {
         self.renderer.inputs(&self.files, build)
     }
@@ -260,6 +274,11 @@ impl Catalog {
         let charts = self.files.texts().filter(|(file, _)| base_name(file) == "Chart.yaml");
         charts.filter(|(_, text)| json_documents(text).iter().any(&is_match)).map(|(file, _)| folder(file)).collect()
     }
+}
+
+fn declares_owner(text: &str) -> bool {
+    text.contains("kustomize.toolkit.fluxcd.io/v")
+        || text.contains("argoproj.io/v") && (text.contains("kind: Application") || text.contains("\"Application"))
 }
 
 /// Whether a prefix, a suffix or a Flux variable can turn the name in a manifest into the rendered name.

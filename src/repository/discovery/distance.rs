@@ -54,7 +54,8 @@ pub(crate) fn build_distance(left: &Build, right: &Build) -> usize {
 pub(crate) fn contradictions(part: &Value, whole: &Value) -> usize {
     // A masked template action has no known value, so it contradicts nothing.
     let is_masked = |value: &Value| json::string(value).contains(PLACEHOLDER);
-    let differs = |(path, value): &(&Vec<Segment>, &&Value)| json::get(whole, path) != **value && !is_masked(value);
+    let differs =
+        |(path, value): &(&Vec<Segment>, &&Value)| !json::is_same(json::get(whole, path), value) && !is_masked(value);
     leaves(part).iter().filter(differs).filter(|(path, _)| !is_volatile(path)).count()
 }
 

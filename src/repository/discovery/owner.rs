@@ -258,6 +258,7 @@ fn argo_helm(owner: &Value, source: &Value, chart: ChartSource) -> Build {
         values,
         parameters: items(&helm["parameters"]).iter().map(parameter).collect(),
         chart,
+        helmfile: None,
     })
 }
 

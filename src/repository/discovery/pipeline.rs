@@ -8,12 +8,13 @@ use serde_json::Value;
 
 use super::application_set::{expand, is_application_set};
 use super::catalog::Catalog;
+use super::helmfile;
 use super::owner::refers_to;
 use crate::repository::files::{Files, Snapshot, is_kustomization};
 use crate::repository::json::items;
 use crate::repository::live::GitOpsOwner;
 use crate::repository::render::Output;
-use crate::repository::render::build::Build;
+use crate::repository::render::build::{Build, HelmBuild};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Pipeline {
@@ -81,6 +82,10 @@ impl Pipeline {
         snapshot: Snapshot<'_>,
     ) -> Result<ResolvedPipeline, Option<String>> {
         let (mut parents, mut build) = (Vec::new(), self.root.clone());
+        // The values of a Helmfile release depend on the snapshot.
+        if let Build::Helm(HelmBuild { helmfile: Some(id), release_name, namespace, .. }) = &self.root {
+            build = Build::Helm(helmfile::release(snapshot, id).ok_or(None)?.build(snapshot, release_name, namespace));
+        }
         for hop in &self.hops {
             let output = catalog.renderer.render(snapshot, &build, None);
             let generated = || generated_owners(snapshot.files, &output.objects).find(|object| hop.owner.is(object));

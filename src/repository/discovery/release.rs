@@ -2,13 +2,16 @@
 //! the files and `--set` flags that they came from.
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::distance::{contradictions, is_resource, is_volatile};
-use crate::manifest::path::Segment;
-use crate::repository::files::Snapshot;
-use crate::repository::json::{self, JsonPath, leaves};
+use super::distance::{contradictions, is_resource, is_volatile, prefer};
+use crate::core::model::resources::{ContainerResources, Resources};
+use crate::manifest::gotmpl;
+use crate::manifest::path::{Segment, json_documents};
+use crate::repository::files::{Snapshot, is_gotmpl};
+use crate::repository::json::{self, JsonPath, differences, last_key, leaves};
 
 #[derive(Clone, Copy)]
 pub(crate) struct InstalledValues<'a> {
@@ -29,12 +32,46 @@ impl<'a> InstalledValues<'a> {
             && self.stable_paths().iter().all(|path| !json::get(values, path).is_null())
     }
 
+    /// Whether `values` are the installed ones. A quantity may also be the `desired` one, as it is after a commit.
+    pub(crate) fn equals(&self, values: &Value, desired: &ContainerResources) -> bool {
+        let is_desired = |path: &JsonPath| {
+            let mut quantities = desired.values().flat_map(Resources::present);
+            is_resource(path)
+                && quantities.any(|(key, value)| json::quantity(key, json::get(values, path)) == Some(value))
+        };
+        let is_same = |path: &JsonPath| json::is_same(json::get(values, path), json::get(self.config, path));
+        differences(values, self.config).iter().all(|path| is_same(path) || is_desired(path))
+    }
+
+    /// The documents of a values file. A conditional block of a template may or may not apply, so it is taken to agree
+    /// with the release.
+    pub(crate) fn documents(&self, file: &str) -> Arc<[Value]> {
+        if !is_gotmpl(file) {
+            return self.snapshot.cached_documents(file);
+        }
+        let mut documents = self.snapshot.documents(file);
+        if let [values] = &mut documents[..] {
+            let text = gotmpl::unconditional(&self.snapshot.text(file).unwrap_or_default());
+            let certain = json_documents(&text).pop().unwrap_or_default();
+            for path in differences(values, &certain) {
+                json::set(values, &path, json::get(self.config, &path).clone());
+            }
+        }
+        documents.into()
+    }
+
     /// The files that may be the release's only values file.
     pub(crate) fn matching_files(&self) -> Vec<&'a str> {
         let (stable, all_paths) = (self.stable_paths(), leaves(self.config).into_keys().collect::<Vec<_>>());
         let paths = if stable.is_empty() { &all_paths } else { &stable };
         let overlaps = |values: &Value| paths.iter().any(|path| !json::get(values, path).is_null());
-        self.find_files(paths, |values| overlaps(values) && self.matches(values))
+        let mut files = self.find_files(paths, |values| overlaps(values) && self.matches(values));
+        // Tags are promoted between environments, but a file with another image belongs to another application.
+        let images = all_paths.iter().filter(|path| last_key(path) == "repository").collect::<Vec<_>>();
+        let has_images =
+            |values: &Value| images.iter().all(|path| json::get(values, path) == json::get(self.config, path));
+        prefer(&mut files, |file| self.documents(file).iter().any(has_images));
+        files
     }
 
     /// Whether a match proves nothing: every installed value is volatile, so any environment's file would match, and
@@ -57,9 +94,24 @@ impl<'a> InstalledValues<'a> {
             let pairs = paths.iter().map(|path| (json::get(values, path), json::get(self.config, path)));
             pairs.filter(|(value, installed)| !value.is_null() && value == installed).count()
         };
-        let mut files =
-            self.find_files(paths, |values| supplied(values) > 0 && contradictions(values, self.config) == 0);
-        files.sort_by_cached_key(|file| Reverse(self.snapshot.documents(file).iter().map(supplied).sum::<usize>()));
+        let has_other_image = |values: &Value| {
+            let mut images = leaves(values).into_iter().filter(|(path, _)| last_key(path) == "repository");
+            images.any(|(path, image)| json::get(self.config, &path) != image)
+        };
+        let is_consistent = |values: &Value| contradictions(values, self.config) == 0 && !has_other_image(values);
+        let mut files = self.find_files(paths, |values| supplied(values) > 0 && is_consistent(values));
+        files.sort_by_cached_key(|file| Reverse(self.documents(file).iter().map(supplied).sum::<usize>()));
+        files
+    }
+
+    /// The fewest of `files` that supply what all of them do, preferring the earlier ones.
+    pub(crate) fn without_redundant(&self, mut files: Vec<&'a str>) -> Vec<&'a str> {
+        let mut missing = self.stable_paths();
+        files.retain(|file| {
+            let (documents, before) = (self.documents(file), missing.len());
+            missing.retain(|path| documents.iter().all(|values| json::get(values, path).is_null()));
+            missing.len() < before
+        });
         files
     }
 
@@ -71,7 +123,7 @@ impl<'a> InstalledValues<'a> {
         };
         let texts = files.texts().filter(|(_, text)| paths.iter().any(|path| mentions(text, path)));
         let candidates = texts.filter(|(file, text)| !is_manifest(text) && !files.is_default_values(file));
-        candidates.map(|(file, _)| file).filter(|file| self.snapshot.documents(file).iter().any(&is_match)).collect()
+        candidates.map(|(file, _)| file).filter(|file| self.documents(file).iter().any(&is_match)).collect()
     }
 }
 

@@ -3,21 +3,22 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::catalog::{Catalog, DeclaredOwner};
 use super::distance::{contradictions, is_closer_to_base};
 use super::owner::{application_sources, override_files, repository_name};
 use super::pipeline::{Pipeline, ResolvedPipeline};
 use super::release::InstalledValues;
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::repository::PlacementOptions;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Snapshot, default_values, is_kustomization};
-use crate::repository::json::{self, leaves, string};
+use crate::repository::json::{self, leaves, merge_maps, string};
 use crate::repository::live::{GitOpsOwner, LiveSource, OwnerKind};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild};
-use crate::repository::render::helm::{is_name_with_version, user_values};
+use crate::repository::render::helm::is_name_with_version;
 use crate::repository::render::objects;
 
 /// The source index of a `HelmRelease`, which has only one source.
@@ -30,6 +31,7 @@ pub(crate) struct Lookup<'a> {
     pub snapshot: Snapshot<'a>,
     pub workload: &'a WorkloadRef,
     pub live: &'a LiveSource,
+    pub desired: &'a ContainerResources,
     pub options: &'a PlacementOptions,
 }
 
@@ -40,6 +42,8 @@ pub(crate) struct CandidateSource {
     pub rendered: Option<Value>,
     /// Why the pipeline may not be the one that deploys the workload.
     pub unverified_reason: Option<String>,
+    /// The other Helmfile environments that the cluster may be. An edit must change all of them.
+    pub twins: Vec<Pipeline>,
 }
 
 impl<'a> Lookup<'a> {
@@ -61,10 +65,30 @@ impl<'a> Lookup<'a> {
             }
             Err(error) => return Err(error),
         };
-        let selected = self.select_among(self.unowned_pipelines()).map_err(|error| match error {
-            PlacementError::Absent { .. } => self.split_values_error().unwrap_or(error),
-            error => error,
-        })?;
+        let unowned = || {
+            let selected = self.select_among(self.unowned_pipelines()).map_err(|error| match error {
+                PlacementError::Absent { .. } => self.split_values_error().unwrap_or(error),
+                error => error,
+            });
+            self.confirm(selected?, unverified_reason.clone())
+        };
+        match self.select_in_helmfiles() {
+            Some(Ok(selected)) => self.confirm(selected, unverified_reason.clone()),
+            Some(Err(error @ (PlacementError::Ambiguous { .. } | PlacementError::NotRead { .. }))) => Err(error),
+            // The release may also have been installed without the helmfile.
+            Some(Err(error)) => unowned().map_err(|_| error),
+            None => unowned(),
+        }
+    }
+
+    /// Checks a source that no owner points to against the cluster.
+    fn confirm(
+        &self,
+        selected: CandidateSource,
+        unverified_reason: Option<String>,
+    ) -> Result<CandidateSource, PlacementError> {
+        let has_explicit_path = self.options.named_file().is_some();
+        let unverified_reason = unverified_reason.or_else(|| selected.unverified_reason.clone());
         if matches!(selected.resolved.leaf, Build::Helm(_))
             && self.live.release.is_none()
             && !has_explicit_path
@@ -101,7 +125,10 @@ impl<'a> Lookup<'a> {
     /// The refusal for a release whose values are spread over several files.
     fn split_values_error(&self) -> Option<PlacementError> {
         let installed = self.installed_values().filter(|installed| installed.matching_files().is_empty())?;
-        let files = installed.suppliers(&installed.stable_paths()).into_iter().map(str::to_owned).collect::<Vec<_>>();
+        let mut files = installed.suppliers(&installed.stable_paths());
+        // These belong to other releases.
+        files.retain(|file| !self.catalog.helmfiles.inputs.contains(*file));
+        let files = installed.without_redundant(files).into_iter().map(str::to_owned).collect::<Vec<_>>();
         let release = self.release_name().to_owned();
         (!files.is_empty()).then_some(PlacementError::SplitValues { release, files })
     }
@@ -154,9 +181,10 @@ impl<'a> Lookup<'a> {
     /// Why the build's values file may not be the only one that the release was installed with.
     fn values_mismatch(&self, leaf: &Build) -> Option<String> {
         let (installed, Build::Helm(helm)) = (self.installed_values()?, leaf) else { return None };
-        let explicit = self.options.values_file.as_ref();
+        let explicit = self.options.values_file.as_ref().filter(|_| helm.helmfile.is_none());
         let file = explicit.or(helm.files.last()).filter(|file| !self.snapshot.files.is_default_values(file))?;
-        let values = user_values(self.snapshot, &HelmBuild { files: vec![file.clone()], ..HelmBuild::default() });
+        let mut values = json!({});
+        merge_maps(&mut values, &installed.documents(file));
         if let Some(other) = installed.other_layer(&values) {
             return Some(format!("the installed release also has values from {other}, so {file} may be shared"));
         }
@@ -287,7 +315,7 @@ impl<'a> Lookup<'a> {
         pipelines
     }
 
-    fn release_name(&self) -> &str {
+    pub(crate) fn release_name(&self) -> &str {
         self.live
             .release_name()
             .or_else(|| self.live.label("app.kubernetes.io/instance"))

@@ -23,10 +23,10 @@ pub(crate) struct ScriptOutputs {
 }
 
 impl ScriptOutputs {
-    pub(crate) fn scan(snapshot: Snapshot<'_>) -> Self {
+    /// `scripts`: the name and text of each.
+    pub(crate) fn scan<'a>(scripts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
         let (mut paths, mut patterns) = (BTreeMap::new(), Vec::new());
-        for script in snapshot.files.under("").filter(|file| is_script(file)) {
-            let text = snapshot.text(script).unwrap_or_default();
+        for (script, text) in scripts.filter(|(file, text)| is_shell(file, text)) {
             for (number, line) in text.lines().enumerate() {
                 // A downloaded manifest does not count as generated: it has no source here, so a patch may override it.
                 if line.trim_start().starts_with('#') || line.contains("curl ") || line.contains("wget ") {
@@ -35,7 +35,7 @@ impl ScriptOutputs {
                 // The script may run in the root or in its own directory.
                 let written =
                     output_paths(line).into_iter().flat_map(|path| [join("", &path), join(folder(script), &path)]);
-                let written = written.chain([name_in_computed_directory(line, &text).map(|name| child("*", name))]);
+                let written = written.chain([name_in_computed_directory(line, text).map(|name| child("*", name))]);
                 let location = || format!("line {} of {script}", number + 1);
                 paths.extend(written.flatten().map(|path| (path, location())));
                 patterns.extend(computed_name_pattern(line).map(|pattern| (pattern, location())));
@@ -46,23 +46,24 @@ impl ScriptOutputs {
         Self { paths, patterns }
     }
 
-    /// The likely generator of a file, if its source is in this repository.
+    /// The command that appears to generate a file.
     pub(crate) fn generator_of(&self, snapshot: Snapshot<'_>, file: &str) -> Option<String> {
         let mut file_and_ancestors = [file].into_iter().chain(ancestors(file));
-        let hydrator =
-            || snapshot.has(&child(folder(file), "hydrator.metadata")).then(|| "Argo CD's source hydrator".to_owned());
-        let helm_template = || {
-            let text = snapshot.text(file)?;
-            let (chart, _) =
-                text.lines().find_map(|line| line.strip_prefix("# Source: "))?.split_once("/templates/")?;
-            Some(format!("`helm template` from chart {chart}"))
-        };
         // The name alone is weak evidence, so the file must also be a stream of objects, as a renderer's output is.
         let by_name = || self.paths.get(&child("*", base_name(file))).filter(|_| snapshot.documents(file).len() > 1);
         let by_pattern = || self.patterns.iter().find(|(pattern, _)| pattern.is_match(file)).map(|(_, script)| script);
-        let script = file_and_ancestors.find_map(|path| self.paths.get(path)).or_else(by_name).or_else(by_pattern);
-        script.cloned().or_else(hydrator).or_else(helm_template)
+        file_and_ancestors.find_map(|path| self.paths.get(path)).or_else(by_name).or_else(by_pattern).cloned()
     }
+}
+
+/// The tool that has left its mark in or beside a file that it generated.
+pub(crate) fn marked_generator(snapshot: Snapshot<'_>, file: &str) -> Option<String> {
+    if snapshot.has(&child(folder(file), "hydrator.metadata")) {
+        return Some("Argo CD's source hydrator".to_owned());
+    }
+    let text = snapshot.text(file)?;
+    let (chart, _) = text.lines().find_map(|line| line.strip_prefix("# Source: "))?.split_once("/templates/")?;
+    Some(format!("`helm template` from chart {chart}"))
 }
 
 /// Whether a comment at the top of the text forbids edits.
@@ -85,11 +86,13 @@ pub(crate) fn has_generated_header(text: &str) -> bool {
     comments.any(|comment| markers.iter().any(|marker| comment.contains(marker)))
 }
 
-fn is_script(file: &str) -> bool {
+/// Whether `>` is a redirection in a script.
+fn is_shell(file: &str, text: &str) -> bool {
     let name = base_name(file).to_lowercase();
     ["makefile", "justfile", "taskfile.yaml", "taskfile.yml", ".gitlab-ci.yml"].contains(&name.as_str())
         || matches!(name.rsplit_once('.'), Some((_, "sh" | "bash" | "mk" | "just")))
         || file.starts_with(".github/workflows/")
+        || text.starts_with("#!") && text.lines().next().is_some_and(|interpreter| interpreter.contains("sh"))
 }
 
 fn runs_generator(line: &str) -> bool {

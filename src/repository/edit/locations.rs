@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::helmfile::in_release;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::manifest::export::yaml;
 use crate::manifest::kustomization;
@@ -239,6 +240,9 @@ pub(crate) fn in_values(
 ) -> Vec<EditLocation> {
     let Build::Helm(helm) = &resolved.leaf else { return Vec::new() };
     let mut layers = Layers { lookup, path, shape, locations: Vec::new() };
+    if let Some(id) = &helm.helmfile {
+        layers.locations = in_release(lookup, id, path, shape);
+    }
     if let Some((parent, upstream)) = resolved.parents.split_last() {
         match &parent.build {
             Build::Helm(root) => layers.add_app_of_apps(root, &parent.owner, &helm.values),
@@ -251,7 +255,8 @@ pub(crate) fn in_values(
             let is_top_layer = index == 0;
             // Without an owner, there is no way to tell which other releases read the lower layers.
             if is_top_layer || !resolved.parents.is_empty() || lookup.options.named_file() == Some(file.as_str()) {
-                let has_only_defaults = file.ends_with("/values.yaml") && helm.files.is_empty();
+                let has_only_defaults =
+                    (file.ends_with("/values.yaml") || helm.helmfile.is_some()) && helm.files.is_empty();
                 layers.add_file(file, !is_top_layer || has_only_defaults);
             }
         }

@@ -9,7 +9,6 @@ use serde_json::{Value, json};
 
 use crate::core::model::resources::{ResourceKey, Resources};
 use crate::manifest::path::{Segment, Shape, dotted, segments};
-use crate::repository::discovery::distance::prefer;
 use crate::repository::discovery::select::Lookup;
 use crate::repository::json::{self, JsonPath, key, last_key};
 use crate::repository::render::build::{Build, HelmBuild};
@@ -162,39 +161,4 @@ fn conventional_candidates(values: &Value, workload: &str) -> Vec<Candidate> {
         }
     });
     candidates
-}
-
-/// For a chart that cannot be rendered: the one resources block whose quantities are the live or the desired ones. Its
-/// path must contain every part of the workload's name that is not in the release or chart name, because other
-/// workloads may read a more general block.
-pub(crate) fn matching_block(
-    lookup: &Lookup<'_>,
-    release_name: &str,
-    values: &Value,
-    container: &str,
-    desired: &Resources,
-) -> Option<JsonPath> {
-    let live = json::container_resources(&lookup.live.workload, container)?;
-    let common = format!("{release_name}-{}", lookup.live.label("helm.sh/chart").unwrap_or_default());
-    let own_tokens = lookup.workload.name.split('-').filter(|token| !common.split('-').any(|part| part == *token));
-    let (own_tokens, mut blocks) = (own_tokens.collect::<Vec<_>>(), Vec::new());
-    json::walk(values, &mut Vec::new(), &mut |path, value| {
-        let block = json::resources(value);
-        let agrees = block.present().all(|(key, value)| [live.get(key), desired.get(key)].contains(&Some(value)));
-        // The suffix matches both `containers` and `initContainers`.
-        let is_other_container = path
-            .windows(2)
-            .any(|pair| last_key(&pair[..1]).ends_with("ontainers") && !["", container].contains(&last_key(pair)));
-        let is_specific = || own_tokens.iter().all(|token| dotted(path).to_lowercase().contains(token));
-        if !block.is_empty() && agrees && !is_other_container && is_specific() {
-            blocks.push(path.to_vec());
-        }
-    });
-    let has_key = |path: &JsonPath, is_match: &dyn Fn(&str) -> bool| {
-        path.iter().any(|segment| matches!(segment, Segment::Key(key) if is_match(key)))
-    };
-    let name = &lookup.workload.name;
-    prefer(&mut blocks, |path| has_key(path, &|key| name == key || name.ends_with(&format!("-{key}"))));
-    prefer(&mut blocks, |path| has_key(path, &|key| key == container));
-    if blocks.len() == 1 { blocks.pop() } else { None }
 }

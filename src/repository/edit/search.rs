@@ -2,25 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::Value;
-
-use super::generated::{ScriptOutputs, has_generated_header};
-use super::locations::{EditLocation, at_values_path, in_manifests, in_values, path_below_layer};
-use super::probe::{is_block, matching_block, probe};
+use super::generated::ScriptOutputs;
+use super::helmfile::set_in_template;
+use super::locations::{EditLocation, at_values_path, in_manifests, in_values};
+use super::probe::probe;
+use super::risks::Risks;
+use super::target::Target;
 use super::templates::{in_templates, is_hard_coded};
 use super::verify::{Verdict, Verifier};
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::inject::{InjectedChange, request_above_limit_message};
-use crate::manifest::path::{self, Shape, dotted, segments};
+use crate::manifest::path::{self, Shape, dotted};
 use crate::manifest::{chart_template, gotmpl};
+use crate::repository::consumers::{Consumer, Consumers, Usage};
 use crate::repository::deploy::DeployMethod;
 use crate::repository::discovery::pipeline::narrow;
-use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::discovery::select::Lookup;
 use crate::repository::error::PlacementError;
 use crate::repository::files::{Edits, Snapshot, is_gotmpl, is_kustomization};
-use crate::repository::json::{self, JsonPath, string};
+use crate::repository::json;
 use crate::repository::render::build::{Build, plugin_reason};
-use crate::repository::render::helm::{effective_values, user_values};
+use crate::repository::render::helm::effective_values;
 
 /// The most locations that are tried for one container.
 const MAX_LOCATIONS: usize = 24;
@@ -38,28 +40,31 @@ pub struct Placement {
     pub unverified: Option<String>,
     /// Other environments and fields that change too, which `--allow-shared` permits.
     pub shared_with: BTreeSet<String>,
+    /// What refers to an edited file and was not rendered.
+    pub unknown_consumers: BTreeSet<Consumer>,
     pub deploy: DeployMethod,
 }
 
 struct Search<'a> {
     verifier: Verifier<'a>,
     script_outputs: &'a ScriptOutputs,
+    consumers: &'a Consumers,
     desired: &'a ContainerResources,
     /// The edits planned for earlier workloads, and those accepted so far for this one.
     edits: Edits,
     /// The resources with `edits` applied.
     current: ContainerResources,
-    shared_with: BTreeSet<String>,
-    unverified: Option<String>,
+    /// Those of `edits`.
+    risks: Risks,
 }
 
-/// Finds the edit that gives a workload the `desired` resources. Writes nothing to the work tree.
+/// Finds the edit that gives a workload its desired resources. Writes nothing to the work tree.
 pub(crate) fn place(
     lookup: Lookup<'_>,
     script_outputs: &ScriptOutputs,
-    desired: &ContainerResources,
+    consumers: &Consumers,
 ) -> Result<Placement, PlacementError> {
-    let selected = lookup.select()?;
+    let (selected, desired) = (lookup.select()?, lookup.desired);
     let leaf = narrow(lookup.catalog, &selected.resolved.leaf, &lookup.definitions());
     let output = lookup.catalog.renderer.render(lookup.snapshot, &leaf, lookup.live.release.as_ref());
     let unverified = output.incomplete_reason.as_deref().or_else(|| selected.resolved.incomplete_reason());
@@ -70,10 +75,10 @@ pub(crate) fn place(
         (rendered, _) => rendered.clone().unwrap_or_default(),
     };
     let path_of = |name: &String| {
-        Ok((name.clone(), block_path(&lookup, &selected, &object, name, desired, output.incomplete_reason.as_deref())?))
+        Ok((name.clone(), Target::find(&lookup, &selected, &object, name, output.incomplete_reason.as_deref())?))
     };
-    let block_paths = desired.keys().map(path_of).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
-    let mut verifier = Verifier { lookup, selected: &selected, block_paths, goal: ContainerResources::new() };
+    let targets = desired.keys().map(path_of).collect::<Result<BTreeMap<_, _>, PlacementError>>()?;
+    let mut verifier = Verifier { lookup, selected: &selected, targets, goal: ContainerResources::new() };
     let (current, mut changes) = (verifier.resources(&object), Vec::new());
     reject_plugin_mismatch(&lookup, &leaf, &current, desired)?;
     for ((name, target), original) in desired.iter().zip(current.values()) {
@@ -88,10 +93,10 @@ pub(crate) fn place(
         }
     }
     let edits = lookup.snapshot.edits.clone();
-    let mut search =
-        Search { verifier, script_outputs, desired, edits, current, shared_with: BTreeSet::new(), unverified };
+    let risks = Risks { unverified, ..Risks::default() };
+    let mut search = Search { verifier, script_outputs, consumers, desired, edits, current, risks };
     desired.keys().try_for_each(|container| search.place_container(container))?;
-    let Search { edits: mut files, shared_with, unverified, .. } = search;
+    let Search { edits: mut files, risks: Risks { shared_with, unverified, unknown_consumers }, .. } = search;
     files.retain(|file, text| lookup.snapshot.edits.get(file) != Some(text));
     let original_files =
         files.keys().filter_map(|file| Some((file.clone(), lookup.snapshot.text(file)?.into_owned()))).collect();
@@ -99,7 +104,7 @@ pub(crate) fn place(
     let inputs = builds.flat_map(|build| lookup.catalog.inputs(build).ordered.clone());
     let inputs = inputs.chain(lookup.override_files(&selected.resolved)).collect();
     let deploy = DeployMethod::of(&lookup, &selected, &leaf);
-    Ok(Placement { files, original_files, inputs, changes, unverified, shared_with, deploy })
+    Ok(Placement { files, original_files, inputs, changes, unverified, shared_with, unknown_consumers, deploy })
 }
 
 /// Refuses a source behind an Argo CD plugin unless git has the live or the desired resources. Plugins are never run,
@@ -124,48 +129,6 @@ fn reject_plugin_mismatch(
     Err(PlacementError::Unrenderable { workload: lookup.workload.clone(), reason })
 }
 
-/// The path of a container's resources in `object`: the rendered workload, or the values of an unrenderable chart.
-fn block_path(
-    lookup: &Lookup<'_>,
-    selected: &CandidateSource,
-    object: &Value,
-    container: &str,
-    desired: &ContainerResources,
-    incomplete_reason: Option<&str>,
-) -> Result<JsonPath, PlacementError> {
-    let (origin, name) = (selected.pipeline.label(), container.to_owned());
-    if selected.rendered.is_some() {
-        return json::resources_path(object, container).ok_or_else(|| {
-            let present = json::containers(object).map(|(_, entry)| string(&entry["name"]).to_owned()).collect();
-            PlacementError::ContainerNotInSource {
-                workload: lookup.workload.to_string(),
-                container: name,
-                origin,
-                present,
-            }
-        });
-    }
-    if let Some(values_path) = lookup.options.values_paths.get(container) {
-        // A `--values-path` starts at the top of the file, which may be above the values.
-        let layers = in_values(lookup, &selected.resolved, &[], Shape::Resources);
-        let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.options.named_file());
-        let path = layers.filter_map(|layer| path_below_layer(&layer.path, values_path)).min_by_key(Vec::len);
-        let holds_block =
-            |node: &Value| node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty);
-        let path = path.filter(|path| holds_block(json::get(object, path)));
-        let origin = format!("{values_path} of {origin}");
-        return path.ok_or(PlacementError::NoEffect { container: name, origin, is_hard_coded: false });
-    }
-    let conventional =
-        segments(&if desired.len() == 1 { "resources".to_owned() } else { format!("{container}.resources") });
-    let conventional =
-        (lookup.options.values_file.is_some() && json::get(object, &conventional).is_object()).then_some(conventional);
-    let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release_name.as_str() } else { "" };
-    let path = matching_block(lookup, release, object, container, &desired[container]).or(conventional);
-    let reason = incomplete_reason.unwrap_or_default().to_owned();
-    path.ok_or(PlacementError::UnknownKey { container: name, reason })
-}
-
 impl Search<'_> {
     /// The desired values that the container does not have yet.
     fn remaining(&self, container: &str) -> Resources {
@@ -179,22 +142,47 @@ impl Search<'_> {
         let (renderer, mut refusal) = (&self.verifier.lookup.catalog.renderer, self.no_effect(container));
         // Discard failures from before this search.
         renderer.take_transient_failure();
-        for location in self.locations(container) {
-            match self.attempt(&location, container) {
+        let locations = self.locations(container);
+        let incomplete = |search: &Self, reason| {
+            let (container, origin) = (container.to_owned(), search.verifier.selected.pipeline.label());
+            PlacementError::IncompleteSearch { container, origin, reason }
+        };
+        // A failed probe may have hidden the values key.
+        let probe_failure = renderer.take_transient_failure();
+        if let Some(reason) =
+            probe_failure.clone().filter(|_| locations.iter().all(|one| self.is_chart_template(&one.file)))
+        {
+            return Err(incomplete(self, reason));
+        }
+        // In a helmfile, a template action only leads to the state value behind it.
+        let is_helmfile = self.verifier.selected.resolved.leaf.helmfile().is_some();
+        let rank = |error: &PlacementError| {
+            if is_helmfile && matches!(error, PlacementError::Uneditable(_)) { 1 } else { error.rank() }
+        };
+        for location in locations {
+            let before = self.remaining(container);
+            let (result, failure) = (self.attempt(&location, container), renderer.take_transient_failure());
+            match (result, failure) {
+                (Ok(()), _) if self.remaining(container).is_empty() => return Ok(()),
+                (Ok(()), _) if self.remaining(container) != before => {}
                 // A patch on top of generated output would hide later changes to its source.
-                Err(error @ PlacementError::Generated { generator: Some(_), .. }) => return Err(error),
+                (Err(error @ PlacementError::Generated { generator: Some(_), .. }), _) => return Err(error),
+                (Err(PlacementError::Consumed { file, consumer }), _) if consumer.usage == Usage::Writes => {
+                    return Err(PlacementError::Consumed { file, consumer });
+                }
                 // A hard-coded block with a side effect belongs to another container that has the same resources.
-                Err(PlacementError::SideEffect { file, .. }) if self.is_chart_template(&file) => {}
-                Err(error) if error.rank() > refusal.rank() => refusal = error,
-                Ok(()) if self.remaining(container).is_empty() => return Ok(()),
+                (Err(PlacementError::SideEffect { file, .. }), _) if self.is_chart_template(&file) => {}
+                (Ok(()), Some(_)) if matches!(refusal, PlacementError::SideEffect { .. }) => return Err(refusal),
+                // This may be the right location, so a failure must not lead to the next one.
+                (Ok(()) | Err(PlacementError::Shared { .. } | PlacementError::Consumed { .. }), Some(reason)) => {
+                    return Err(incomplete(self, reason));
+                }
+                (Err(error), _) if rank(&error) > rank(&refusal) => refusal = error,
                 _ => {}
             }
         }
-        // After a transient failure, "no effect" is unproven: the failed render may have been for the right location.
-        Err(match (refusal, renderer.take_transient_failure()) {
-            (PlacementError::NoEffect { container, origin, .. }, Some(reason)) => {
-                PlacementError::IncompleteSearch { container, origin, reason }
-            }
+        Err(match (refusal, probe_failure) {
+            (PlacementError::NoEffect { .. }, Some(reason)) => incomplete(self, reason),
             (refusal, _) => refusal,
         })
     }
@@ -224,7 +212,28 @@ impl Search<'_> {
         let (lookup, resolved) = (&Lookup { snapshot, ..self.verifier.lookup }, &selected.resolved);
         let path_and_file = options.values_paths.get(container).zip(options.named_file());
         let mut candidates = match (&resolved.leaf, &selected.rendered, path_and_file) {
-            (_, None, _) => in_values(lookup, resolved, &self.verifier.block_paths[container], Shape::Resources),
+            (_, None, _) => {
+                let keys = self.verifier.targets[container].keys();
+                keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape)).collect()
+            }
+            (Build::Helm(helm), _, Some((path, file))) => {
+                // The path may also lead to flat keys, to one of them, or to a state value of a helmfile.
+                let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
+                let probed = keys.iter().flat_map(|(path, shape)| in_values(lookup, resolved, path, *shape));
+                let is_named = |location: &EditLocation| {
+                    let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
+                    let holder = dotted(&location.path[..location.path.len().saturating_sub(1)]);
+                    matches!(location.shape, Shape::Quantity(_))
+                        && (holder == *path
+                            || holder == parent
+                                && !json::get(
+                                    &snapshot.documents(file).pop().unwrap_or_default(),
+                                    &path::segments(path),
+                                )
+                                .is_null())
+                };
+                probed.filter(is_named).chain(at_values_path(lookup, resolved, file, path)).collect()
+            }
             (_, _, Some((path, file))) => at_values_path(lookup, resolved, file, path),
             (Build::Helm(helm), ..) => {
                 let keys = probe(&self.verifier.lookup, helm, container, &self.remaining(container));
@@ -287,11 +296,16 @@ impl Search<'_> {
                 continue;
             }
             if rendered[container] != self.current[container] {
-                self.reject_generated(location)?;
-                let unverified = self.check_against_release(location, &values)?;
-                self.check_other_environments(&edits, &edited)?;
-                self.unverified = self.unverified.take().or(unverified);
-                self.shared_with.extend(allowed_side_effect);
+                if !self.verifier.changes_twins(&edits) {
+                    break;
+                }
+                let mut risks = self.risks.clone();
+                risks.check_generated(&self.verifier.lookup, self.script_outputs, location)?;
+                risks.check_against_release(&self.verifier, &edits, location, &values)?;
+                risks.check_other_environments(&self.verifier, self.consumers, &edits, &edited)?;
+                risks.check_consumers(&self.verifier, self.consumers, &edits, &edited)?;
+                risks.shared_with.extend(allowed_side_effect);
+                self.risks = risks;
                 (self.edits, self.current) = (edits, rendered);
             }
             break;
@@ -302,7 +316,7 @@ impl Search<'_> {
     /// Whether the field of a `Verdict::SideEffect` is in the container's own resources.
     fn is_in_block(&self, field: &str, container: &str) -> bool {
         let workload = self.verifier.lookup.workload;
-        field.starts_with(&dotted(&self.verifier.block_paths[container]))
+        matches!(&self.verifier.targets[container], Target::Block(path) if field.starts_with(&dotted(path)))
             && field.ends_with(&format!("{} {}", workload.kind.name(), workload.name))
     }
 
@@ -315,8 +329,8 @@ impl Search<'_> {
     fn edits_with(&self, location: &EditLocation, values: &Resources) -> Result<Edits, PlacementError> {
         let (mut edits, file) = (self.edits.clone(), &location.file);
         edits.extend(location.setup.clone());
-        let text =
-            Snapshot { edits: &edits, ..self.verifier.lookup.snapshot }.text(file).unwrap_or_default().into_owned();
+        let snapshot = Snapshot { edits: &edits, ..self.verifier.lookup.snapshot };
+        let text = snapshot.text(file).unwrap_or_default();
         let set = if self.is_chart_template(file) {
             chart_template::set
         } else if is_gotmpl(file) {
@@ -324,65 +338,12 @@ impl Search<'_> {
         } else {
             path::set
         };
-        let new = set(&text, &location.path, location.shape, values)
+        let helmfile = self.verifier.selected.resolved.leaf.helmfile();
+        let new = helmfile
+            .and_then(|id| set_in_template(snapshot, id, location, values))
+            .unwrap_or_else(|| set(&text, &location.path, location.shape, values))
             .map_err(|error| PlacementError::uneditable(error, file))?;
         edits.insert(file.clone(), new);
         Ok(edits)
-    }
-
-    fn reject_generated(&self, location: &EditLocation) -> Result<(), PlacementError> {
-        let snapshot = self.verifier.lookup.snapshot;
-        for file in location.setup.keys().chain([&location.file]) {
-            let generator = self.script_outputs.generator_of(snapshot, file);
-            if generator.is_some() || snapshot.text(file).is_some_and(|text| has_generated_header(&text)) {
-                return Err(PlacementError::Generated { file: file.clone(), generator });
-            }
-        }
-        Ok(())
-    }
-
-    /// Compares the values to be replaced with those of the installed release, whose other files and `--set` flags are
-    /// unknown. If they differ, a later layer may override the edit. That is an error, unless the user named the file
-    /// and no other file has the installed values. In that case, returns why the edit is unverified.
-    fn check_against_release(
-        &self,
-        location: &EditLocation,
-        values: &Resources,
-    ) -> Result<Option<String>, PlacementError> {
-        let Verifier { lookup, selected, .. } = &self.verifier;
-        let (Some(installed), Build::Helm(helm)) = (lookup.installed_values(), &selected.resolved.leaf) else {
-            return Ok(None);
-        };
-        if !helm.uses_release_values || !selected.resolved.parents.is_empty() || helm.files.is_empty() {
-            return Ok(None);
-        }
-        let (in_git, file) = (user_values(lookup.snapshot, helm), &location.file);
-        let differing = values.present().filter_map(|(key, _)| {
-            let rest = if location.shape == Shape::Resources { json::key_path(key) } else { Vec::new() };
-            let path = [location.path.clone(), rest].concat();
-            let quantity_in = |helm_values: &Value| json::quantity(key, json::get(helm_values, &path));
-            let differs = quantity_in(&in_git) != quantity_in(installed.config);
-            differs.then_some(path)
-        });
-        let (unset, replaced) = differing.partition::<Vec<_>, _>(|path| json::get(&in_git, path).is_null());
-        let reason = match installed.suppliers(&replaced).first() {
-            _ if unset.is_empty() && replaced.is_empty() => return Ok(None),
-            Some(other) => format!("the installed release has the resources from {other}"),
-            None if lookup.options.values_file.is_some() => {
-                return Ok(Some(format!("the resources of the installed release differ from {file}")));
-            }
-            None => "the installed release has different requests or limits".to_owned(),
-        };
-        Err(PlacementError::Unconfirmed { workload: lookup.workload.clone(), origin: file.clone(), reason })
-    }
-
-    /// Refuses an edit that changes another environment or, with `--allow-shared`, records that environment.
-    fn check_other_environments(&mut self, edits: &Edits, edited: &BTreeSet<&str>) -> Result<(), PlacementError> {
-        let Some((file, other)) = self.verifier.affected_environment(edits, edited) else { return Ok(()) };
-        if !self.verifier.lookup.options.allow_shared {
-            return Err(PlacementError::Shared { file, other });
-        }
-        self.shared_with.insert(other);
-        Ok(())
     }
 }

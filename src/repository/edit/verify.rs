@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use super::helmfile::{Effect, affected_releases};
+use super::target::Target;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::manifest::path::{Segment, dotted};
 use crate::repository::discovery::catalog::DeclaredOwner;
-use crate::repository::discovery::pipeline::{ParentStage, narrow};
+use crate::repository::discovery::pipeline::{ParentStage, Pipeline, narrow};
 use crate::repository::discovery::select::{CandidateSource, Lookup};
 use crate::repository::files::{Edits, Snapshot, child, default_values, is_kustomization};
-use crate::repository::json::{self, JsonPath, differences, string};
+use crate::repository::json::{self, differences, string};
 use crate::repository::render::Output;
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, values_variants};
 use crate::repository::render::helm::effective_values;
@@ -19,8 +21,8 @@ use crate::repository::render::helm::effective_values;
 pub(crate) struct Verifier<'a> {
     pub lookup: Lookup<'a>,
     pub selected: &'a CandidateSource,
-    /// The path of each container's resources block in the rendered workload, or in an unrenderable chart's values.
-    pub block_paths: BTreeMap<String, JsonPath>,
+    /// Where each container's resources are in the rendered workload, or in an unrenderable chart's values.
+    pub targets: BTreeMap<String, Target>,
     /// The resources that each container must end up with.
     pub goal: ContainerResources,
 }
@@ -32,6 +34,16 @@ pub(crate) enum Verdict {
     Broken,
     /// Another field changes. Holds its description, usually `PATH of KIND NAME`.
     SideEffect(String),
+}
+
+/// Another environment that reads an edited file.
+pub(crate) struct Affected {
+    pub file: String,
+    pub label: String,
+    /// Set if it cannot be rendered, and so is only assumed to change.
+    pub unrendered_reason: Option<String>,
+    /// The helmfile, if this is its default environment and nothing in the helmfile is meant for that.
+    pub unused_default_of: Option<String>,
 }
 
 impl Verifier<'_> {
@@ -96,7 +108,7 @@ impl Verifier<'_> {
     }
 
     pub(crate) fn resources(&self, object: &Value) -> ContainerResources {
-        self.block_paths.iter().map(|(name, path)| (name.clone(), json::resources(json::get(object, path)))).collect()
+        self.targets.iter().map(|(name, target)| (name.clone(), target.read(object))).collect()
     }
 
     /// Whether `path` is a request or limit that has its final value.
@@ -104,30 +116,54 @@ impl Verifier<'_> {
         let has_goal_value = |goal: &Resources, key: ResourceKey| {
             goal.get(key).is_some() && json::quantity(key, json::get(object, path)) == goal.get(key)
         };
-        self.block_paths.iter().any(|(name, block)| {
-            let key = ResourceKey::ALL
-                .into_iter()
-                .find(|key| path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)));
-            key.zip(self.goal.get(name)).is_some_and(|(key, goal)| has_goal_value(goal, key))
+        self.targets.iter().any(|(name, target)| {
+            target.key_at(path).zip(self.goal.get(name)).is_some_and(|(key, goal)| has_goal_value(goal, key))
         })
     }
 
-    /// The first other environment that `edits` would change: the edited file that it reads, and its label.
-    pub(crate) fn affected_environment(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Option<(String, String)> {
-        let new_tree = Snapshot { edits, ..self.lookup.snapshot };
-        // A build that cannot be rendered is assumed to change with its inputs.
-        let describe = |label: String, comparison: Result<bool, String>| match comparison {
-            Ok(is_changed) => is_changed.then_some(label),
-            Err(reason) => Some(format!("an input of {label}, which cannot be rendered: {reason}")),
+    /// Whether the edit reaches every environment that the cluster may be.
+    pub(crate) fn changes_twins(&self, edits: &Edits) -> bool {
+        let Lookup { catalog, snapshot: old_tree, .. } = self.lookup;
+        let new_tree = Snapshot { edits, ..old_tree };
+        let resources = |twin: &Pipeline| {
+            let (output, position) = self.render_leaf(new_tree, &twin.resolve(catalog, new_tree).ok()?.leaf);
+            Some(self.resources(&output.objects[position?]))
         };
-        let declared =
-            |owner: &DeclaredOwner| describe(owner.pipeline.label(), self.owner_differs(owner, new_tree, edited));
-        let undeclared = |build: Build| describe(build.label(), self.build_differs(&build, &build, new_tree, edited));
-        edited.iter().find_map(|file| {
-            let other = self.declared_readers(file).into_iter().find_map(declared);
-            let other = other.or_else(|| self.undeclared_readers(file).into_iter().find_map(undeclared))?;
-            Some(((*file).to_owned(), other))
-        })
+        self.selected.twins.iter().all(|twin| resources(twin) == resources(&self.selected.pipeline))
+    }
+
+    /// The other environments that `edits` change or may change. Stops at the first that is known to change, unless
+    /// `--allow-shared` is set.
+    pub(crate) fn affected_environments(&self, edits: &Edits, edited: &BTreeSet<&str>) -> Vec<Affected> {
+        let (new_tree, mut affected) = (Snapshot { edits, ..self.lookup.snapshot }, Vec::new());
+        let compare = |build: &Build| self.build_differs(build, build, new_tree, edited);
+        for file in edited {
+            let declared = self.declared_readers(file).into_iter();
+            let declared =
+                declared.map(|owner| (owner.pipeline.label(), self.owner_differs(owner, new_tree, edited), None));
+            let releases = affected_releases(&self.lookup, &self.selected.resolved.leaf, new_tree, file).into_iter();
+            let releases = releases.map(|(release, effect)| {
+                let comparison = match effect {
+                    Effect::Changed => Ok(true),
+                    Effect::Render(build) => compare(&build),
+                    Effect::Unknown(reason) => Err(reason),
+                };
+                (release.label(), comparison, release.may_be_unused.then(|| release.environment.root.clone()))
+            });
+            let undeclared =
+                self.undeclared_readers(file).into_iter().map(|build| (build.label(), compare(&build), None));
+            for (label, comparison, unused_default_of) in declared.chain(releases).chain(undeclared) {
+                let is_certain = comparison == Ok(true) && unused_default_of.is_none();
+                if comparison != Ok(false) {
+                    let (file, unrendered_reason) = ((*file).to_owned(), comparison.err());
+                    affected.push(Affected { file, label, unrendered_reason, unused_default_of });
+                }
+                if is_certain && !self.lookup.options.allow_shared {
+                    return affected;
+                }
+            }
+        }
+        affected
     }
 
     /// The declared owners of other environments that read `file`.
@@ -169,12 +205,13 @@ impl Verifier<'_> {
             (Ok(old), Ok(new)) => self.build_differs(&old, &new, new_tree, edited),
             // If a complete render has the owner on one side only, the edit adds or removes it.
             (Ok(_), Err(reason)) | (Err(reason), Ok(_)) => reason.map_or(Ok(true), Err),
+            (Err(Some(reason)), Err(_)) if edited.iter().any(|file| owner.leaf_reads(file)) => Err(reason),
             (Err(_), Err(_)) => Ok(false),
         }
     }
 
     /// Whether the output of a build changes. The error is why it cannot be rendered, if it reads an edited file.
-    fn build_differs(
+    pub(crate) fn build_differs(
         &self,
         old_build: &Build,
         new_build: &Build,
@@ -242,6 +279,7 @@ impl Verifier<'_> {
                 other_values.extend(catalog.values_outside_chart(chart));
             }
         }
+        other_values.retain(|values| !catalog.helmfiles.inputs.contains(*values));
         let declared = catalog.owners.iter().flat_map(|owner| [&owner.pipeline.root, &owner.leaf]);
         for build in self.selected.resolved.builds().chain(declared) {
             if let Build::Helm(declared) = build {
@@ -255,7 +293,9 @@ impl Verifier<'_> {
         };
         let mut builds = other_values.into_iter().map(|values| build(&[values])).collect::<Vec<_>>();
         if !has_owner && helm.uses_release_values && helm.files == [file] {
-            builds.extend(catalog.values_on_top_of(file).into_iter().map(|values| build(&[file, values])));
+            let upper =
+                catalog.values_on_top_of(file).into_iter().filter(|values| !catalog.helmfiles.inputs.contains(*values));
+            builds.extend(upper.map(|values| build(&[file, values])));
         }
         builds
     }

@@ -49,6 +49,35 @@ pub struct HelmBuild {
     pub values: Value,
     /// `--set` values, which override everything.
     pub parameters: BTreeMap<String, Value>,
+    /// Set for a Helmfile release, whose layers are merged into `values`.
+    pub helmfile: Option<HelmfileRelease>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct HelmfileEnvironment {
+    /// The outermost helmfile.
+    pub root: String,
+    pub name: String,
+    /// What an unknown part of a path stands for, as in `values/{{ env "STAGE" }}.yaml`.
+    pub variable: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HelmfileRelease {
+    pub environment: HelmfileEnvironment,
+    /// The position among the releases of the environment.
+    pub index: usize,
+    /// The files that its values come from.
+    pub inputs: BTreeSet<String>,
+    /// Why some of its values are not known.
+    pub unknown_reason: Option<String>,
+}
+
+impl HelmfileEnvironment {
+    pub(crate) fn label(&self, release: &str) -> String {
+        let variable = self.variable.as_ref().map_or_else(String::new, |value| format!(" for {value}"));
+        format!("release {release} in environment {}{variable} ({})", self.name, self.root)
+    }
 }
 
 /// Why the render of a directory with a plugin is missing or incomplete.
@@ -85,11 +114,16 @@ impl Build {
         Self::Manifests(Manifests { path, entries: vec![file.to_owned()], ..Manifests::default() })
     }
 
+    pub(crate) fn helmfile(&self) -> Option<&HelmfileRelease> {
+        if let Self::Helm(helm) = self { helm.helmfile.as_ref() } else { None }
+    }
+
     /// A short name for messages.
     pub fn label(&self) -> String {
         match self {
             Self::Manifests(Manifests { entries, .. }) if entries.len() == 1 => entries[0].clone(),
             Self::Manifests(Manifests { path, .. }) => format!("{}/", if path.is_empty() { "." } else { path }),
+            Self::Helm(HelmBuild { helmfile: Some(id), release_name, .. }) => id.environment.label(release_name),
             Self::Helm(helm) => match (helm.files.last(), &helm.chart) {
                 (Some(file), _) => file.clone(),
                 (None, ChartSource::Local(directory)) => child(directory, "Chart.yaml"),
@@ -127,7 +161,8 @@ impl Inputs {
                 if let ChartSource::Local(directory) = &helm.chart {
                     inputs.add_chart(files, directory);
                 }
-                helm.files.iter().for_each(|file| inputs.add(files, file));
+                let layers = helm.helmfile.iter().flat_map(|id| &id.inputs);
+                helm.files.iter().chain(layers).for_each(|file| inputs.add(files, file));
             }
             Build::Unsupported(_) => {}
         }

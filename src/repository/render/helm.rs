@@ -88,6 +88,7 @@ impl Renderer {
         let files = helm.files.iter().filter(|file| snapshot.has(file));
         let templates = files.clone().filter(|file| is_gotmpl(file));
         incomplete_reasons.extend(templates.map(|file| format!("the template actions in {file} were not evaluated")));
+        incomplete_reasons.extend(helm.helmfile.as_ref().and_then(|id| id.unknown_reason.clone()));
         let texts = files.map(|file| snapshot.masked_text(file).into_owned()).chain([helm.inline_values().to_string()]);
         let layers = release_values(helm, release).map(Value::to_string).into_iter().chain(texts);
         for (index, text) in layers.enumerate() {

@@ -79,7 +79,7 @@ impl Renderer {
 
     pub(crate) fn inputs(&self, files: &Files, build: &Build) -> Arc<Inputs> {
         let key = match build {
-            Build::Helm(helm) => format!("{:?}{:?}", helm.chart, helm.files),
+            Build::Helm(helm) => format!("{:?}{:?}{:?}", helm.chart, helm.files, helm.helmfile),
             other => format!("{other:?}"),
         };
         self.inputs.borrow_mut().entry(key).or_insert_with(|| Arc::new(Inputs::of(files, build))).clone()

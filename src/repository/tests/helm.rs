@@ -219,7 +219,7 @@ async fn a_remote_chart_is_downloaded_unless_offline() {
 const LARGER_RESOURCES: &str = "resources: {requests: {cpu: 150m}}\n";
 
 /// A chart and `files`, with a live release whose user-supplied values are `config`.
-fn installed(files: &[(&str, &str)], config: &str) -> WorkTree {
+pub(super) fn installed(files: &[(&str, &str)], config: &str) -> WorkTree {
     let mut tree = chart(BLOCK, RESOURCES).with(files);
     tree.live.workload["metadata"]["annotations"]["meta.helm.sh/release-name"] = json!("web");
     tree.live.release = Some(stored_release(&json_documents(config).pop().unwrap_or_default()));
@@ -237,6 +237,23 @@ fn a_tag_from_the_command_line_does_not_select_the_file_that_pins_one() {
     assert!(tree.refusal().ends_with("several sources: chart/values-prod.yaml, chart/values-test.yaml"));
     tree.options.values_file = Some("chart/values-test.yaml".to_owned());
     tree.assert_edit(&[CONFIG_FILE, "chart/values-test.yaml"], |tree| tree.render(TEST), &[PROD]);
+}
+
+#[rstest]
+#[case::image("image: {repository: api}\nresources: {requests: {cpu: 150m}}\n")]
+#[case::resources("image: {repository: web}\nresources: {requests: {cpu: 1}}\n")]
+#[ignore = "needs helm"]
+fn the_file_that_equals_the_installed_values_is_preferred(#[case] other: &str) {
+    let values = format!("image: {{repository: web}}\n{LARGER_RESOURCES}");
+    installed(&[("a.yaml", other), ("b.yaml", &values)], &values).edit(&["b.yaml"]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_committed_value_does_not_make_another_environment_the_closest() {
+    let committed = LARGER_RESOURCES.replace("150m", "250m");
+    let tree = installed(&[("prod.yaml", &committed), ("test.yaml", LARGER_RESOURCES)], LARGER_RESOURCES);
+    assert!(tree.refusal().ends_with("several sources: prod.yaml, test.yaml"));
 }
 
 #[test]

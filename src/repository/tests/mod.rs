@@ -1,7 +1,9 @@
 //! Placement in small repositories. The ignored tests run kubectl and helm on the edited tree, and need both installed:
 //! `cargo test --lib repository:: -- --ignored`.
 
+mod consumers;
 mod helm;
+mod helmfile;
 mod kustomize;
 mod owners;
 mod render_cache;
@@ -119,12 +121,23 @@ impl WorkTree {
         self
     }
 
-    fn place(&self) -> Result<Placement, PlacementError> {
+    fn request(&self) -> (Repository, WorkloadRef, ContainerResources) {
         let files = Files::read(self.directory.path(), self.names.clone());
         let repository = Repository::new(files, Renderer::new(self.tools.clone()).unwrap(), &self.remotes);
         let workload =
             WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: self.workload_name.into() };
-        repository.place(&workload, &self.live, &containers(&[("app", "requests.cpu=250m")]), &self.options)
+        (repository, workload, containers(&[("app", "requests.cpu=250m")]))
+    }
+
+    fn place(&self) -> Result<Placement, PlacementError> {
+        let (repository, workload, desired) = self.request();
+        repository.place(&workload, &self.live, &desired, &self.options)
+    }
+
+    #[track_caller]
+    fn advice(&self) -> Advice {
+        let (repository, workload, desired) = self.request();
+        repository.advise(&workload, &self.live, &desired, &self.options, &self.place().unwrap_err())
     }
 
     #[track_caller]

@@ -4,7 +4,7 @@
 use rstest::rstest;
 
 use super::*;
-use crate::repository::render::build::{Build, ChartSource, HelmBuild};
+use crate::repository::render::build::{Build, ChartSource, HelmBuild, HelmfileEnvironment, HelmfileRelease};
 
 const FILES: [(&str, &str); 8] = [
     ("chart/Chart.yaml", "name: web\ndependencies: [{name: common, repository: 'file://../common'}]\n"),
@@ -48,6 +48,7 @@ fn renders_again_after(change: impl FnOnce(&mut RenderInput)) -> bool {
         files: vec!["chart/values-prod.yaml".to_owned(), "env/eu.yaml".to_owned()],
         values: json!({"replicas": 1}),
         parameters: [("tag".to_owned(), json!("v1"))].into(),
+        helmfile: None,
     };
     let installed_release = json!({"config": {"replicas": 1}, "chart": {"values": {"replicas": 1}}});
     let mut input = RenderInput { helm, installed_release, edits: Edits::new() };
@@ -70,6 +71,9 @@ fn every_field_of_the_build_is_in_the_key() {
     assert!(renders_again_after(|input| input.helm.files[0] = "chart/values-dev.yaml".to_owned()));
     assert!(renders_again_after(|input| input.helm.values["replicas"] = json!(2)));
     assert!(renders_again_after(|input| input.helm.parameters.extend([("tag".to_owned(), json!("v2"))])));
+    let environment = HelmfileEnvironment { root: "helmfile.yaml".into(), name: "prod".into(), variable: None };
+    let release = HelmfileRelease { environment, index: 0, inputs: BTreeSet::new(), unknown_reason: None };
+    assert!(renders_again_after(|input| input.helm.helmfile = Some(release)));
 }
 
 #[test]

@@ -193,6 +193,38 @@ fn without_the_chart_a_block_that_other_workloads_may_read_is_not_edited() {
     tree.edit(&["web.yaml"]);
 }
 
+#[rstest]
+#[case::one_key("{cpuRequests: 100m, memoryLimits: 128Mi}", "api.cpuRequests")]
+#[case::two_keys("{cpu: {request: 100m}}", "api")]
+fn without_the_chart_flat_keys_are_matched_by_the_live_quantities(#[case] keys: &str, #[case] path: &str) {
+    let release = |keys: &str| helm_release(&format!("  values:\n    api: {keys}\n    db: {{cpuRequests: 2}}\n"));
+    let placement = tree(&[("web.yaml", &release(keys))]).flux("helm", "web").edit(&["web.yaml"]);
+    assert_eq!(placement.files["web.yaml"], release(&keys.replace("100m", "250m")));
+    let other = tree(&[("web.yaml", &release(&keys.replace("100m", "1m")))]).flux("helm", "web");
+    assert!(other.refusal().starts_with("cannot find the values key"));
+    let named = other.values("web.yaml", &format!("spec.values.{path}")).edit(&[CONFIG_FILE, "web.yaml"]);
+    assert_eq!(named.files["web.yaml"], placement.files["web.yaml"]);
+}
+
+#[test]
+fn an_alias_as_a_key_is_followed() {
+    let release = |cpu| {
+        helm_release(&format!(
+            "  values:\n    name: &app web\n    *app :\n      resources: {{requests: {{cpu: {cpu}}}}}\n"
+        ))
+    };
+    let placement = tree(&[("web.yaml", &release("100m"))]).flux("helm", "web").edit(&["web.yaml"]);
+    assert_eq!(placement.files["web.yaml"], release("250m"));
+}
+
+#[test]
+fn only_flags_that_work_are_advised() {
+    let generated = format!("# Do not edit.\n{WEB}");
+    let choices = tree(&[("a/web.yaml", WEB), ("b/web.yaml", &generated)]).advice().choices.unwrap();
+    assert_eq!(choices, [PlacementOptions { file: Some("a/web.yaml".to_owned()), ..PlacementOptions::default() }]);
+    assert_eq!(tree(&[("web.yaml", &generated)]).advice().choices, Some(Vec::new()));
+}
+
 #[test]
 fn a_saved_entry_belongs_to_one_cluster() {
     let mut tree = tree(&[("test.yaml", RESOURCES), ("prod.yaml", RESOURCES)]).values("test.yaml", "resources");

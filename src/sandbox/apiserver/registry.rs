@@ -65,6 +65,7 @@ kinds! {
     DAEMON_SETS = "apps" / "v1" "daemonsets" "daemonsets.apps" "DaemonSet" true ["ds"], ["status"], true;
     REVISIONS = "apps" / "v1" "controllerrevisions" "controllerrevisions.apps" "ControllerRevision" true [], [], false;
     JOBS = "batch" / "v1" "jobs" "jobs.batch" "Job" true [], ["status"], true;
+    CRON_JOBS = "batch" / "v1" "cronjobs" "cronjobs.batch" "CronJob" true ["cj"], ["status"], true;
     ROLLOUTS = "argoproj.io" / "v1alpha1" "rollouts" "rollouts.argoproj.io" "Rollout" true ["ro"], ["status", "scale"], true;
     BUDGETS = "policy" / "v1" "poddisruptionbudgets" "poddisruptionbudgets.policy" "PodDisruptionBudget" true ["pdb"], ["status"], true;
     LEASES = "coordination.k8s.io" / "v1" "leases" "leases.coordination.k8s.io" "Lease" true [], [], false;

@@ -94,7 +94,7 @@ fn parse_rule(part: &str) -> Result<Rule, StatusError> {
         Rule::Exists(part.to_owned())
     };
     let (Rule::In(key, _) | Rule::NotIn(key, _) | Rule::Exists(key) | Rule::Absent(key)) = &rule;
-    if key.is_empty() || key.contains([' ', '(', ')', '=']) {
+    if key.is_empty() || key.contains([' ', '(', ')', '=']) || part.contains('(') != part.ends_with(')') {
         // One fixed message stands in for all of the real parser's syntax errors.
         return Err(StatusError::bad_request("found '==', expected: !, identifier, or 'end of string'"));
     }

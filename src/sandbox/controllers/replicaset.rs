@@ -67,8 +67,11 @@ pub(super) fn build(
     metadata["labels"] = template["metadata"]["labels"].clone();
     metadata["generation"] = 1.into();
     metadata["ownerReferences"] = json!([owner_reference(kind, owner)]);
-    json!({"kind": "ReplicaSet", "apiVersion": "apps/v1", "metadata": metadata,
-        "spec": {"replicas": replicas, "selector": selector, "template": template}, "status": {"replicas": 0}})
+    let mut spec = json!({"replicas": replicas, "selector": selector, "template": template});
+    if let Some(seconds) = owner["spec"].get("minReadySeconds") {
+        spec["minReadySeconds"] = seconds.clone();
+    }
+    json!({"kind": "ReplicaSet", "apiVersion": "apps/v1", "metadata": metadata, "spec": spec, "status": {"replicas": 0}})
 }
 
 pub(super) fn scale(state: &mut SandboxState, set: &Value, replicas: usize) {

@@ -1,5 +1,5 @@
-//! Simulated container metrics: cAdvisor's CPU usage, CFS periods, memory and OOM kills, and the counts of HTTP
-//! requests served. Each container's usage is stored as intervals of constant load, from which any sample is computed.
+//! Simulated container metrics: cAdvisor's CPU usage, CFS periods, pressure, memory and OOM kills, and the counts of
+//! HTTP requests served. Each container's usage is stored as intervals of constant load, from which any sample is computed.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::history::UsageHistory;
 use crate::sandbox::behavior::Behavior;
+use crate::sandbox::ids::fnv;
 use crate::sandbox::kubelet::find_pod;
 use crate::sandbox::resources::amount;
 use crate::sandbox::state::SandboxState;
@@ -25,6 +26,11 @@ const IDLE_MILLICORES: i64 = 5;
 const OOM_KILLS_PER_SECOND: f64 = 0.1;
 /// The share of HTTP requests that fail meanwhile.
 const OOM_ERROR_RATE: f64 = 0.1;
+
+/// Even on a quiet node, a process waits for this share of the time that it runs.
+const QUIET_WAITING: f64 = 0.02;
+/// The share of time in which a container that thrashes its page cache stalls.
+const THRASHING_STALLS: f64 = 0.15;
 
 /// An interval in which one container instance had constant load and limits.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,6 +55,7 @@ struct ContainerLoad {
     lag_ms: i64,
     request_rate: u32,
     children_lack_memory: bool,
+    thrashes: bool,
 }
 
 /// The recorded usage of one container, across its restarts.
@@ -74,8 +81,9 @@ pub(crate) struct CadvisorSample {
     pub periods: Option<(f64, f64)>,
     /// The working set in bytes.
     pub memory: f64,
-    /// Total time throttled.
-    pub throttled_seconds: f64,
+    /// Total time spent waiting for CPU, and stalled on memory.
+    pub waiting_seconds: f64,
+    pub stalled_seconds: f64,
     pub oom_kills: f64,
     pub requests: RequestCounts,
 }
@@ -143,9 +151,10 @@ impl ContainerLoad {
         Self {
             request_rate: behavior.request_rate,
             children_lack_memory: behavior.child_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
+            thrashes: behavior.cache_memory.zip(memory_limit).is_some_and(|(needed, limit)| limit < needed),
             cpu_limit,
             cpu_demand: behavior.cpu_demand,
-            cpu_granted: behavior.cpu_granted,
+            cpu_granted: if behavior.busy_node { amount(resources, "requests", "cpu") } else { behavior.cpu_granted },
             memory_usage: behavior.memory_usage,
             unscraped: behavior.unscraped,
             lag_ms: super::millis(behavior.metrics_lag),
@@ -154,6 +163,13 @@ impl ContainerLoad {
 
     fn used_millicores(&self) -> i64 {
         [self.cpu_limit, self.cpu_granted].into_iter().flatten().fold(self.cpu_demand, i64::min)
+    }
+
+    /// The share of time spent waiting for CPU. Under cgroup v2, that includes throttling.
+    #[expect(clippy::cast_precision_loss, reason = "millicores have few digits")]
+    fn waiting_ratio(&self) -> f64 {
+        let (used, demand) = (self.used_millicores() as f64, self.cpu_demand.max(1) as f64);
+        if self.cpu_demand > self.used_millicores() { 1.0 - used / demand } else { QUIET_WAITING * used / 1e3 }
     }
 
     /// The fraction of periods throttled: the share of demand above the limit. Zero if the node grants less than the
@@ -186,13 +202,31 @@ impl Meter {
     }
 
     /// The sample at `at` for the instance running then. Counters are delayed by the kubelet's lag.
-    #[expect(clippy::cast_precision_loss, reason = "simulated durations and amounts are far below 2^53")]
     pub(crate) fn scrape(&self, at: Timestamp) -> Option<CadvisorSample> {
+        self.read(at, |lag_ms| at.as_millisecond() - lag_ms).map(|(_, sample)| sample)
+    }
+
+    /// Like [`Self::scrape`], for the kubelet's last refresh, and with its time. Refreshes are one to two lags apart.
+    pub(crate) fn scrape_refresh(&self, at: Timestamp) -> Option<(i64, CadvisorSample)> {
+        self.read(at, |lag_ms| {
+            let (period, max_jitter) = ((lag_ms * 3 / 2).max(1), (lag_ms / 2).max(1).unsigned_abs());
+            let phase = i64::try_from(fnv(&self.uid) % period.unsigned_abs()).unwrap_or(0);
+            let jitter = |index: i64| i64::try_from(fnv(&format!("{index}{}", self.uid)) % max_jitter).unwrap_or(0);
+            let refresh = |index: i64| index * period + phase + jitter(index);
+            let index = (at.as_millisecond() - phase).div_euclid(period);
+            if refresh(index) <= at.as_millisecond() { refresh(index) } else { refresh(index - 1) }
+        })
+    }
+
+    /// The sample of the instance running at `at`. `read_at` maps the kubelet's lag to the time of the counters.
+    #[expect(clippy::cast_precision_loss, reason = "simulated durations and amounts are far below 2^53")]
+    fn read(&self, at: Timestamp, read_at: impl Fn(i64) -> i64) -> Option<(i64, CadvisorSample)> {
         let current = self.intervals.iter().find(|s| s.from <= at && s.to.is_none_or(|to| to > at))?;
         if current.load.unscraped {
             return None;
         }
-        let read_at = at.as_millisecond() - current.load.lag_ms;
+        let read_at = read_at(current.load.lag_ms);
+        let (mut waiting_seconds, mut stalled_seconds) = (0.0, 0.0);
         let (mut cpu_seconds, mut periods, mut throttled) = (0.0, 0.0, 0.0);
         let (mut oom_kills, mut requests) = (0.0, RequestCounts::default());
         for interval in self.intervals.iter().filter(|interval| interval.id == current.id) {
@@ -200,6 +234,8 @@ impl Meter {
             let seconds = (end - interval.from.as_millisecond()).max(0) as f64 / 1e3;
             let load = &interval.load;
             cpu_seconds += seconds * load.used_millicores() as f64 / 1e3;
+            waiting_seconds += seconds * load.waiting_ratio();
+            stalled_seconds += if load.thrashes { seconds * THRASHING_STALLS } else { 0.0 };
             let served = seconds * f64::from(load.request_rate);
             let failed = if load.children_lack_memory { served * OOM_ERROR_RATE } else { 0.0 };
             requests.failed += failed;
@@ -213,9 +249,18 @@ impl Meter {
         }
         let floor = |count: f64| (count + FLOOR_TOLERANCE).floor();
         let periods = current.load.cpu_limit.map(|_| (floor(periods), floor(throttled)));
-        let (memory, throttled_seconds) = (current.load.memory_usage as f64, throttled / PERIODS_PER_SECOND);
-        let container_id = current.id.clone();
-        Some(CadvisorSample { container_id, cpu_seconds, periods, memory, throttled_seconds, oom_kills, requests })
+        let (container_id, memory) = (current.id.clone(), current.load.memory_usage as f64);
+        let sample = CadvisorSample {
+            container_id,
+            cpu_seconds,
+            periods,
+            memory,
+            waiting_seconds,
+            stalled_seconds,
+            oom_kills,
+            requests,
+        };
+        Some((read_at, sample))
     }
 }
 
@@ -237,6 +282,7 @@ mod tests {
             lag_ms: 10_000,
             request_rate: 0,
             children_lack_memory: false,
+            thrashes: false,
         }
     }
 

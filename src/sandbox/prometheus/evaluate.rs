@@ -1,6 +1,6 @@
 //! Evaluation of `PromQL` functions, aggregations, operators and subqueries. Times are in milliseconds.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use regex::Regex;
 
@@ -62,8 +62,16 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
         }
         Expression::Call { function, arguments } => match (function.as_str(), &arguments[..]) {
             ("rate", [inner]) => over_time(inner, &rate),
+            ("irate", [inner]) => over_time(inner, &|points, _, _| {
+                let last_two = points.last_chunk::<2>()?;
+                rate(last_two, last_two[0].0, last_two[1].0)
+            }),
+            ("resets", [inner]) => over_time(inner, &|points, _, _| {
+                (!points.is_empty()).then(|| points.windows(2).map(|pair| f64::from(pair[1].1 < pair[0].1)).sum())
+            }),
             ("max_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::max)),
             ("min_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).reduce(f64::min)),
+            ("last_over_time", [inner]) => over_time(inner, &|points, _, _| values(points).last()),
             ("count_over_time", [inner]) => {
                 over_time(inner, &|points, _, _| (!points.is_empty()).then(|| points.iter().map(|_| 1.0).sum()))
             }
@@ -77,11 +85,15 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
         },
         Expression::Aggregate { operator, by, arguments } => match (operator.as_str(), &arguments[..]) {
             ("max", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::max)),
+            ("min", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, f64::min)),
             ("sum", [inner]) => Ok(aggregate(instant(inner, times, storage)?, by, |a, b| a + b)),
             ("topk", [Number(1.0), inner]) => Ok(top_one(&instant(inner, times, storage)?, by)),
             _ => Err(format!("the sandbox does not support this use of {operator}")),
         },
-        Expression::Binary { operator, left, right } => {
+        Expression::Binary { operator: operator @ ("or" | "and" | "unless"), on, left, right } => {
+            Ok(set_operation(operator, on.as_deref(), instant(left, times, storage)?, instant(right, times, storage)?))
+        }
+        Expression::Binary { operator, left, right, .. } => {
             binary(operator, instant(left, times, storage)?, right, times, storage)
         }
         _ => Err("expected type instant vector".to_owned()),
@@ -171,8 +183,33 @@ fn top_one(matrix: &Matrix, by: &[String]) -> Matrix {
     matrix.keys().cloned().zip(points).collect()
 }
 
-/// Applies `*`, `/`, `-` or `or`. Series are matched on all their labels. With `or`, a left series replaces the
-/// matching right series entirely, even at times when it has no point.
+/// Applies `or`, `and` or `unless` at each time. Series are matched on the labels in `on`, or else on all.
+fn set_operation(operator: &str, on: Option<&[String]>, left: Matrix, right: Matrix) -> Matrix {
+    let key = |labels: &Labels| on.map_or_else(|| labels.clone(), |on| group_key(labels, on));
+    let filtered = |mut matrix: Matrix, other: &Matrix, keeps_matches: bool| {
+        let mut times = BTreeMap::<Labels, BTreeSet<i64>>::new();
+        for (labels, points) in other.iter().filter(|_| !matrix.is_empty()) {
+            times.entry(key(labels)).or_default().extend(points.iter().map(|(at, _)| *at));
+        }
+        for (labels, points) in &mut matrix {
+            let times = times.get(&key(labels));
+            points.retain(|(at, _)| times.is_some_and(|times| times.contains(at)) == keeps_matches);
+        }
+        matrix
+    };
+    if operator != "or" {
+        return filtered(left, &right, operator == "and");
+    }
+    let mut union = filtered(right, &left, false);
+    for (labels, points) in left {
+        let merged = union.entry(labels).or_default();
+        merged.extend(points);
+        merged.sort_by_key(|(at, _)| *at);
+    }
+    union
+}
+
+/// Applies an arithmetic or comparison operator. Series are matched on all their labels.
 fn binary(
     operator: &str,
     mut left: Matrix,
@@ -181,21 +218,22 @@ fn binary(
     storage: Storage<'_>,
 ) -> Result<Matrix, String> {
     let apply = |a: f64, b: f64| match operator {
-        "*" => a * b,
-        "/" => a / b,
-        _ => a - b,
+        "*" => Some(a * b),
+        "/" => Some(a / b),
+        ">" => (a > b).then_some(a),
+        ">=" => (a >= b).then_some(a),
+        _ => Some(a - b),
     };
     if let Number(number) = right {
-        return Ok(map_values(left, |value| apply(value, *number)));
+        for points in left.values_mut() {
+            *points = points.iter().filter_map(|(at, value)| Some((*at, apply(*value, *number)?))).collect();
+        }
+        return Ok(left);
     }
     let mut right = instant(right, times, storage)?;
-    if operator == "or" {
-        right.extend(left);
-        return Ok(right);
-    }
     for (labels, points) in &mut left {
         let operands = right.remove(labels).into_iter().flatten().collect::<BTreeMap<_, _>>();
-        *points = points.iter().filter_map(|(at, value)| Some((*at, apply(*value, *operands.get(at)?)))).collect();
+        *points = points.iter().filter_map(|(at, value)| Some((*at, apply(*value, *operands.get(at)?)?))).collect();
     }
     Ok(left)
 }

@@ -53,13 +53,15 @@ fn select(state: &SandboxState, selector: &Selector, at: i64) -> Matrix {
     let mut series = Matrix::new();
     for meter in state.meters.all().filter(|meter| !state.prometheus.drops(name) && may_match(selector, meter)) {
         let mut by_status_and_bound = BTreeMap::<_, Vec<_>>::new();
-        for (time, sample) in scrapes(state, meter, at - selector.window(), at) {
-            for (key, value) in exposition(name, sample.requests) {
-                by_status_and_bound.entry(key).or_default().push((time, value));
+        for (job, offset) in state.prometheus.jobs() {
+            for (time, sample) in scrapes(state, meter, offset, at - selector.window(), at) {
+                for (key, value) in exposition(name, sample.requests) {
+                    by_status_and_bound.entry((key, job)).or_default().push((time, value));
+                }
             }
         }
-        for ((status, bound), points) in by_status_and_bound {
-            let labels = labels(name, meter, &[("http_response_status_code", status), ("le", bound)]);
+        for (((status, bound), job), points) in by_status_and_bound {
+            let labels = labels(name, meter, &[("http_response_status_code", status), ("le", bound), ("job", job)]);
             if selector.matches(&labels) {
                 series.entry(labels).or_default().extend(points);
             }

@@ -38,6 +38,9 @@ metadata: {name: prometheus, namespace: monitoring, labels: {app.kubernetes.io/n
 spec: {ports: [{name: web, port: 9090}]}
 ";
 
+/// The oldest refresh that a scrape may bring.
+const MAX_REFRESH_AGE_MS: i64 = 60_000;
+
 type Labels = BTreeMap<String, String>;
 
 /// How the Prometheus endpoint responds.
@@ -55,6 +58,8 @@ pub enum PrometheusMode {
     TimedOut,
     /// A truncated response body.
     Truncated,
+    /// Status 429 during the first half of every four seconds, as from a full queue.
+    Throttling,
 }
 
 /// How the sandbox's Prometheus behaves.
@@ -63,6 +68,14 @@ pub struct PrometheusConfig {
     /// Scrape interval.
     pub interval: Duration,
     pub mode: PrometheusMode,
+    /// Container samples have the time of the kubelet's refresh instead of the scrape, as in most stacks.
+    pub has_kubelet_timestamps: bool,
+    /// How long after its scrape a sample can be queried, as in a remote store.
+    pub ingestion_delay: Duration,
+    /// A second job scrapes everything, half an interval after the first.
+    pub is_scraped_twice: bool,
+    /// Without PSI, the pressure counters are always 0.
+    pub has_psi: bool,
     /// Scraping stopped at this time.
     pub scraped_until: Option<Timestamp>,
     /// The names of metrics that have no samples, as if a relabeling rule dropped them.
@@ -76,6 +89,10 @@ impl Default for PrometheusConfig {
         Self {
             interval: Duration::from_secs(15),
             mode: PrometheusMode::Normal,
+            has_kubelet_timestamps: false,
+            ingestion_delay: Duration::ZERO,
+            is_scraped_twice: false,
+            has_psi: true,
             scraped_until: None,
             dropped: Vec::new(),
             warnings: Vec::new(),
@@ -86,6 +103,12 @@ impl Default for PrometheusConfig {
 impl PrometheusConfig {
     fn drops(&self, metric: &str) -> bool {
         self.dropped.iter().any(|dropped| dropped == metric)
+    }
+
+    /// The scrape jobs, each with the offset of its scrapes.
+    fn jobs(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        let second = self.is_scraped_twice.then(|| ("duplicate", millis(self.interval) / 2));
+        std::iter::once(("kubelet", 0)).chain(second)
     }
 }
 
@@ -146,11 +169,14 @@ fn respond(state: &SandboxState, request: &Request<Bytes>, path: &str) -> Option
         PrometheusMode::LoginPage => PrometheusReply::plain(200, "text/html", "<!doctype html><title>Sign in</title>"),
         PrometheusMode::Redirect => PrometheusReply::plain(302, "text/html", "<a href=\"/login\">Found</a>."),
         PrometheusMode::TimedOut => PrometheusReply::error(503, "timeout", "query timed out in expression evaluation"),
+        PrometheusMode::Throttling if state.clock.wall().as_second() % 4 < 2 => {
+            PrometheusReply::plain(429, "text/plain; charset=utf-8", "too many outstanding requests\n")
+        }
         _ if path != "api/v1/query" => PrometheusReply::plain(404, "text/plain; charset=utf-8", "404 page not found\n"),
         _ if !matches!(request.method().as_str(), "GET" | "POST") => {
             PrometheusReply::plain(405, "text/plain; charset=utf-8", "Method Not Allowed\n")
         }
-        PrometheusMode::Normal | PrometheusMode::Truncated => {
+        PrometheusMode::Normal | PrometheusMode::Truncated | PrometheusMode::Throttling => {
             let mut params = request::query(request.uri().query().unwrap_or_default());
             params.extend(request::query(&String::from_utf8_lossy(request.body())));
             let mut reply = query(state, &params);
@@ -271,15 +297,17 @@ fn history_samples(state: &SandboxState, selector: &Selector, start: i64, end: i
 fn samples(state: &SandboxState, selector: &Selector, start: i64, end: i64) -> Matrix {
     let mut series = history_samples(state, selector, start, end);
     for meter in state.meters.all().filter(|meter| may_match(selector, meter)) {
-        let mut instances = BTreeMap::<String, Vec<(i64, CadvisorSample)>>::new();
-        for (at, sample) in scrapes(state, meter, start, end) {
-            instances.entry(sample.container_id.clone()).or_default().push((at, sample));
+        let mut instances = BTreeMap::<(String, &str), Vec<(i64, CadvisorSample)>>::new();
+        for (job, offset) in state.prometheus.jobs() {
+            for (at, sample) in container_samples(state, meter, offset, start, end) {
+                instances.entry((sample.container_id.clone(), job)).or_default().push((at, sample));
+            }
         }
-        for (id, instance_samples) in instances {
+        for ((id, job), instance_samples) in instances {
             for (metric, value) in METRICS.iter().filter(|(metric, _)| !state.prometheus.drops(metric)) {
                 let points =
                     instance_samples.iter().filter_map(|(at, sample)| Some((*at, value(sample)?))).collect::<Vec<_>>();
-                let labels = cadvisor_labels(metric, meter, &id);
+                let labels = cadvisor_labels(metric, meter, &id, job);
                 if selector.matches(&labels) && !points.is_empty() {
                     series.insert(labels, points);
                 }
@@ -300,30 +328,64 @@ fn may_match(selector: &Selector, meter: &Meter) -> bool {
     selector.matchers.iter().all(|matcher| value(&matcher.label).is_none_or(|value| matcher.matches(value)))
 }
 
-/// A container's samples in `(start, end]`, at the scrape times of its node.
-fn scrapes(state: &SandboxState, meter: &Meter, start: i64, end: i64) -> Vec<(i64, CadvisorSample)> {
+/// A container's samples from the kubelet in `(start, end]`.
+fn container_samples(
+    state: &SandboxState,
+    meter: &Meter,
+    offset: i64,
+    start: i64,
+    end: i64,
+) -> Vec<(i64, CadvisorSample)> {
+    let mut samples = if state.prometheus.has_kubelet_timestamps {
+        // A later scrape can still bring a refresh from within the range.
+        let times = scrape_times(state, meter, offset, start, end.saturating_add(MAX_REFRESH_AGE_MS));
+        let refreshes = times.filter_map(|at| meter.scrape_refresh(at)).filter(|(at, _)| start < *at && *at <= end);
+        refreshes.collect::<BTreeMap<_, _>>().into_iter().collect()
+    } else {
+        scrapes(state, meter, offset, start, end)
+    };
+    for (_, sample) in samples.iter_mut().filter(|_| !state.prometheus.has_psi) {
+        (sample.waiting_seconds, sample.stalled_seconds) = (0.0, 0.0);
+    }
+    samples
+}
+
+/// A container's samples in `(start, end]`, at the times of their scrapes.
+fn scrapes(state: &SandboxState, meter: &Meter, offset: i64, start: i64, end: i64) -> Vec<(i64, CadvisorSample)> {
+    let times = scrape_times(state, meter, offset, start, end);
+    times.filter_map(|at| Some((at.as_millisecond(), meter.scrape(at)?))).collect()
+}
+
+/// When the job with this offset scraped the container's node in `(start, end]`, as far as the store has the samples.
+fn scrape_times(
+    state: &SandboxState,
+    meter: &Meter,
+    offset: i64,
+    start: i64,
+    end: i64,
+) -> impl Iterator<Item = Timestamp> + use<> {
     let interval = millis(state.prometheus.interval).max(1);
     // Like Prometheus, spread the scrapes of different nodes over the interval.
-    let offset = i64::try_from(fnv(&meter.node) % interval.unsigned_abs()).unwrap_or(0);
-    let scraped_until = state.clock.wall().min(state.prometheus.scraped_until.unwrap_or(Timestamp::MAX));
-    let end = end.min(scraped_until.as_millisecond());
+    let offset = offset + i64::try_from(fnv(&meter.node) % interval.unsigned_abs()).unwrap_or(0);
+    let ingested_until = state.clock.wall().as_millisecond() - millis(state.prometheus.ingestion_delay);
+    let end = end.min(ingested_until).min(state.prometheus.scraped_until.unwrap_or(Timestamp::MAX).as_millisecond());
     let start = start.max(meter.started().map_or(end, |started| started.as_millisecond() - 1));
     let first = (start - offset).div_euclid(interval) + 1;
-    let times = (first..).map(|index| index * interval + offset).take_while(|at| *at <= end);
-    times.filter_map(|at| Some((at, meter.scrape(Timestamp::from_millisecond(at).ok()?)?))).collect()
+    let times = (first..).map(move |index| index * interval + offset).take_while(move |at| *at <= end);
+    times.filter_map(|at| Timestamp::from_millisecond(at).ok())
 }
 
 type Accessor = fn(&CadvisorSample) -> Option<f64>;
 
 /// The exported metrics and their accessors.
-const METRICS: [(&str, Accessor); 6] = [
+const METRICS: [(&str, Accessor); 7] = [
     ("container_cpu_cfs_periods_total", |sample| sample.periods.map(|(periods, _)| periods)),
     ("container_cpu_cfs_throttled_periods_total", |sample| sample.periods.map(|(_, throttled)| throttled)),
     ("container_cpu_usage_seconds_total", |sample| Some(sample.cpu_seconds)),
     ("container_memory_working_set_bytes", |sample| Some(sample.memory)),
     ("container_oom_events_total", |sample| Some(sample.oom_kills)),
-    // Under cgroup v2, throttling counts as waiting for CPU.
-    ("container_pressure_cpu_waiting_seconds_total", |sample| Some(sample.throttled_seconds)),
+    ("container_pressure_cpu_waiting_seconds_total", |sample| Some(sample.waiting_seconds)),
+    ("container_pressure_memory_stalled_seconds_total", |sample| Some(sample.stalled_seconds)),
 ];
 
 /// The labels that identify a container's series, and `extra`. As in Prometheus, empty labels are omitted.
@@ -334,10 +396,9 @@ fn labels(metric: &str, meter: &Meter, extra: &[(&str, &str)]) -> Labels {
     pairs.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
 }
 
-fn cadvisor_labels(metric: &str, meter: &Meter, container_id: &str) -> Labels {
+fn cadvisor_labels(metric: &str, meter: &Meter, container_id: &str, job: &str) -> Labels {
     let name = container_id.rsplit('/').next().unwrap_or_default();
     let cgroup = format!("/kubepods/burstable/pod{}/{name}", meter.uid);
-    let extra =
-        [("name", name), ("id", &cgroup), ("image", &meter.image), ("instance", &meter.node), ("job", "kubelet")];
+    let extra = [("name", name), ("id", &cgroup), ("image", &meter.image), ("instance", &meter.node), ("job", job)];
     labels(metric, meter, &extra)
 }

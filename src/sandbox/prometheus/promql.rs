@@ -28,6 +28,8 @@ pub(crate) enum Expression {
     },
     Binary {
         operator: &'static str,
+        /// The labels of `on (...)`.
+        on: Option<Vec<String>>,
         left: Box<Self>,
         right: Box<Self>,
     },
@@ -39,10 +41,11 @@ pub(crate) enum Expression {
 }
 
 /// Binary operators, lowest precedence first.
-const OPERATORS: [&[&str]; 3] = [&["or"], &["-"], &["*", "/"]];
+const OPERATORS: [&[&str]; 5] = [&["or"], &["and", "unless"], &[">=", ">"], &["-"], &["*", "/"]];
 
-/// Bounds the recursion of the parser and of the evaluation.
-const MAX_TERMS: usize = 64;
+/// These bound the recursion of the parser and of the evaluation.
+const MAX_DEPTH: usize = 24;
+const MAX_OPERANDS: usize = 32;
 
 /// `name{matchers}[range] offset duration`.
 #[derive(Clone, Debug)]
@@ -102,7 +105,7 @@ pub(crate) fn parse(text: &str) -> Result<Expression, String> {
     if let Ok(number) = text.parse() {
         return Ok(Expression::Number(number));
     }
-    let mut parser = Parser { text, position: 0, term_count: 0 };
+    let mut parser = Parser { text, position: 0, depth: 0 };
     let expression = parser.expression().ok_or_else(|| parser.error())?;
     if parser.position < text.len() {
         return Err(parser.error());
@@ -113,7 +116,7 @@ pub(crate) fn parse(text: &str) -> Result<Expression, String> {
 struct Parser<'a> {
     text: &'a str,
     position: usize,
-    term_count: usize,
+    depth: usize,
 }
 
 impl<'a> Parser<'a> {
@@ -144,28 +147,37 @@ impl<'a> Parser<'a> {
     }
 
     fn expression(&mut self) -> Option<Expression> {
-        self.binary(0)
+        self.depth += 1;
+        let expression = if self.depth > MAX_DEPTH { None } else { self.binary(0) };
+        self.depth -= 1;
+        expression
     }
 
     /// Terms joined by the operators in `OPERATORS[precedence..]`.
     fn binary(&mut self, precedence: usize) -> Option<Expression> {
         let Some(operators) = OPERATORS.get(precedence) else { return self.term() };
         let mut left = self.binary(precedence + 1)?;
-        loop {
+        for _ in 0..MAX_OPERANDS {
             self.skip_spaces();
             let Some(operator) = operators.iter().copied().find(|operator| self.take(operator).is_some()) else {
                 return Some(left);
             };
+            let on = if self.take(" on (").is_some() { Some(self.label_names()?) } else { None };
             let right = Box::new(self.binary(precedence + 1)?);
-            left = Expression::Binary { operator, left: Box::new(left), right };
+            left = Expression::Binary { operator, on, left: Box::new(left), right };
         }
+        None
+    }
+
+    fn label_names(&mut self) -> Option<Vec<String>> {
+        self.list(Self::label_name)
+    }
+
+    fn label_name(&mut self) -> Option<String> {
+        if self.text[self.position..].starts_with('"') { self.quoted() } else { Some(self.name().to_owned()) }
     }
 
     fn term(&mut self) -> Option<Expression> {
-        if self.term_count >= MAX_TERMS {
-            return None;
-        }
-        self.term_count += 1;
         self.skip_spaces();
         let number = self.take_while(|byte| byte.is_ascii_digit() || *byte == b'.');
         if !number.is_empty() {
@@ -179,7 +191,7 @@ impl<'a> Parser<'a> {
         }
         let name = self.name();
         if self.take(" by (").is_some() {
-            let by = self.list(|parser| Some(parser.name().to_owned()))?;
+            let by = self.label_names()?;
             self.take(" (")?;
             let arguments = self.list(Self::expression)?;
             return Some(Expression::Aggregate { operator: name.to_owned(), by, arguments });
@@ -234,7 +246,7 @@ impl<'a> Parser<'a> {
             if self.take("}").is_some() {
                 return Some(());
             }
-            let label = self.name().to_owned();
+            let label = self.label_name()?;
             self.skip_spaces();
             let token = ["=~", "!~", "!=", "="].into_iter().find(|token| self.take(token).is_some())?;
             self.skip_spaces();

@@ -54,7 +54,8 @@ async fn auto_discovers_prometheus_and_stops_a_change_that_causes_errors() {
     assert!(without_analysis.stdout.contains("add --analyze auto"), "{without_analysis:?}");
     let plan = run(&workdir, "plan", &ANALYSIS);
     assert!(
-        plan.stderr.contains("Analyzing memory-headroom, latency, errors, restarts; request metrics: http_"),
+        plan.stderr
+            .contains("Analyzing memory-headroom, memory-pressure, latency, errors, restarts; request metrics: http_"),
         "{plan:?}"
     );
     let job = run(&workdir, "job", &ANALYSIS);

@@ -316,3 +316,55 @@ async fn warns_about_a_job_with_a_fail_job_rule() {
     let planned = workdir.run(&["evict", "job/import", "-n", "shop", "--dry-run=client"]);
     assert!(planned.stderr.contains("job/import will fail (its podFailurePolicy has a FailJob rule"), "{planned:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn several_workloads_are_selected_and_a_single_replica_is_named() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let cache = crate::runs::harness::WEB.replace("replicas: 11", "replicas: 1").replace("web", "cache");
+    cluster.sandbox.apply_yaml(&cache).await.unwrap();
+    assert!(
+        cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "cache") == 1).await.is_ok()
+    );
+    let expected = [
+        "Evict 4 pods of deployment/web and deployment/cache",
+        "causes downtime until its replacement is ready: cache-",
+    ];
+    workdir.run(&["evict", "-n", "shop", "deploy/web", "deploy/cache", "deploy/web"]).assert_error(2, &expected);
+    workdir.run(&["evict", "-n", "shop", "deployment", "web", "cache"]).assert_error(2, &expected);
+    let pod = format!("pod/{}", name_of_a_web_pod(&cluster));
+    let one_of_three = workdir.run(&["evict", "-n", "shop", &pod, "--dry-run=client"]);
+    assert!(!one_of_three.stderr.contains("downtime"), "{one_of_three:?}");
+}
+
+fn name_of_a_web_pod(cluster: &Cluster) -> String {
+    let view = cluster.sandbox.view();
+    let pods = view.list("pods", "shop");
+    let mut names = pods.iter().filter_map(|pod| pod["metadata"]["name"].as_str());
+    names.find(|name| name.starts_with("web-")).unwrap().to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_shows_a_pending_eviction() {
+    let workdir = TestDir::new();
+    let cluster = Cluster::start(&workdir).await;
+    let pod = name_of_a_web_pod(&cluster);
+    start_and_kill_eviction(&workdir, &cluster, &format!("pod/{pod}"), 1).await;
+    for arguments in [&["status", "-n", "shop"][..], &["status", "-n", "shop", "deploy/web"], &["status", "-A"]] {
+        let text = workdir.run(arguments).stdout;
+        assert!(
+            text.contains(&format!("{pod}: Requested")) && text.contains("no eviction controller has responded"),
+            "{text}"
+        );
+        let json = workdir.run(&[arguments, &["-o", "jsonpath={.evictions[0].requesters[0]}"]].concat());
+        assert_eq!(json.stdout.trim(), "kapr.dev/cli");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn respond_rejects_an_invalid_selector_at_the_start() {
+    let workdir = TestDir::new();
+    let _cluster = Cluster::start(&workdir).await;
+    let arguments = ["respond", "-n", "shop", "--name=acme.io/x", "--exec=true", "-l", "app in (web"];
+    workdir.run(&arguments).assert_error(2, &["invalid selector \"app in (web\""]);
+}

@@ -1,5 +1,6 @@
 //! Fleet commands against the sandbox.
 
+mod plan;
 mod waves;
 
 use std::fmt::Write as _;

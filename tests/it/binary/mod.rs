@@ -13,6 +13,7 @@ mod credential_trust;
 mod eviction;
 #[cfg(unix)]
 mod exec_plugin;
+mod export;
 mod fleet;
 #[cfg(unix)]
 mod manual;

@@ -47,7 +47,7 @@ async fn missing_history_is_refused_when_required() {
 #[case::history("--require-history=7d --prometheus-url=prometheus", "invalid URL")]
 #[case::tls_port_forward(
     "--analyze=cpu-throttling --prometheus-service=https:shop/prom:443 --prometheus-via=port-forward",
-    "supports only plain HTTP"
+    "pass --prometheus-ca-file"
 )]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dry_run_reports_an_invalid_address(#[case] flags: &str, #[case] message: &str) {

@@ -6,6 +6,7 @@ use wiremock::matchers::{any, body_string_contains};
 use wiremock::{Mock, MockServer, ResponseTemplate};
 
 use super::process::{Cluster, CommandOutput, TestDir};
+use crate::support::eventually::eventually;
 
 /// The namespace `shop` with three Deployments: `web` has three pods, `api` runs a JVM, and `new` has only two hours of
 /// usage history.
@@ -27,19 +28,31 @@ fn deployment(name: &str, replicas: u32, history: &str, command: &str) -> String
 
 impl Shop {
     async fn start() -> Self {
+        Self::start_with("").await
+    }
+
+    async fn start_with(more: &str) -> Self {
         let directory = TestDir::new();
         let manifest = [
             "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}\n".to_owned(),
             deployment("api", 1, "7d", "java, -Xmx512m"),
             deployment("new", 1, "2h", "server"),
             deployment("web", 3, "7d", "server"),
+            more.to_owned(),
         ];
         let cluster = Cluster::with_manifest(&directory, |_| manifest.concat()).await;
         // The empty name prefix matches the pods of all three Deployments.
         let ready =
-            cluster.sandbox.wait_until(std::time::Duration::from_secs(30), |view| view.ready_pods("shop", "") == 5);
+            cluster.sandbox.wait_until(std::time::Duration::from_secs(30), |view| view.ready_pods("shop", "") >= 5);
         assert!(ready.await.is_ok());
-        Self { directory, cluster }
+        cluster.sandbox.prometheus(|prometheus| prometheus.interval = std::time::Duration::from_secs(1));
+        let shop = Self { directory, cluster };
+        eventually("the first scrape of the pods", async || {
+            let output = shop.run("recommend --history=1d");
+            (!output.stdout.contains("none of the running pods")).then_some(())
+        })
+        .await;
+        shop
     }
 
     fn run(&self, line: &str) -> CommandOutput {
@@ -62,16 +75,19 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     let shop = Shop::start().await;
     let table = shop.run("recommend");
     insta::assert_snapshot!(table.stdout, @r"
-    WORKLOAD        CPU-REQUEST  MEM-REQUEST  MEM-LIMIT  TOTAL-CPU  TOTAL-MEM
-    deployment/web  100m→25m     512Mi→116Mi  1Gi→256Mi  -225m      -1188Mi
-    deployment/api  100m→25m     512Mi→116Mi  1Gi→640Mi  -75m       -396Mi
+    WORKLOAD        CPU-REQUEST  MEM-REQUEST  TOTAL-CPU  TOTAL-MEM
+    deployment/web  100m→25m     512Mi→116Mi  -225m      -1188Mi
+    deployment/api  100m→25m     -            -75m       -
 
-    total      2 of 3 workloads to change, requests -300m CPU, -1584Mi memory
+    total      2 of 3 workloads to change
+               CPU requests 500m → 200m (-60%)
+               memory requests 2560Mi → 1372Mi (-46%)
+               not examined: 100m CPU (20%), 512Mi memory (20%)
     skipped    deployment/new: Prometheus has less than 1d of data
     notes      deployment/web, deployment/api: the data covers 7d of 14d
                deployment/web, deployment/api: without kube-state-metrics, OOM kills of deleted pods are unknown
     next       add `-o yaml > FILE` to save the values, then run with the same Prometheus flags:
-               kubectl kapr rollout -f FILE --analyze auto --verify-startup
+               kubectl kapr rollout -f FILE --verify
     ");
     shop.cluster.assert_untouched();
 
@@ -81,15 +97,16 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
     assert_eq!(rollout.code, Some(0), "{rollout:?}");
     let again = shop.run("recommend -o=yaml");
     assert!(again.stdout.is_empty() && again.stderr.contains("0 of 3 workloads to change"), "{again:?}");
+    assert!(again.stderr.contains("the pods have values that the template lacks"), "{again:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_workload_gets_reasons_and_charts() {
     let shop = Shop::start().await;
-    let output = shop.run("recommend deploy/api --history=7d --request-margin=50%");
+    let output = shop.run("recommend deploy/api --history=7d --request-margin=50% --lower-limits");
     for expected in [
         "requests.cpu 100m → 30m: p95 usage 20m + 50%",
-        "limits.memory 1Gi → 640Mi: the heap may grow to 512Mi",
+        "limits.memory 1Gi → 640Mi: the heap may grow to 512Mi (-Xmx)",
         "peak CPU of app per 6h",
     ] {
         assert!(output.stdout.contains(expected), "{output:?}");
@@ -130,14 +147,14 @@ async fn a_plan_batches_its_workloads_and_splits_at_a_sample_limit() {
         assert!(plan.code == Some(0) && plan.stdout.contains("usage is unknown"), "{plan:?}");
         server.received_requests().await.unwrap().len() - before
     };
-    // `--history` needs four queries, and each covers both workloads.
-    assert_eq!(queries_per_plan().await, 4);
+    // `--history` needs five queries, or six at the start of an interval, and each covers both workloads.
+    assert!(matches!(queries_per_plan().await, 5 | 6));
     let error = json!({"status": "error", "errorType": "execution", "error": "query processing would load too many samples into memory"});
     // Matches the URL-encoded pod name pattern `api-|web-`.
     let both_workloads = Mock::given(body_string_contains("api-%7Cweb-"));
     both_workloads.respond_with(ResponseTemplate::new(422).set_body_json(error)).with_priority(1).mount(&server).await;
-    // The four batched queries fail, and each is repeated for the two workloads separately.
-    assert_eq!(queries_per_plan().await, 4 + 2 * 4);
+    // The batched queries fail, and each is repeated for the two workloads separately.
+    assert!(matches!(queries_per_plan().await, 15 | 18));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -153,4 +170,42 @@ async fn an_unreadable_record_skips_only_its_workload() {
     let workloads = shop.json("recommend")["workloads"].take();
     assert_eq!(workloads[0]["containers"][0]["recommended"]["requests"]["cpu"], "25m");
     assert!(workloads[1]["skipped"].as_str().unwrap().contains("cannot be read"), "{workloads}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_query_is_sent_again() {
+    let (shop, server) = (Shop::start().await, MockServer::start().await);
+    let empty = json!({"status": "success", "data": {"resultType": "vector", "result": []}});
+    Mock::given(any()).respond_with(ResponseTemplate::new(429)).up_to_n_times(1).mount(&server).await;
+    Mock::given(any()).respond_with(ResponseTemplate::new(200).set_body_json(empty)).mount(&server).await;
+    let output = shop.run_with_prometheus(&server.uri(), "recommend deploy/web");
+    assert!(output.code == Some(0) && output.stdout.contains("no data for the last 14d"), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_rest_of_the_namespace_is_covered_but_stays_out_of_the_file() {
+    let bare = deployment("bare", 1, "7d", "server")
+        .replace("requests: {cpu: 100m, memory: 512Mi}, limits: {memory: 1Gi}", "");
+    let cron_job = "---\n{apiVersion: batch/v1, kind: CronJob, metadata: {name: backup, namespace: shop}, spec: {schedule: '@daily',
+        jobTemplate: {spec: {template: {spec: {containers: [{name: app, image: 'example.com/app:1'}]}}}}}}\n";
+    let shop = Shop::start_with(&(bare + cron_job)).await;
+    let output = eventually("values for deployment/bare", async || {
+        Some(shop.run("recommend").stdout).filter(|text| text.contains("none→25m*"))
+    })
+    .await;
+    for expected in [
+        "kubectl set resources deployment/bare -n shop -c app --requests=cpu=25m,memory=116Mi",
+        "cronjob/backup: Prometheus has no data",
+    ] {
+        assert!(output.contains(expected), "{output}");
+    }
+    assert!(!shop.run("recommend -o=yaml").stdout.contains("bare"));
+    let priced = shop.json("recommend deployments -A --cpu-price=10 --currency=EUR");
+    assert_eq!(
+        (priced["workloads"].as_array().unwrap().len(), priced["savedEachMonth"].to_string().contains('3')),
+        (4, true)
+    );
+    assert_eq!(shop.json("recommend cronjob/backup")["workloads"][0]["workload"]["kind"], "CronJob");
+    shop.run("recommend cj/gone").assert_error(7, &["not found"]);
+    shop.run("recommend deploy/web -A").assert_error(2, &["cannot be used with"]);
 }

@@ -7,7 +7,7 @@ use super::process::{Cluster, CommandOutput, TestDir};
 
 const IMAGE_LINE: &str = "        image: kapr.test/busybox:1\n";
 
-const NO_ANALYSIS_NOTE: &str = "lower values are not checked against metrics; add --analyze auto";
+const NO_ANALYSIS_NOTE: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
 
 /// Starts a cluster with these YAML lines added to container `app`, whose memory limit is 128Mi.
 async fn cluster_with_container_lines(workdir: &TestDir, lines: &str) -> Cluster {

@@ -77,13 +77,21 @@ async fn states_at(cluster: &Cluster, prometheus: &Prometheus, end: Timestamp) -
     let partial = |pod| serde_json::from_value::<PartialPod>(serde_json::to_value(pod).expect("json")).expect("a pod");
     let views = pods.items.iter().filter_map(|pod| pod_view(&partial(pod), &interner));
     let views = views.map(|view| (view.uid.clone(), view)).collect::<BTreeMap<PodUid, PodView>>();
-    let no_restarts = BTreeMap::new();
+    let (no_restarts, no_baseline) = (BTreeMap::new(), BTreeMap::new());
     let uid_and_name = |view: &'_ PodView| (view.uid.clone(), view.name.to_string());
     let named = views.values().map(uid_and_name).collect::<Vec<_>>();
     let canaries = named
         .iter()
         .map(|(uid, name)| {
-            (uid, CanaryPod { name: name.as_str(), restarts_before: &no_restarts, resize_restarts: &no_restarts })
+            (
+                uid,
+                CanaryPod {
+                    name: name.as_str(),
+                    baseline: &no_baseline,
+                    restarts_before: &no_restarts,
+                    resize_restarts: &no_restarts,
+                },
+            )
         })
         .collect();
     let targeted = ["app".into()].into();

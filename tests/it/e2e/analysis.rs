@@ -16,7 +16,10 @@ use crate::metrics::prometheus_client;
 use crate::support::cpu_load;
 
 /// The node refreshes its counters every second, so a collection lag of 3 s is enough.
-const ANALYSIS_FLAGS: [&str; 3] = ["--analyze=cpu-throttling", "--lookback=30s", "--collection-lag=3s"];
+const ANALYSIS_FLAGS: [&str; 2] = ["--lookback=30s", "--collection-lag=3s"];
+
+/// No throttling is severe against this threshold alone, so a failure always takes two measurements.
+const NEVER_SEVERE: [&str; 2] = ["--analyze=cpu-throttling:0.4", "--control=none"];
 
 const LOOKBACK_SECONDS: i32 = 30;
 /// The lookback plus the collection lag. The settle gate, which delays the first measurement after a resize, waits this
@@ -57,7 +60,9 @@ fn start(ns: &TestNamespace, manifest: &Value, pods: usize, seconds: u32) {
 
 fn analyze(ns: &TestNamespace, set: &str, extra_args: &[&str]) -> Running {
     let url = format!("--prometheus-url={}", ns.prometheus());
-    ns.spawn_rollout("web", set, &[&ANALYSIS_FLAGS[..], &[&url], extra_args].concat())
+    let has_evaluator = extra_args.iter().any(|argument| argument.starts_with("--analyze"));
+    let evaluator: &[&str] = if has_evaluator { &[] } else { &["--analyze=cpu-throttling"] };
+    ns.spawn_rollout("web", set, &[&ANALYSIS_FLAGS[..], &[&url], evaluator, extra_args].concat())
 }
 
 fn measurements_in(events: &[Value]) -> Vec<Value> {
@@ -83,14 +88,17 @@ fn number(value: &Value) -> f64 {
 
 #[rstest]
 #[ignore = "needs a cluster: tests/e2e.sh"]
-fn a_lowered_limit_fails_twice_and_is_denied(#[values(V1_38)] version: Version) {
+fn a_lowered_limit_fails_and_is_denied(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "lowered");
     start(&ns, &busy_deployment(3, "400m"), 3, BASELINE_SECONDS);
     let output = analyze(&ns, "app=limits.cpu=20m", &["--steps=1,100%"]).wait().expect(3);
     let measurements = measurements_in(&output.events());
-    assert_eq!(verdicts(&measurements), ["Fail", "Fail"], "{measurements:#?}");
+    // Whether the throttling is severe depends on the node's load.
+    let needed = if measurements[0]["severe"] == true { 1 } else { 2 };
+    assert_eq!(verdicts(&measurements), vec!["Fail"; needed], "{measurements:#?}");
     let times = measurements.iter().map(|measurement| time(&measurement["at"])).collect::<Vec<_>>();
-    assert!(times[1].duration_since(times[0]).as_secs() >= i64::from(LOOKBACK_SECONDS), "windows overlap: {times:?}");
+    let are_apart = |pair: &[Timestamp]| pair[1].duration_since(pair[0]).as_secs() >= i64::from(LOOKBACK_SECONDS);
+    assert!(times.windows(2).all(are_apart), "windows overlap: {times:?}");
     for measurement in &measurements {
         assert_eq!(
             (&measurement["canary"]["pods"], &measurement["control"]["pods"]),
@@ -125,14 +133,14 @@ fn assert_failure_recorded(ns: &TestNamespace, times: &[Timestamp]) {
     };
     let Cause::Analysis { evaluator, message, query, seen } = cause else { panic!("{cause:?}") };
     assert_eq!((evaluator.as_str(), &seen[..]), ("cpu-throttling", times));
-    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("(cutoff 0.25)"), "{message}");
+    assert!(message.starts_with("1 of 1 pods failed: web-") && message.contains("(cutoff 0."), "{message}");
     let selector = format!("namespace=\"{}\"", ns.namespace);
     assert!(query.contains(&selector) && query.ends_with("[30s]"), "{query}");
 
     let history = ns.kapr(&["history", "deploy/web", "--run=1", "-o=json"]).expect(0);
     let history: Value = serde_json::from_str(&history.stdout).unwrap();
     let recorded = &history["runs"][0]["steps"][0]["looks"];
-    assert_eq!(verdicts(recorded.as_array().unwrap()), ["Fail", "Fail"]);
+    assert_eq!(verdicts(recorded.as_array().unwrap()), vec!["Fail"; times.len()]);
     let pod = &recorded[0]["pods"][0];
     // `whole` is the number of CFS periods in the window.
     assert!(number(&pod["value"]) > 0.3 && pod["whole"].as_u64() >= Some(100), "{pod}");
@@ -240,7 +248,7 @@ fn resume_after_a_kill_repeats_no_wait(
     let ns = TestNamespace::open(version, "killed-analysis");
     start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
     let pause = if kill_point == KillPoint::Pause { "--pause=75s" } else { "--pause=1s" };
-    let mut running = analyze(&ns, "app=limits.cpu=20m", &["--steps=1", pause]);
+    let mut running = analyze(&ns, "app=limits.cpu=20m", &[&["--steps=1", pause], &NEVER_SEVERE[..]].concat());
     let waits_for = |event: &Value, reason: &str| event["kind"] == "Waiting" && event["on"]["reason"] == reason;
     running.wait_event(&format!("{kill_point:?}"), |event| match kill_point {
         KillPoint::Pause => waits_for(event, "Pause"),

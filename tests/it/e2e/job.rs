@@ -37,7 +37,8 @@ fn a_job_resumes_after_a_pod_deletion_and_rolls_back_the_failing_workload(#[valu
     let list = json!({"apiVersion": "v1", "kind": "List", "items": items});
     std::fs::write(&file, list.to_string()).unwrap();
 
-    let flags = ["--steps=1,100%", "--pause=12s", "--min-ready=3s", "--max-failed=1", "--image=kubectl-kapr:e2e"];
+    // The pause must outlast the interval of the probe below, which grows with the load.
+    let flags = ["--steps=1,100%", "--pause=30s", "--min-ready=3s", "--max-failed=1", "--image=kubectl-kapr:e2e"];
     let printed = ns.kapr(&[&["job", "-f", file.to_str().unwrap(), "--name=fleet"], &flags[..]].concat()).expect(0);
     std::fs::remove_file(&file).unwrap();
     ns.try_kubectl(&["apply", "-f", "-"], &printed.stdout).unwrap();

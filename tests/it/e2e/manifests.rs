@@ -74,6 +74,43 @@ fn kubectl_accepts_every_export_format(#[values(V1_38)] version: Version) {
     assert_values("inject", &ns.try_kubectl(&[&["apply", "-f", "-"], &dry_run[..]].concat(), &injected).unwrap());
 }
 
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn the_printed_ssa_command_never_removes_a_value(#[values(V1_38)] version: Version) {
+    let ns = TestNamespace::open(version, "export-ssa");
+    let histories: [(&str, &[&str], &str); 4] = [
+        ("created", &["create"], "apply"),
+        ("server", &["apply --server-side"], "apply"),
+        ("client", &["apply"], "patch"),
+        ("mixed", &["create", "apply"], "patch"),
+    ];
+    for (name, history, verb) in histories {
+        let mut manifest = workload("Deployment", name, 0, vec![container("app")]);
+        for (step, command) in history.iter().enumerate() {
+            // The last command owns the CPU limit.
+            let limit = (step + 3 - history.len()).to_string();
+            manifest["spec"]["template"]["spec"]["containers"][0]["resources"]["limits"] = json!({"cpu": limit});
+            let args = command.split(' ').chain(["-f", "-"]).collect::<Vec<_>>();
+            ns.try_kubectl(&args, &manifest.to_string()).unwrap();
+        }
+        let (target, file) = (format!("deploy/{name}"), tempfile::NamedTempFile::new().unwrap());
+        for values in ["requests.memory=20Mi,limits.memory=40Mi", "requests.cpu=25m"] {
+            let exported =
+                ns.kapr(&["export", &target, "--format=ssa", &format!("--set=app={values}")]).expect(0).stdout;
+            std::fs::write(&file, &exported).unwrap();
+            let command = exported.lines().find_map(|line| line.strip_prefix("# kubectl ")).unwrap();
+            assert!(command.starts_with(verb), "{name}: {command}");
+            let command = command.replace("FILE", file.path().to_str().unwrap());
+            for _ in 0..2 {
+                ns.kubectl(&command.split(' ').collect::<Vec<_>>());
+            }
+        }
+        let resources = ns.kubectl(&["get", &target, "-o", "jsonpath={.spec.template.spec.containers[0].resources}"]);
+        let want = r#"{"limits":{"cpu":"2","memory":"40Mi"},"requests":{"cpu":"25m","memory":"20Mi"}}"#;
+        assert_eq!(resources.trim(), want, "{name}");
+    }
+}
+
 /// Installs the `VerticalPodAutoscaler` CRD and leaves it in the cluster.
 fn install_vpa_crd(ns: &TestNamespace) {
     let cluster =

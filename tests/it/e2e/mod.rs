@@ -33,6 +33,7 @@ pub mod rollout;
 mod runtime_heaps;
 mod startup;
 mod usage;
+mod usage_rules;
 mod workloads;
 
 pub use cluster::{Pod, TestNamespace, Version, wait_for};

@@ -112,7 +112,15 @@ async fn check_memory_and_time() {
 
 fn container() -> ExpectedContainer {
     let (cpu_limit, started) = (CpuLimit::Millicores(1000), Some(Timestamp::UNIX_EPOCH));
-    ExpectedContainer { cpu_limit, memory_limit: None, started, running: true, restarts: 0 }
+    ExpectedContainer {
+        cpu_limit,
+        is_cpu_limit_new: false,
+        cpu_request: None,
+        memory_limit: None,
+        started,
+        running: true,
+        restarts: 0,
+    }
 }
 
 /// Uses the response as both current data and baseline. The period and throttled-period counters are equal, so every
@@ -137,7 +145,7 @@ fn check_measurement_time(result: &QueryResult) {
     let end = Timestamp::from_second(1_796_000_000 + (POINTS - 1) * 15 + 1).unwrap();
     let request = build_queries(&evaluators, &[0], &selector, end, None).remove(0);
     assert!(request.queries.iter().all(|query| query.len() < 200), "{:?}", request.queries);
-    let server = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
+    let server = ServerTiming { interval: Duration::from_secs(15), ..ServerTiming::default() };
     let start = Instant::now();
     let results = EvaluatorResults { current: result, baseline: Some((end, result)) };
     let measurement = Measurement::new(&policy, &*evaluators[0], &request, &expected, results, &server);

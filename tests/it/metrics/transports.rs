@@ -48,6 +48,36 @@ async fn the_path_prefix_tenant_and_current_token_are_sent() {
     assert!(error.is_permanent() && matches!(error.kind, MetricsErrorKind::Settings(_)), "{error}");
 }
 
+#[cfg(unix)]
+#[tokio::test]
+async fn a_token_command_runs_again_only_after_a_rejection() {
+    let server = MockServer::start().await;
+    let response = ResponseTemplate::new(200).set_body_raw(SCALAR, "application/json");
+    Mock::given(header("authorization", "Bearer token-2")).respond_with(response).up_to_n_times(2).mount(&server).await;
+    let rejection = ResponseTemplate::new(401).set_body_string("token-3 has expired");
+    Mock::given(path("/api/v1/query")).respond_with(rejection).mount(&server).await;
+    let folder = tempfile::tempdir().unwrap();
+    let runs = folder.path().join("runs");
+    let command = format!("echo >>'{0}'; echo token-$(($(wc -l <'{0}')))", runs.display());
+    let prometheus = prometheus_client(&server.uri(), |source| source.token_command = Some(command));
+    prometheus.time().await.unwrap();
+    prometheus.time().await.unwrap();
+    assert_eq!(std::fs::read(&runs).unwrap().len(), 2);
+
+    let error = prometheus.time().await.unwrap_err();
+    assert!(error.to_string().ends_with("(401): REDACTED has expired") && !error.is_permanent(), "{error}");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_failed_token_command_shows_none_of_its_output() {
+    let server = MockServer::start().await;
+    let command = "echo s3cret; echo s3cret >&2; exit 3".to_owned();
+    let error =
+        prometheus_client(&server.uri(), |source| source.token_command = Some(command)).time().await.unwrap_err();
+    assert!(error.to_string().contains("failed (exit status: 3)") && !error.to_string().contains("s3cret"), "{error}");
+}
+
 /// As for the API server, the CA file may hold the CA or the server's own certificate.
 #[tokio::test]
 async fn the_ca_file_verifies_the_server() {

@@ -242,7 +242,7 @@ async fn a_rollback_reports_a_template_that_it_cannot_restore() {
     assert!(harness.all_have("100m"), "{:?}", harness.cpus());
     assert_eq!(deployment(&harness)["spec"]["paused"], true, "paused by the user");
     let next = "kubectl kapr rollout deployment/web -n shop --set app=requests.cpu=100m,requests.memory=64Mi,limits.memory=128Mi --persist=adopt";
-    assert!(result.next.iter().any(|line| line == next), "{:?}", result.next);
+    assert!(result.next.iter().any(|line| line.to_string() == next), "{:?}", result.next);
 }
 
 #[tokio::test(start_paused = true)]

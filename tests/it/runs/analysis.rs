@@ -100,6 +100,25 @@ async fn a_throttling_limit_is_rolled_back_and_denied_after_two_failed_measureme
 }
 
 #[rstest]
+#[case::with_a_control_group("1,100%")]
+#[case::without_one("100%")]
+#[tokio::test(start_paused = true)]
+async fn severe_harm_is_rolled_back_within_four_minutes(#[case] steps: &str) {
+    let harness = setup("200m", CPU_LIMIT).await;
+    harness.sandbox.prometheus(|p| (p.interval, p.has_kubelet_timestamps) = (Duration::from_secs(30), true));
+    tokio::time::sleep(Duration::from_mins(5)).await;
+    let analysis = AnalysisPolicy { evaluators: analysis_policy().analysis.evaluators, ..AnalysisPolicy::default() };
+    let (started, steps) = (harness.clock_now(), steps.parse().unwrap());
+    let (_, result) =
+        rollout(&harness, "app=requests.cpu=10m,limits.cpu=20m", Policy { analysis, steps, ..Policy::default() }).await;
+    assert_eq!(result.exit_code(), 3, "{:?}", result.conclusion);
+    let took = harness.clock_now().duration_since(started).unsigned_abs();
+    assert!(took < Duration::from_mins(4), "{took:?}");
+    let run = last_run(&harness).await;
+    assert!(matches!(measurements(&run, 0), [only] if only.severe && only.lookback < Duration::from_mins(5)));
+}
+
+#[rstest]
 #[case::raised("200m", RAISED_LIMIT)]
 #[case::already_throttled("600m", "app=limits.memory=160Mi")]
 #[tokio::test(start_paused = true)]

@@ -289,7 +289,7 @@ impl TestProcess {
 /// The start of a rollout, with fixed values in place of preflight results.
 fn run_started(recommendation: &Recommendation, policy: Policy, workload: &WorkloadView) -> RunStarted {
     // Preflight would have measured the scrape interval and the clock skew.
-    let timing = ServerTiming { interval: Duration::from_secs(15), skew: Duration::ZERO };
+    let timing = ServerTiming { interval: Duration::from_secs(15), ..ServerTiming::default() };
     RunStarted {
         // A placeholder: `first_entries` assigns the number.
         run: 0,
@@ -305,6 +305,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         history: Vec::new(),
         has_pod_level_resources: false,
         job: None,
+        not_checked: Vec::new(),
         template: [].into(),
         version: "test".to_owned(),
     }

@@ -14,10 +14,10 @@ use kapr::cluster::{ClusterError, KubeLifecycle};
 use kapr::core::eviction::budget::BudgetView;
 use kapr::core::eviction::event::Event;
 use kapr::core::eviction::mode::Mode;
-use kapr::core::eviction::objects::{EvictionView, RequestView, Target, TargetPod};
+use kapr::core::eviction::objects::{EvictionView, OwnerRef, RequestView, Target, TargetPod};
 use kapr::core::eviction::outcome::{EvictResult, EvictStopReason};
+use kapr::core::eviction::owner::OwnerView;
 use kapr::core::eviction::write::Write;
-use kapr::core::model::workload::WorkloadRef;
 use kapr::engine::eviction::{EvictionRunner, EvictionSpec};
 use tokio::sync::{Notify, mpsc};
 
@@ -155,8 +155,8 @@ impl Lifecycle for CrashingLifecycle {
         self.inner.requests(namespace).await
     }
 
-    async fn desired_replicas(&self, workload: &WorkloadRef) -> Result<Option<usize>, ClusterError> {
-        self.inner.desired_replicas(workload).await
+    async fn owner(&self, namespace: &str, owner: &OwnerRef) -> Result<Option<OwnerView>, ClusterError> {
+        self.inner.owner(namespace, owner).await
     }
 
     async fn budgets(

@@ -25,6 +25,8 @@ const MAX_SETTLE_TIME: Duration = Duration::from_secs(20);
 pub struct Snapshot {
     pub uid: String,
     pub template: Value,
+    /// The desired replicas. A rolling update may have more pods.
+    pub replicas: usize,
     /// Paused, or with an update strategy that its manifest does not have.
     pub is_held: bool,
     /// Without terminating pods and trial pods.
@@ -215,7 +217,9 @@ impl Cluster {
         let is_partitioned = partition != self.workloads[workload].partition.unwrap_or(0) as u64;
         let policies = view.list("mutatingadmissionpolicies", "").into_iter();
         let policies = policies.filter(|policy| text(&policy["metadata"]["name"]).ends_with(NAMES[workload]));
+        let replicas = object["spec"]["replicas"].as_u64().or(object["status"]["desiredNumberScheduled"].as_u64());
         Some(Snapshot {
+            replicas: usize::try_from(replicas.unwrap_or_default()).unwrap(),
             uid: text(&object["metadata"]["uid"]).to_owned(),
             template: app(&object["spec"]["template"]["spec"]["containers"])["resources"].clone(),
             is_held: object["spec"]["paused"] == true || strategy["type"] == "OnDelete" || is_partitioned,

@@ -69,6 +69,9 @@ pub fn simulate(sequence: &Sequence) -> Verdict {
                 break;
             }
         }
+        if simulation.verdict.violations.is_empty() {
+            Box::pin(simulation.paste_suggestions()).await;
+        }
         simulation.verdict
     })
 }
@@ -242,6 +245,28 @@ impl Simulation<'_> {
         if is_wrong {
             let message = format!("status --exit-code exits {code} for {list}");
             self.violate(Violation { invariant: Invariant::StatusAgrees, message });
+        }
+    }
+
+    /// Runs one of the commands that `status` suggests for each workload. This comes last, because no oracle follows it.
+    async fn paste_suggestions(&mut self) {
+        for workload in 0..self.sequence.workloads.len() {
+            let status = self.read(&format!("status {} -o json", self.sequence.reference(workload))).await.1.document();
+            let lines =
+                items(&status["run"]["next"]).iter().filter_map(|line| text(line).strip_prefix("kubectl kapr "));
+            // These need a repository, another process, or a deploy command.
+            let needs_more = |line: &&str| line.starts_with("commit") || line.ends_with(" -w") || line.contains(" -- ");
+            let lines = lines.filter(|line| !needs_more(line)).collect::<Vec<_>>();
+            let choice = usize::try_from(self.sequence.seed).unwrap_or_default().checked_rem(lines.len());
+            let Some(line) = choice.map(|index| lines[index]) else { continue };
+            let verb = line.split(' ').next().unwrap_or_default();
+            let prompts = ["abort", "adopt", "evict", "resume", "rollback", "rollout"].contains(&verb);
+            let (code, output) = self.read(&format!("{line}{}", if prompts { " --yes" } else { "" })).await;
+            self.verdict.coverage.insert(format!("pasted: {verb}"));
+            if matches!(code, 2 | 7) {
+                let message = format!("{line} exits {code}: {}", output.stderr);
+                self.violate(Violation { invariant: Invariant::SuggestionWorks, message });
+            }
         }
     }
 

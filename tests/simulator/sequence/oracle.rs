@@ -217,7 +217,7 @@ impl Oracle<'_> {
             return Ok(());
         }
         let ready = self.before.pods.iter().filter(|pod| pod.is_ready).count();
-        let allowed = ready.min(self.before.pods.len().saturating_sub(max_unavailable));
+        let allowed = ready.min(self.before.replicas.saturating_sub(max_unavailable));
         require(self.fewest_ready >= allowed, || format!("only {} pods were ready", self.fewest_ready))?;
         let is_success = self.observed.end == End::Exit(0);
         no_pod(self.after, "was not evicted", |pod| is_success && self.before.pod(&pod.uid).is_some())

@@ -44,6 +44,11 @@ impl KubeconfigEntries {
         self.0.keys().map(String::as_str)
     }
 
+    /// The file that defines an entry.
+    pub(crate) fn file(&self, name: &str) -> Option<&Path> {
+        self.0.get(name).map(|entry| entry.file.as_path())
+    }
+
     /// Parses an entry. A missing entry yields the default unless it is `required`.
     pub(crate) fn find<T: DeserializeOwned + Default>(
         &self,
@@ -83,7 +88,7 @@ impl KubeconfigEntries {
     }
 }
 
-/// Drops empty fields and resolves relative paths against the kubeconfig's directory.
+/// Drops empty fields, unwraps base64, and resolves relative paths against the kubeconfig's directory.
 fn normalize(content: Value, directory: &Path) -> Value {
     let Value::Object(mut fields) = content else {
         return if content.is_null() { Value::Object(serde_json::Map::new()) } else { content };
@@ -94,10 +99,19 @@ fn normalize(content: Value, directory: &Path) -> Value {
             *path = directory.join(&path).display().to_string();
         }
     }
+    for name in ["certificate-authority-data", "client-certificate-data", "client-key-data"] {
+        if let Some(Value::String(data)) = fields.get_mut(name) {
+            data.retain(|c| !c.is_ascii_whitespace());
+        }
+    }
     for name in ["exec", "auth-provider"] {
         if let Some(Value::Object(nested)) = fields.get_mut(name) {
-            nested.retain(|_, value| !value.is_null());
+            nested.retain(|_, value| !value.is_null() && value != "");
         }
+    }
+    if let Some(Value::Object(config)) = fields.get_mut("auth-provider").and_then(|provider| provider.get_mut("config"))
+    {
+        config.retain(|_, value| !value.is_null() && value != "");
     }
     // A command without a path separator is resolved through $PATH.
     if let Some(Value::String(command)) = fields.get_mut("exec").and_then(|exec| exec.get_mut("command"))

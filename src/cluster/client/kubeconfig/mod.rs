@@ -2,8 +2,9 @@
 //! invalid entry is harmless.
 
 pub(crate) mod entries;
+pub(super) mod file;
+pub(crate) mod overlay;
 
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kube::config::{AuthInfo, Cluster};
@@ -71,7 +72,7 @@ impl MergedKubeconfig {
     /// Merges a file. The first file to set `current-context` or define an entry wins, and the fields of entries with
     /// the same name are not combined. An empty `current-context` counts as unset.
     fn add(&mut self, path: &Path) -> Result<(), ConnectError> {
-        for document in read(path)? {
+        for document in file::read::<Document>(path)? {
             let current_context = document.current_context.filter(|name| !name.is_empty());
             self.current_context = self.current_context.take().or(current_context);
             self.contexts.add(document.contexts, path);
@@ -91,15 +92,30 @@ struct Context {
     namespace: Option<String>,
 }
 
+fn selected_context(
+    loaded: &MergedKubeconfig,
+    options: &ConnectOptions,
+) -> Result<(Option<String>, Context), ConnectError> {
+    let name = options.context.clone().or_else(|| loaded.current_context.clone());
+    let is_required = true;
+    let context = name.as_ref().map(|name| loaded.contexts.find("context", name, is_required)).transpose()?;
+    Ok((name, context.unwrap_or_default()))
+}
+
+/// Whether a flag or the context names a cluster. If not, a pod uses its own.
+pub(crate) fn selects_cluster(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<bool, ConnectError> {
+    Ok(options.server.is_some() || options.cluster.is_some() || selected_context(loaded, options)?.1.cluster.is_some())
+}
+
+/// The namespace of the selected context, which need not have a cluster.
+pub(crate) fn context_namespace(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Option<String> {
+    selected_context(loaded, options).ok()?.1.namespace
+}
+
 /// Selects the context, cluster and user. Entries must exist, except that `--server` makes the context's cluster
 /// optional, and a plain HTTP server makes its user optional.
 pub(crate) fn choose(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<SelectedContext, ConnectError> {
-    let context_name = options.context.clone().or_else(|| loaded.current_context.clone());
-    let is_context_required = true;
-    let context: Context = match &context_name {
-        Some(name) => loaded.contexts.find("context", name, is_context_required)?,
-        None => Context::default(),
-    };
+    let (context_name, context) = selected_context(loaded, options)?;
     let cluster_name = options.cluster.clone().or(context.cluster);
     let is_cluster_required = options.cluster.is_some() || options.server.is_none();
     let cluster: Cluster = match &cluster_name {
@@ -132,30 +148,6 @@ fn no_cluster(loaded: &MergedKubeconfig, context: Option<String>) -> ConnectErro
     }
     let files = loaded.files.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
     ConnectError::NoCurrentContext { files, known: loaded.contexts.known_names(None) }
-}
-
-/// Reads the YAML documents of a file, usually one.
-fn read(path: &Path) -> Result<Vec<Document>, ConnectError> {
-    let bytes = std::fs::read(path).map_err(|source| match source.kind() {
-        ErrorKind::NotFound => ConnectError::KubeconfigMissing { path: path.to_owned() },
-        // Windows reports a directory as "access denied".
-        _ if path.is_dir() => ConnectError::KubeconfigIsDirectory { path: path.to_owned() },
-        _ => ConnectError::KubeconfigUnreadable { path: path.to_owned(), source },
-    })?;
-    // PowerShell writes UTF-16 with a byte order mark.
-    let has_utf16_bom = bytes.starts_with(&[0xFF, 0xFE]) || bytes.starts_with(&[0xFE, 0xFF]);
-    if !has_utf16_bom && std::str::from_utf8(&bytes).is_err() {
-        return Err(ConnectError::KubeconfigUnreadable {
-            path: path.to_owned(),
-            source: ErrorKind::InvalidData.into(),
-        });
-    }
-    serde_saphyr::read(&mut bytes.as_slice()).collect::<Result<_, _>>().map_err(|error| {
-        // Keep only the first line: the others quote the file, which may contain a token.
-        let text = error.to_string();
-        let reason = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
-        ConnectError::KubeconfigInvalid { path: path.to_owned(), reason }
-    })
 }
 
 #[cfg(test)]

@@ -1,19 +1,20 @@
 //! `cpu-pressure`: the share of the time in which some task of the container waited for CPU (PSI "some").
 //!
 //! Works without a CPU limit and detects contention caused by a low request. A noisy neighbor raises it too, so it is
-//! compared with the control group. There are no series if the kernel or kubelet lacks PSI, or the metric is dropped.
+//! compared with the control group.
 
+use super::psi::{self, CPU_WAITING, MIN_CONTENTION};
+use super::{MAX_IDLE_MILLICORES, USAGE};
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::ExpectedPod;
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
+use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
-use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::sample::{PodSample, SampleState};
 use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "cpu-pressure";
-
-const WAITING: &str = "container_pressure_cpu_waiting_seconds_total";
 
 struct CpuPressure {
     rules: EvaluatorRules,
@@ -24,6 +25,8 @@ pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn
         margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
         lower_bound: Some(Decimal::ZERO),
         upper_bound: Some(Decimal::ONE),
+        compresses: true,
+        severe: Some(SevereRule { factor: 1, margin: Decimal::percent(50) }),
         ..EvaluatorRules::absolute(spec.threshold.unwrap_or(Decimal::percent(25)), policy)
     };
     vec![Box::new(CpuPressure { rules })]
@@ -35,7 +38,7 @@ impl Evaluator for CpuPressure {
     }
 
     fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
-        selector.range_queries(&[WAITING])
+        selector.range_queries(&[CPU_WAITING, USAGE])
     }
 
     fn rules(&self) -> EvaluatorRules {
@@ -43,14 +46,34 @@ impl Evaluator for CpuPressure {
     }
 
     fn required_metrics(&self) -> &'static [&'static str] {
-        &[WAITING]
+        &[CPU_WAITING]
+    }
+
+    fn has_only_placeholders(&self, result: &QueryResult) -> bool {
+        psi::has_only_placeholders(result)
     }
 
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         index.sample_containers(pod, |container, series| {
-            let waiting = &series.counter(WAITING, container, window)?.summary;
-            let (waiting_ms, elapsed_ms, samples) = (waiting.thousandths(), waiting.span_ms(), waiting.samples);
-            SampleValue::ratio(waiting_ms, elapsed_ms, samples).ok_or(SampleState::TooFewSamples { samples })
+            let value = psi::share_of_time(CPU_WAITING, container, series, window)?;
+            if !psi::is_placeholder(series) {
+                return Ok(value);
+            }
+            let usage = series.metric(USAGE).and_then(|usage| usage.summary.thousandths_per_second());
+            Err(if usage.is_some_and(|usage| usage <= MAX_IDLE_MILLICORES) {
+                SampleState::Idle
+            } else {
+                SampleState::NoSeries
+            })
         })
+    }
+
+    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
+        let waiting = psi::highest_waiting(expected.in_group(AnalysisGroup::Canary), index);
+        let is_quiet = waiting.is_some_and(|waiting| waiting < MIN_CONTENTION);
+        is_quiet
+            .then(|| "the nodes were quiet, so the CPU request was not tested under contention".to_owned())
+            .into_iter()
+            .collect()
     }
 }

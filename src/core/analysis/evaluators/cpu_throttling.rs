@@ -3,25 +3,25 @@
 //! Based on the kernel counters `nr_periods` and `nr_throttled`, which exist only with a CPU limit. Periods count
 //! active time, not wall time, so an idle container has few.
 
+use std::time::Duration;
+
+use super::{MAX_IDLE_MILLICORES, USAGE};
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
-use crate::core::analysis::expected::{CpuLimit, ExpectedContainer, ExpectedPod};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
+use crate::core::analysis::expected::{CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::series::SeriesSummary;
 use crate::core::analysis::window::{ContainerSeries, MIN_REFRESHES, SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "cpu-throttling";
 
 const PERIODS: &str = "container_cpu_cfs_periods_total";
 const THROTTLED: &str = "container_cpu_cfs_throttled_periods_total";
-const USAGE: &str = "container_cpu_usage_seconds_total";
 
 /// Ten seconds of work at 100 ms per period. With fewer active periods, a single burst dominates the ratio.
 const MIN_PERIODS: u64 = 100;
-
-/// A container without active periods is idle up to this usage. Above it, its period counters are stale.
-const MAX_IDLE_MILLICORES: u64 = 5;
 
 struct CpuThrottling {
     rules: EvaluatorRules,
@@ -38,6 +38,7 @@ pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn
         upper_bound: Some(Decimal::ONE),
         saturates: policy.control == ControlMode::Auto,
         requires_load: true,
+        severe: Some(SevereRule { factor: 1, margin: Decimal::percent(60) }),
         ..EvaluatorRules::absolute(threshold, policy)
     };
     vec![Box::new(CpuThrottling { rules })]
@@ -63,6 +64,26 @@ impl Evaluator for CpuThrottling {
     fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
         index.sample_containers(pod, |container, series| throttled_share(container, series, window))
     }
+
+    fn lacks_load(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>, lookback: Duration) -> bool {
+        let rate = |series: &ContainerSeries<'_>, metric| series.metric(metric)?.summary.thousandths_per_second();
+        let mut containers =
+            expected.pods.iter().flat_map(|pod| pod.containers.keys().map(|name| index.of_container(pod, name)));
+        containers.all(|series| {
+            // With half as much again, so that the next window does not fall just short.
+            let has_few_periods = |periods: u64| periods.saturating_mul(lookback.as_secs()) < MIN_PERIODS * 1500;
+            // A lower limit spreads the same work over more periods, so their number alone says too little.
+            rate(&series, USAGE).is_some_and(|usage| usage <= MAX_IDLE_MILLICORES)
+                && rate(&series, PERIODS).is_none_or(has_few_periods)
+        })
+    }
+
+    /// A container that had no limit was never throttled, although no counter shows that.
+    fn baseline_sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
+        index.sample_containers(pod, |container, series| {
+            if container.is_cpu_limit_new { Err(SampleState::Idle) } else { throttled_share(container, series, window) }
+        })
+    }
 }
 
 fn throttled_share(
@@ -78,7 +99,7 @@ fn throttled_share(
     let periods = series.counter(PERIODS, container, window)?;
     let throttled = series.paired_metric(THROTTLED, periods).ok_or(SampleState::NoNumerator)?;
     let cpu_time = series.paired_metric(USAGE, periods).map(|cpu_time| &cpu_time.summary);
-    let millicores = cpu_time.and_then(|cpu_time| (cpu_time.thousandths() * 1000).checked_div(cpu_time.span_ms()));
+    let millicores = cpu_time.and_then(SeriesSummary::thousandths_per_second);
     let (period_count, throttled_count) = (periods.summary.rounded_increase(), throttled.summary.rounded_increase());
     // The state for counters that did not advance for most of the window.
     let stale = SampleState::Stale { seconds: window.lookback.as_secs() };

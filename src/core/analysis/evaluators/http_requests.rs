@@ -5,14 +5,15 @@
 use std::time::Duration;
 
 use crate::core::analysis::decimal::Decimal;
-use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
 use crate::core::analysis::expected::{ExpectedPod, ExpectedPods};
 use crate::core::analysis::histogram::Histogram;
-use crate::core::analysis::http::{HttpSource, MIN_REQUESTS, Requests, Z_SCORE, to_float};
+use crate::core::analysis::http::{HttpSource, MIN_REQUESTS, Z_SCORE, to_float};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
 use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
 use crate::core::analysis::selector::SeriesSelector;
 use crate::core::analysis::series::Labels;
+use crate::core::analysis::traffic::Requests;
 use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const LATENCY: &str = "latency";
@@ -25,6 +26,8 @@ const MIN_TYPICAL_REQUESTS: u64 = MIN_REQUESTS * 5 / 4;
 
 /// The smallest increase of the p95 that can fail: half of a CFS period.
 const LATENCY_MARGIN_MS: u64 = 50;
+
+const SEVERE_LATENCY_MARGIN_MS: u64 = 500;
 
 /// The smallest increase of the error rate that can fail.
 const ERRORS_MARGIN: Decimal = Decimal::percent(1);
@@ -49,12 +52,14 @@ struct RequestEvaluator {
 type Estimate = (f64, f64);
 
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
-    let (signal, margin, upper_bound) = if spec.name == LATENCY {
-        (Signal::Latency, Decimal::from_integer(LATENCY_MARGIN_MS), None)
+    let (signal, margin, upper_bound, severe) = if spec.name == LATENCY {
+        let severe = SevereRule { factor: 5, margin: Decimal::from_integer(SEVERE_LATENCY_MARGIN_MS) };
+        (Signal::Latency, Decimal::from_integer(LATENCY_MARGIN_MS), None, severe)
     } else {
-        (Signal::Errors, ERRORS_MARGIN, Some(Decimal::ONE))
+        (Signal::Errors, ERRORS_MARGIN, Some(Decimal::ONE), SevereRule { factor: 3, margin: Decimal::percent(10) })
     };
     let rules = EvaluatorRules {
+        severe: Some(severe),
         margin: (policy.control == ControlMode::Auto).then_some(margin),
         relative_margin: Some(RELATIVE_MARGIN),
         lower_bound: Some(Decimal::ZERO),
@@ -92,14 +97,20 @@ impl RequestEvaluator {
             return Ok((too_few, estimate.map(|(_, bound)| bound)));
         }
         let (value, bound) = estimate.ok_or(SampleState::NoNumerator)?;
-        let value = SampleValue { part: failed, whole: requests.total, ..SampleValue::plain(value, requests.samples) };
+        let value =
+            SampleValue { part: failed, whole: requests.total, ..SampleValue::plain(value, requests.longest.samples) };
         Ok((SampleState::Measured(value), Some(bound)))
     }
 }
 
 /// The pod's p95 latency. `None` if the buckets or the sum are missing, or if the buckets hold less than half of the
 /// counter's requests.
-fn latency_ms(source: HttpSource, pod: &ExpectedPod, index: &SeriesIndex<'_>, requests: Requests) -> Option<Estimate> {
+fn latency_ms(
+    source: HttpSource,
+    pod: &ExpectedPod,
+    index: &SeriesIndex<'_>,
+    requests: Requests<'_>,
+) -> Option<Estimate> {
     // The histogram queries aggregate, so their series have no metric name. The one without `le` is the sum.
     let aggregated = || index.of_pod(&pod.name).filter(|series| series.labels.metric.is_empty());
     let sum = aggregated().find(|series| series.labels.le.is_empty())?.summary.last.value;
@@ -156,24 +167,31 @@ impl Evaluator for RequestEvaluator {
         index: &SeriesIndex<'_>,
         lookback: Duration,
     ) -> Result<Option<String>, String> {
-        let Some(preset) = self.source.map(|source| source.preset) else { return Ok(None) };
+        let Some(source @ HttpSource { preset, .. }) = self.source else { return Ok(None) };
         let any_series = |predicate: fn(&Labels) -> bool| {
             expected.pods.iter().any(|pod| index.of_pod(&pod.name).any(|series| predicate(&series.labels)))
         };
+        let has_traffic = expected
+            .pods
+            .iter()
+            .filter_map(|pod| source.unchecked_requests(pod, index))
+            .any(|requests| requests.total > 0);
         match self.signal {
             Signal::Errors if !any_series(|labels| labels.is_server_error.is_some()) => {
                 return Err(format!("{} has no label for the response status", preset.counter));
             }
-            Signal::Latency if !any_series(|labels| !labels.le.is_empty()) => {
-                return Err(format!("Prometheus has no {}_bucket series for these pods", preset.histogram));
+            // The buckets of probes are not queried, so they are absent without traffic.
+            Signal::Latency if has_traffic && !any_series(|labels| !labels.le.is_empty()) => {
+                return Err(format!(
+                    "the histogram is not published: Prometheus has no {}_bucket series for these pods",
+                    preset.histogram
+                ));
             }
             Signal::Errors | Signal::Latency => {}
         }
         let per_window = expected.pods.iter().filter_map(|pod| {
-            let counters = || index.of_pod(&pod.name).filter(|series| &*series.labels.metric == preset.counter);
-            let span_ms = counters().map(|series| series.summary.span_ms()).max()?;
-            let requests = counters().map(|series| u128::from(series.summary.rounded_increase())).sum::<u128>();
-            (requests * lookback.as_millis()).checked_div(u128::from(span_ms))
+            let requests = source.unchecked_requests(pod, index)?;
+            (u128::from(requests.total) * lookback.as_millis()).checked_div(u128::from(requests.longest.span_ms()))
         });
         let mut per_window = per_window.collect::<Vec<_>>();
         per_window.sort_unstable();

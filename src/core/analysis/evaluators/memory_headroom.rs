@@ -88,6 +88,11 @@ impl Evaluator for MemoryHeadroom {
         sample
     }
 
+    /// For OOM kills.
+    fn has_early_check(&self) -> bool {
+        true
+    }
+
     fn needs_baseline(&self) -> bool {
         true
     }

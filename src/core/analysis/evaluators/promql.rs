@@ -3,6 +3,8 @@
 //! A vector with a `pod` label gives per-pod values. A scalar, or a one-element vector without that label, applies to
 //! every canary pod.
 
+use std::collections::BTreeSet;
+
 use crate::core::analysis::decimal::Decimal;
 use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules};
 use crate::core::analysis::expected::ExpectedPod;
@@ -54,12 +56,15 @@ impl Evaluator for Promql {
             // A result without a pod label applies to every pod.
             series.extend(index.of_pod(""));
         }
-        let state = match series[..] {
-            [] => SampleState::NoSeries,
-            [only] => Decimal::from_f64(only.summary.last.value)
-                .map_or(SampleState::NoSeries, |value| SampleState::Measured(SampleValue::plain(value, 1))),
-            _ => SampleState::ambiguous(series.len()),
-        };
+        // Series from different scrapers of one cluster are copies, and the worst one counts.
+        let scrapers = series.iter().map(|series| series.labels.scraper).collect::<BTreeSet<_>>();
+        let is_one_cluster = series.windows(2).all(|pair| pair[0].labels.cluster == pair[1].labels.cluster);
+        if scrapers.len() < series.len() || !is_one_cluster {
+            return PodSample::of_pod(pod, SampleState::ambiguous(series.len()));
+        }
+        let values = series.iter().filter_map(|series| Decimal::from_f64(series.summary.last.value));
+        let worst = if self.rules.below { values.min() } else { values.max() };
+        let state = worst.map_or(SampleState::NoSeries, |value| SampleState::Measured(SampleValue::plain(value, 1)));
         PodSample::of_pod(pod, state)
     }
 }

@@ -17,15 +17,18 @@ fn selection(analyze: &str, lowered: &[ResourceKey], missing: &[&str]) -> Result
             if is_missing { Availability::Unavailable("no series".to_owned()) } else { Availability::Available },
         )
     });
-    select(&policy, results.collect())
+    let selection = select(&policy, results.collect());
+    selection.refusal().map_or(Ok(selection), Err)
 }
 
 const HTTP_EVALUATORS: &[&str] = &["latency", "errors"];
 
 #[rstest]
 #[case("auto", &[LimitsCpu], &[], "cpu-throttling:0.04 memory-headroom:1 latency errors restarts")]
-#[case("auto", &[LimitsMemory], HTTP_EVALUATORS, "memory-headroom restarts")]
-#[case("auto", &[RequestsCpu], HTTP_EVALUATORS, "cpu-pressure memory-headroom:1 restarts")]
+#[case("auto", &[LimitsMemory], HTTP_EVALUATORS, "memory-headroom memory-pressure restarts")]
+#[case("auto", &[LimitsMemory], &["memory-pressure", "latency", "errors"], "memory-headroom restarts")]
+#[case("auto", &[RequestsCpu], HTTP_EVALUATORS, "cpu-pressure cpu-starvation memory-headroom:1 restarts")]
+#[case("auto", &[RequestsCpu], &["cpu-pressure", "memory-headroom", "latency", "errors"], "cpu-starvation restarts")]
 #[case("auto", &[LimitsCpu], &["cpu-throttling", "memory-headroom"], "latency errors restarts")]
 #[case("auto,latency:1s,restarts:2", &[], &[], "latency:1000ms restarts:2 memory-headroom:1 errors")]
 fn evaluators_follow_the_change_and_the_series(
@@ -41,7 +44,12 @@ fn evaluators_follow_the_change_and_the_series(
 #[test]
 fn unavailable_checks_are_reported() {
     assert_eq!(
-        selection("auto", &[LimitsMemory], HTTP_EVALUATORS).unwrap().warnings,
+        selection("auto", &[LimitsMemory], HTTP_EVALUATORS)
+            .unwrap()
+            .not_checked
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>(),
         ["cannot check latency or errors: no series"]
     );
 }
@@ -52,6 +60,7 @@ fn unavailable_checks_are_reported() {
 fn a_change_without_usable_metrics_is_refused(#[case] lowered: &[ResourceKey], #[case] missing: &[&str]) {
     let error = selection("auto", lowered, missing).unwrap_err();
     assert!(error.starts_with("--analyze auto found no usable metrics for this change; cannot check "), "{error}");
+    assert!(error.ends_with("use --analyze restarts"), "{error}");
 }
 
 #[rstest]

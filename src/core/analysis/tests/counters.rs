@@ -95,7 +95,7 @@ fn the_same_pod_in_two_clusters_is_ambiguous() {
 
 #[rstest]
 #[case::old_last_point(END - 345, END - 61, SampleState::Stale { seconds: 75 })]
-#[case::gap_at_the_start(END - 240, END, SampleState::TooFewSamples { samples: 17 })]
+#[case::gap_at_the_start(END - 225, END, SampleState::TooFewSamples { samples: 16 })]
 fn gaps_in_the_window_invalidate_the_sample(#[case] from: i64, #[case] to: i64, #[case] want: SampleState) {
     let points = || (from..=to).step_by(15).map(|second| (second, float(second - from) * 10.0));
     let gap = query_result([vec![scraped(PERIODS, POD, points()), scraped(THROTTLED, POD, points())]]);
@@ -104,8 +104,8 @@ fn gaps_in_the_window_invalidate_the_sample(#[case] from: i64, #[case] to: i64, 
 
 #[test]
 fn sparse_kubelet_timestamps_are_enough() {
-    // With honor_timestamps: one point per kubelet refresh, 20 s apart, the newest 25 s old.
-    let points = |increase: f64| move |i: i64| (END - 25 - i * 20, increase - float(i) * increase / 13.0);
+    // With honor_timestamps, each end of the window can lack a scrape interval and a refresh: 35 s.
+    let points = |increase: f64| move |i: i64| (END - 33 - i * 18, increase - float(i) * increase / 13.0);
     let series = |metric: &str, increase: f64| scraped(metric, POD, (0..14).rev().map(points(increase)));
     let sparse = query_result([vec![series(PERIODS, 1000.0), series(THROTTLED, 500.0)]]);
     let SampleState::Measured(measured) = state_of(&sparse, |_| {}) else { panic!("not measured") };

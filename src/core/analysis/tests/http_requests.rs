@@ -6,6 +6,7 @@ use super::*;
 use crate::core::analysis::http::HttpSource;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::source::{LabelNames, PrometheusSource};
+use crate::core::analysis::traffic;
 use crate::core::analysis::verdict::{InconclusiveReason, Verdict};
 
 const COUNTER: &str = "http_request_duration_seconds_count";
@@ -99,6 +100,49 @@ fn a_burst_of_errors_counts_although_its_series_never_increases() {
     assert_eq!(judge_pair("errors", canary, status_counters("control", (0.0, 1000.0))), Verdict::Fail);
 }
 
+/// A counter with these labels, scraped every 15 s from `first`. It starts high, as after days of traffic.
+fn old_counter(labels: &[(&str, &str)], first: i64, per_second: f64) -> Series {
+    let points = (first..=END).step_by(15).map(|second| (second, 5e6 + float(second) * per_second));
+    let mut series = scraped(COUNTER, "canary", points);
+    for (name, value) in labels {
+        series.labels.set(&LabelNames::default(), name, value);
+    }
+    series
+}
+
+/// The canary's failed and total requests.
+fn counted(series: Vec<Series>) -> (u64, u64) {
+    let measurement = measure(&policy_for("errors"), &pair(), &query_result([series]), None);
+    let value = measurement.pods[0].sample.state.measured().unwrap();
+    (value.part, value.whole)
+}
+
+#[rstest]
+#[case::two_jobs("job", 1)]
+#[case::two_replicas("prometheus_replica", 1)]
+#[case::two_processes("instance", 2)]
+#[case::an_unknown_scraper_label("collector", 2)]
+fn a_second_copy_never_adds_the_requests_of_a_lifetime(#[case] label: &str, #[case] copies: u64) {
+    let copy = |name, first| {
+        [("200", 7.0), ("500", 3.0)]
+            .map(|(status, rate)| old_counter(&[(label, name), ("status", status)], first, rate))
+    };
+    let series = [copy("a", FIRST_SCRAPE - 7), copy("b", FIRST_SCRAPE)].concat();
+    assert_eq!(counted(series), (855 * copies, 2850 * copies));
+}
+
+#[rstest]
+#[case("uri", "/actuator/health/liveness", false)]
+#[case("http.route", "/healthz", false)]
+#[case("target_port", "4191", false)]
+#[case("uri", "/health-insurance", true)]
+#[case("endpoint", "metrics", true)]
+fn probes_and_scrapes_are_not_traffic(#[case] label: &str, #[case] value: &str, #[case] is_traffic: bool) {
+    let other = old_counter(&[(label, value), ("status", "200")], FIRST_SCRAPE, 2.0);
+    let series = vec![old_counter(&[("status", "500")], FIRST_SCRAPE, 1.0), other];
+    assert_eq!(counted(series), (285, if is_traffic { 855 } else { 285 }));
+}
+
 #[rstest]
 #[case::no_counter(|labels: &Labels| labels.metric.is_empty())]
 #[case::no_buckets(|labels: &Labels| labels.le.is_empty())]
@@ -120,7 +164,8 @@ fn a_counter_without_a_status_never_passes() {
 
 #[rstest]
 #[case::within_twice_the_margin(450.0, Verdict::Pass)]
-#[case::beyond_twice_the_margin(2000.0, inconclusive(InconclusiveReason::NoControl { pods: 1 }))]
+#[case::beyond_twice_the_margin(1200.0, inconclusive(InconclusiveReason::NoControl { pods: 1 }))]
+#[case::severe(5000.0, Verdict::Fail)]
 fn without_a_control_group_a_new_pod_is_compared_with_the_baseline_of_the_others(
     #[case] new_pod_ms: f64,
     #[case] verdict: Verdict,
@@ -171,6 +216,7 @@ fn mesh_queries_select_inbound_requests_with_either_pod_label() {
     let queries = HttpSource::all().take(2).map(|source| source.histogram_queries(&selector)[0].clone());
     let expected = [("namespace", "pod"), ("kubernetes_namespace", "kubernetes_pod_name")].map(|(namespace, pod)| {
         let matchers = format!(r#"{namespace}="shop",{pod}=~"{}",reporter="destination""#, selector.pod_regex());
+        let matchers = format!("{matchers},{}", traffic::matchers().collect::<Vec<_>>().join(","));
         format!("sum by ({pod},le) (increase(istio_request_duration_milliseconds_bucket{{{matchers}}}[300s]))")
     });
     assert_eq!(queries.collect::<Vec<_>>(), expected);

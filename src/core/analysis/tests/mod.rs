@@ -5,7 +5,9 @@ mod counters;
 mod http_requests;
 mod memory;
 mod preflight;
+mod pressure;
 mod relative;
+mod severe;
 mod state;
 mod verdicts;
 
@@ -64,6 +66,8 @@ fn window() -> Window {
 fn container() -> ExpectedContainer {
     ExpectedContainer {
         cpu_limit: CpuLimit::Millicores(100),
+        is_cpu_limit_new: false,
+        cpu_request: Some(10),
         memory_limit: Some(1 << 20),
         started: Some(at(0)),
         running: true,
@@ -125,9 +129,10 @@ fn measure(
     baseline: Option<&QueryResult>,
 ) -> Measurement {
     let evaluator = evaluators(policy).remove(0);
-    let query_set = QuerySet { evaluator: evaluator.name(), at: at(END), queries: Vec::new(), is_baseline: false };
+    let query_set =
+        QuerySet { evaluator: evaluator.name(), at: at(END), queries: Vec::new(), is_baseline: false, is_early: false };
     let results = EvaluatorResults { current, baseline: baseline.map(|baseline| (at(END), baseline)) };
-    let server = ServerTiming { interval: window().interval, skew: Duration::ZERO };
+    let server = ServerTiming { interval: window().interval, ..ServerTiming::default() };
     Measurement::new(policy, &*evaluator, &query_set, expected, results, &server)
 }
 

@@ -7,7 +7,13 @@ use crate::core::analysis::preflight::{MetricsPreflight, check_lookback, preflig
 
 fn check_two_pods(result: &QueryResult, skew_seconds: u64) -> Result<MetricsPreflight, String> {
     let expected = expected(vec![pod("web-0", AnalysisGroup::Canary), pod("web-1", AnalysisGroup::Canary)]);
-    preflight(&policy(&["cpu-throttling"]), &*throttling(), &expected, result, Duration::from_secs(skew_seconds))
+    preflight(
+        &policy(&["cpu-throttling"]),
+        &*throttling(),
+        &expected,
+        result,
+        (at(END), Duration::from_secs(skew_seconds)),
+    )
 }
 
 #[test]
@@ -17,6 +23,17 @@ fn the_interval_is_measured() {
             .unwrap();
     assert_eq!((report.server.interval, report.server.skew), (Duration::from_secs(15), Duration::from_secs(1)));
     assert_eq!(report.warnings, Vec::<String>::new());
+}
+
+#[rstest]
+#[case::a_refresh(20, 0)]
+#[case::a_refresh_and_a_scrape(35, 15)]
+#[case::a_remote_store(70, 70)]
+fn the_ingestion_delay_is_measured(#[case] age: i64, #[case] want: u64) {
+    let pods = expected(vec![pod("web-0", AnalysisGroup::Control)]);
+    let (result, times) = (query_result([cfs_counters("web-0", 0.0, 100.0)]), (at(END + age), Duration::ZERO));
+    let report = preflight(&policy(&["cpu-throttling"]), &*throttling(), &pods, &result, times).unwrap();
+    assert_eq!(report.server.delay, Duration::from_secs(want));
 }
 
 #[test]
@@ -46,7 +63,7 @@ fn pods_without_a_limit_need_no_counters() {
             &*throttling(),
             &expected(pods),
             &query_result([series]),
-            Duration::ZERO,
+            (at(END), Duration::ZERO),
         )
     };
     let usage_series = || rising("container_cpu_usage_seconds_total", "web-0", 10.0);
@@ -82,7 +99,7 @@ fn large_clock_skew_is_refused() {
     60,
     30,
     Some(
-        "a lookback of 3m 20s is too short: Prometheus scrapes these pods every 1m, and the lookback must be four times as long; use --lookback 4m or more"
+        "a lookback of 3m20s is too short: Prometheus scrapes these pods every 1m, and the lookback must be four times as long; use --lookback 4m or more"
     )
 )]
 #[case::exactly_enough(120, 30, 30, None)]

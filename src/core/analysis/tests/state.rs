@@ -35,7 +35,7 @@ impl AnalysisHarness {
 
     fn next(&self, second: i64) -> AnalysisAction {
         let interval = Duration::from_secs(SCRAPE_INTERVAL.unsigned_abs());
-        let server = ServerTiming { interval, skew: Duration::ZERO };
+        let server = ServerTiming { interval, ..ServerTiming::default() };
         self.state.next(&self.policy, &self.evaluators, &server, &self.gate, at(second))
     }
 
@@ -72,6 +72,7 @@ fn measurement_at(evaluator: &dyn Evaluator, second: i64, outcome: MeasurementOu
         control: GroupStats::default(),
         pods: Vec::new(),
         remarks: Vec::new(),
+        severe: false,
     }
 }
 

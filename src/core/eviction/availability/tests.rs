@@ -6,9 +6,14 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::core::eviction::objects::Target;
+use crate::core::eviction::owner::OwnerView;
 use crate::core::eviction::tests::harness;
 
 impl Availability {
+    fn set_desired(&mut self, controller: &ControllerRef, replicas: Option<usize>) {
+        self.set_state(controller, OwnerState::Found(OwnerView { replicas, ..OwnerView::default() }));
+    }
+
     /// Whether `uid` may be evicted while `evicting` are in flight.
     fn may_evict(&self, uid: &PodUid, evicting: &BTreeSet<PodUid>, max_unavailable: usize) -> bool {
         self.unavailable(evicting.iter()).allows(self.reduces_availability(uid), max_unavailable)
@@ -47,10 +52,10 @@ fn a_pod_that_is_gone_still_counts_only_if_it_has_a_controller() {
 }
 
 #[test]
-fn desired_replicas_override_the_peak_ready_count() {
+fn desired_replicas_override_the_count_of_live_pods() {
     let mut availability = Availability::default();
     availability.replace(&[pod(0, true), pod(1, true), pod(2, false)], |_| true);
-    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "the peak ready count is two");
+    assert!(!availability.may_evict(&uid(0), &evicting(&[]), 1), "one of three live pods is unready");
     availability.set_desired(&controller("web"), Some(4));
     assert!(!availability.may_evict(&uid(0), &evicting(&[]), 2));
     assert!(availability.may_evict(&uid(0), &evicting(&[]), 3));
@@ -80,7 +85,41 @@ fn a_surplus_does_not_offset_another_workloads_shortage() {
     assert_eq!(availability.missing(), 1);
     assert!(!availability.may_evict(&uid(2), &evicting(&[]), 1));
     availability.set_desired(&controller("b"), Some(0));
-    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "workload b was deleted");
+    assert!(availability.may_evict(&uid(0), &evicting(&[]), 1), "workload b was scaled to zero");
+}
+
+#[test]
+fn a_replacement_counts_after_min_ready_seconds() {
+    let at = |second| Timestamp::from_second(second).unwrap();
+    let mut availability = Availability::default();
+    availability.replace(&[pod(0, true), TargetPod { ready_since: Some(at(100)), ..pod(1, true) }], |_| true);
+    let view = OwnerView { replicas: Some(2), min_ready: Duration::from_secs(20), has_controller: false };
+    availability.set_state(&controller("web"), OwnerState::Found(view));
+    availability.advance(at(120));
+    assert_eq!((availability.missing(), availability.next_change()), (1, Some(at(121))));
+    availability.advance(at(121));
+    assert_eq!((availability.missing(), availability.next_change()), (0, None));
+}
+
+#[test]
+fn a_deleted_owner_is_protected_while_it_has_pods() {
+    let mut availability = Availability::default();
+    availability.replace(&[pod(0, true), pod(1, true)], |_| true);
+    availability.set_state(&controller("web"), OwnerState::Gone);
+    availability.update(&TargetPod { controller: None, ..pod(1, true) });
+    availability.remove(&uid(0));
+    assert_eq!((availability.missing(), availability.unreplaced().0), (1, 1));
+    availability.remove(&uid(1));
+    assert_eq!((availability.missing(), availability.unreplaced().0), (0, 0));
+}
+
+#[test]
+fn a_terminating_pod_stands_for_its_replacement_if_the_count_is_unknown() {
+    let mut availability = Availability::default();
+    let terminating = TargetPod { deleting_at: Some(Timestamp::UNIX_EPOCH), ..pod(1, true) };
+    availability.replace(&[pod(0, true), terminating], |_| true);
+    availability.remove(&uid(1));
+    assert!(!availability.may_evict(&uid(0), &evicting(&[]), 1));
 }
 
 #[derive(Clone, Copy, Debug)]

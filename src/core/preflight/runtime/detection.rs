@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 
 use super::commands::commands;
-use super::environment::{ConfigMaps, Environment, items, text};
+use super::environment::{ConfigMaps, Environment, containers_of, text};
 use super::heap_check::HeapCheck;
 use super::settings::heaps;
 use super::start_limit::{limit_at_start, limit_of};
@@ -49,9 +49,7 @@ pub(crate) fn pod_groups<'a>(plan: &'a Plan, pods: &'a [PodView]) -> Vec<PodGrou
 impl PodGroup<'_> {
     /// The containers of the manifest whose memory limit changes, each with its new limit.
     pub(crate) fn containers<'v>(&self, manifest: &'v Value) -> impl Iterator<Item = (&'v Value, u64)> {
-        let spec = &manifest["spec"];
-        let containers = items(&spec["containers"]).chain(items(&spec["initContainers"]));
-        containers.filter_map(|container| {
+        containers_of(manifest).filter_map(|container| {
             let limit = self.eligible.changes.get(text(&container["name"]))?.get(ResourceKey::LimitsMemory)?;
             Some((container, limit))
         })
@@ -73,21 +71,35 @@ pub(crate) fn detect_heaps(
         // A restarted runtime reads the new limit.
         let start_limit =
             if restarts { Some(new_limit) } else { limit_at_start(group.pod, manifest, container, workload, runs) };
-        let environment = Environment::of(container, maps, start_limit);
-        let mut heaps = heaps(&commands(container, &environment.values), start_limit);
-        let is_explicit = heaps.iter().any(|heap| heap.max.bytes().is_some() && !heap.is_default());
-        // An unreadable `envFrom` source may set the heap, so the default cannot be assumed.
-        if !is_explicit && let Some(source) = environment.unreadable_source {
-            let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
-            heaps.retain(|heap| !heap.is_default());
-            let max = MaxHeap::Unknown(source);
-            heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
-        }
+        let heaps = container_heaps(container, maps, start_limit);
         let (before, after) = (limit_of(container), new_limit);
         let check = |heap| HeapCheck { container: name.to_owned(), pods: group.pods, before, after, restarts, heap };
         checks.extend(heaps.into_iter().map(check));
     }
     checks
+}
+
+/// The heap settings of a pod or a pod template by container name, as they would be after a start with its limits.
+pub(crate) fn configured_heaps(manifest: &Value, maps: &ConfigMaps) -> Vec<(String, Heap)> {
+    let named_heaps = containers_of(manifest).flat_map(|container| {
+        let heaps = container_heaps(container, maps, limit_of(container));
+        heaps.into_iter().map(|heap| (text(&container["name"]).to_owned(), heap))
+    });
+    named_heaps.collect()
+}
+
+fn container_heaps(container: &Value, maps: &ConfigMaps, start_limit: Option<u64>) -> Vec<Heap> {
+    let environment = Environment::of(container, maps, start_limit);
+    let mut heaps = heaps(&commands(container, &environment.values), start_limit);
+    let is_explicit = heaps.iter().any(|heap| heap.max.bytes().is_some() && !heap.is_default() && heap.is_certain());
+    // An unreadable `envFrom` source may set the heap, so the default cannot be assumed.
+    if !is_explicit && let Some(source) = environment.unreadable_source {
+        let runtime = heaps.iter().find(|heap| heap.is_default()).and_then(|heap| heap.runtime);
+        heaps.retain(|heap| !heap.is_default());
+        let max = MaxHeap::Unknown(source);
+        heaps.push(Heap { runtime, setting: "envFrom", variable: None, max, may_be_larger: false });
+    }
+    heaps
 }
 
 #[cfg(test)]

@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::UnknownSource;
-use super::settings::VARIABLES;
 use crate::core::model::quantity::Bytes;
 
 /// The data of `ConfigMap`s by name. An unreadable one is `None`, and a missing one has no entry.
@@ -96,21 +95,16 @@ pub(super) fn expand(template: &str, values: &BTreeMap<String, String>) -> Strin
     out + rest
 }
 
-/// The `ConfigMap`s to read: those in `envFrom`, and those that supply a variable that a runtime reads or that another
-/// variable or the command references.
+/// The `ConfigMap`s that supply the container's variables, any of which may hold a heap option.
 pub(crate) fn config_map_names(container: &Value) -> BTreeSet<String> {
-    let texts = items(&container["env"]).map(|entry| &entry["value"]);
-    let texts =
-        texts.chain(items(&container["command"])).chain(items(&container["args"])).map(text).collect::<Vec<_>>();
-    let is_relevant = |name: &str| {
-        let references = [format!("$({name})"), format!("${{{name}"), format!("${name}")];
-        VARIABLES.contains(&name)
-            || texts.iter().any(|text| references.iter().any(|reference| text.contains(reference)))
-    };
-    let key_refs = items(&container["env"]).filter(|entry| is_relevant(text(&entry["name"])));
-    let key_refs = key_refs.map(|entry| &entry["valueFrom"]["configMapKeyRef"]["name"]);
+    let key_refs = items(&container["env"]).map(|entry| &entry["valueFrom"]["configMapKeyRef"]["name"]);
     let env_from = items(&container["envFrom"]).map(|source| &source["configMapRef"]["name"]);
     key_refs.chain(env_from).filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+/// The containers and init containers of a pod or a pod template.
+pub(crate) fn containers_of(manifest: &Value) -> impl Iterator<Item = &Value> {
+    items(&manifest["spec"]["containers"]).chain(items(&manifest["spec"]["initContainers"]))
 }
 
 pub(super) fn items(list: &Value) -> impl Iterator<Item = &Value> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::{Heap, MaxHeap, UnknownSource};
+use super::{Heap, MaxHeap};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
@@ -56,11 +56,6 @@ impl HeapCheck {
         }
     }
 
-    /// Whether the runtime computes its heap from the memory limit when it starts. Assumed for any unknown start value.
-    pub(crate) const fn follows_limit(&self) -> bool {
-        matches!(self.heap.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
-    }
-
     /// The heap's name in messages, such as `the heap of the JVM`.
     pub fn heap_label(&self) -> String {
         match self.heap.runtime {
@@ -71,21 +66,21 @@ impl HeapCheck {
 
     /// The setting's name in messages, such as `-Xmx in JAVA_TOOL_OPTIONS`.
     pub fn setting_label(&self) -> String {
-        let Heap { setting, variable, .. } = &self.heap;
-        variable.map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
+        self.heap.setting_label()
     }
 
     /// Whether the limit decreases to below an explicit heap size. A container with settings for several runtimes only
-    /// gets a warning, because it is unknown which of them it runs.
+    /// gets a warning, because it is unknown which of them it runs, and so does a setting that may not be in effect.
     fn is_refused(&self, checks: &[Self]) -> bool {
         let is_other_runtime = |other: &Self| {
-            let is_known = !matches!(other.heap.max, MaxHeap::Unknown(_));
+            let is_known = other.heap.is_certain() && !matches!(other.heap.max, MaxHeap::Unknown(_));
             is_known && other.container == self.container && other.heap.runtime != self.heap.runtime
         };
         let is_lowered = self.before.is_none_or(|before| self.after < before);
         self.verdict() == HeapVerdict::TooSmall
             && is_lowered
             && !self.heap.is_default()
+            && self.heap.is_certain()
             && !checks.iter().any(is_other_runtime)
     }
 
@@ -135,7 +130,8 @@ impl HeapCheck {
 
     /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.
     fn shrink_warning(&self) -> Option<String> {
-        let shrinks = self.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before);
+        let shrinks =
+            self.heap.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before);
         let (heap, setting) = (self.heap_label(), self.setting_label());
         shrinks.then(|| {
             format!(

@@ -1,5 +1,5 @@
-//! Memory consumers that ignore a resize: runtime heaps and memory-backed volumes. Only numbers leave this module,
-//! because an environment may hold secrets.
+//! Memory consumers that ignore a resize: runtime heaps and memory-backed volumes. Only numbers and the names of
+//! variables leave this module, because an environment may hold secrets.
 
 mod commands;
 mod detection;
@@ -13,10 +13,12 @@ use std::fmt;
 
 use serde::Serialize;
 
-pub(crate) use self::detection::{detect_heaps, pod_groups};
+pub(crate) use self::detection::{configured_heaps, detect_heaps, pod_groups};
 pub(crate) use self::heap_check::{HeapCheck, format_safe_limit, heap_errors, heap_warnings, safe_limit};
-pub(crate) use environment::{ConfigMaps, config_map_names};
-pub(crate) use volumes::{OversizedVolumes, oversized_volumes};
+pub(crate) use environment::{ConfigMaps, config_map_names, containers_of};
+pub(crate) use volumes::{OversizedVolumes, memory_volume_sizes, oversized_volumes};
+
+use crate::core::model::resources::ResourceKey;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub enum Runtime {
@@ -25,6 +27,7 @@ pub enum Runtime {
     #[serde(rename = "Node.js")]
     Node,
     Go,
+    Redis,
 }
 
 impl fmt::Display for Runtime {
@@ -33,6 +36,7 @@ impl fmt::Display for Runtime {
             Self::Jvm => "the JVM",
             Self::Node => "Node.js",
             Self::Go => "the Go runtime",
+            Self::Redis => "Redis",
         })
     }
 }
@@ -42,7 +46,7 @@ impl Runtime {
     const fn limited_resource(self) -> &'static str {
         match self {
             Self::Jvm | Self::Node => "the heap",
-            Self::Go => "the memory",
+            Self::Go | Self::Redis => "the memory",
         }
     }
 }
@@ -56,7 +60,7 @@ pub struct Heap {
     /// The option or variable, such as `-Xmx`.
     pub setting: &'static str,
     /// The variable that holds the option; `None` for the command line.
-    pub variable: Option<&'static str>,
+    pub variable: Option<String>,
     #[serde(rename = "most")]
     pub max: MaxHeap,
     /// Options that could not be resolved may override the setting.
@@ -68,6 +72,36 @@ impl Heap {
     /// Whether this is the JVM's default, assumed because the pod sets no heap option. The image may still set one.
     fn is_default(&self) -> bool {
         self.setting == settings::JVM_DEFAULT
+    }
+
+    /// Whether the setting is known to be in effect. A start script may ignore a variable such as `JAVA_OPTS`, and
+    /// Redis's maximum can be changed while it runs.
+    fn is_certain(&self) -> bool {
+        self.runtime != Some(Runtime::Redis)
+            && self.variable.as_deref().is_none_or(|name| settings::VARIABLES.contains(&name))
+    }
+
+    /// Whether the runtime computes its heap from the memory limit when it starts. Assumed for any unknown start value.
+    pub(crate) const fn follows_limit(&self) -> bool {
+        matches!(self.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
+    }
+
+    /// The size that the owner has set aside, and that the runtime fills over time. `GOMEMLIMIT` is not one: it only
+    /// makes the garbage collector work harder near that size.
+    pub(crate) fn reserved(&self) -> Option<u64> {
+        self.max.bytes().filter(|_| !self.is_default() && self.runtime != Some(Runtime::Go))
+    }
+
+    /// The setting's name in messages, such as `-Xmx in JAVA_TOOL_OPTIONS`.
+    pub(crate) fn setting_label(&self) -> String {
+        let Self { setting, variable, .. } = self;
+        variable.as_ref().map_or_else(|| (*setting).to_owned(), |variable| format!("{setting} in {variable}"))
+    }
+
+    /// Such as `the heap may grow to 2Gi (-Xmx)`. `None` if the size is unknown.
+    pub(crate) fn describe(&self) -> Option<String> {
+        let (resource, size) = (self.runtime?.limited_resource(), ResourceKey::LimitsMemory.display(self.max.bytes()?));
+        Some(format!("{resource} may grow to {size} ({})", self.setting_label()))
     }
 }
 

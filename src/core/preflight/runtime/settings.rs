@@ -2,6 +2,9 @@
 //!
 //! JVM: `JAVA_TOOL_OPTIONS`, `JDK_JAVA_OPTIONS`, the command line, then `_JAVA_OPTIONS`. The last one wins, and a size
 //! overrides a percentage. Node.js: the command line overrides `NODE_OPTIONS`, and a percentage overrides a size.
+//!
+//! An image's start script passes variables of its own, such as `JAVA_OPTS`, on the command line. The script is not
+//! visible, so each variable with a heap option is tried in that place, and the largest heap counts.
 
 use super::commands::{Command, Variables, program, split};
 use super::{Heap, MaxHeap, Runtime, UnknownSource};
@@ -30,6 +33,10 @@ struct Launcher {
     programs: &'static [&'static str],
     /// Options whose value is the next word.
     options_with_value: &'static [&'static str],
+    /// The prefixes of the options that size the heap.
+    heap_options: &'static [&'static str],
+    /// An unreadable variable counts as holding options if its name has one of these, and `OPT`.
+    variable_hints: &'static [&'static str],
 }
 
 const JAVA: Launcher = Launcher {
@@ -50,10 +57,14 @@ const JAVA: Launcher = Launcher {
         "--enable-native-access",
         "--source",
     ],
+    heap_options: &["-Xmx", "-Xms", "-XX:MaxHeapSize=", "-XX:InitialHeapSize=", "-XX:MaxRAM"],
+    variable_hints: &["JAVA", "JVM", "HEAP", "CATALINA"],
 };
 const NODE_JS: Launcher = Launcher {
     programs: &["node", "nodejs"],
     options_with_value: &["-r", "--require", "--import", "--loader", "--experimental-loader", "-C", "--conditions"],
+    heap_options: &["--max-old-space-size", "--max_old_space_size"],
+    variable_hints: &[],
 };
 
 impl Launcher {
@@ -65,13 +76,13 @@ impl Launcher {
     }
 
     /// The runtime's options on the command line.
-    fn options(&self, command: &Command) -> Vec<RuntimeOption> {
+    fn options(&self, command: &Command) -> Vec<RuntimeOption<'static>> {
         let Some(arguments) = self.arguments(command) else {
             // An entrypoint script may pass any option on to the runtime.
             let options = command.words.iter().filter(|word| word.starts_with('-'));
             return options.map(|word| (word.clone(), None)).collect();
         };
-        let (mut options, mut words) = (Vec::<RuntimeOption>::new(), arguments.iter());
+        let (mut options, mut words) = (Vec::<RuntimeOption<'_>>::new(), arguments.iter());
         while let Some(word) = words.next() {
             let follows_jar_flag = options.last().is_some_and(|(last, _)| last == "-jar");
             let is_unresolved = word.chars().all(|c| UnknownSource::within(&c.to_string()).is_some());
@@ -87,16 +98,41 @@ impl Launcher {
         options
     }
 
+    /// The options of each variable that a start script may pass to the runtime.
+    fn script_variables<'a>(&self, values: &'a Variables) -> Vec<Vec<RuntimeOption<'a>>> {
+        let others = values.iter().filter(|(name, _)| !VARIABLES.contains(&name.as_str()));
+        let variables = others.filter_map(|(name, text)| {
+            let is_hinted = name.contains("OPT") && self.variable_hints.iter().any(|hint| name.contains(hint));
+            let is_relevant = |word: &&str| {
+                let is_unreadable = word.chars().all(|c| UnknownSource::within(&c.to_string()).is_some());
+                self.heap_options.iter().any(|prefix| word.starts_with(prefix)) || (is_hinted && is_unreadable)
+            };
+            let options = loose_words(text).filter(is_relevant).map(|word| (word.to_owned(), Some(name.as_str())));
+            Some(options.collect::<Vec<_>>()).filter(|options| !options.is_empty())
+        });
+        variables.collect()
+    }
+
+    /// The largest heap. If a start script must pass it on, an explicit size that needs no script is listed too.
+    fn heaps(&self, commands: &[Command], limit: Option<u64>, heap: HeapParser) -> Vec<Heap> {
+        let Some(largest) = self.largest(commands, limit, heap, true) else { return Vec::new() };
+        let direct = self.largest(commands, limit, heap, false);
+        let direct = direct.filter(|direct| !largest.is_certain() && direct.reserved().is_some());
+        direct.into_iter().chain([largest]).collect()
+    }
+
     /// The largest heap of any command, since it is not known which branch of a script runs.
-    fn largest(&self, commands: &[Command], heap: impl Fn(&Command, &Variables) -> Option<Heap>) -> Option<Heap> {
+    fn largest(&self, commands: &[Command], limit: Option<u64>, heap: HeapParser, has_script: bool) -> Option<Heap> {
         let has_runtime_command = commands.iter().any(|command| self.arguments(command).is_some());
-        let empty = Variables::new();
-        let heap_of = |command: &Command| {
+        let (empty, mut heaps) = (Variables::new(), Vec::new());
+        for command in commands {
             // If another command starts the runtime, this command's environment does not reach it.
             let is_other_program = has_runtime_command && self.arguments(command).is_none();
-            heap(command, if is_other_program { &empty } else { &command.environment })
-        };
-        let heaps = commands.iter().filter_map(heap_of).collect::<Vec<_>>();
+            let values = if is_other_program { &empty } else { &command.environment };
+            heaps.extend(heap(command, values, Vec::new(), limit));
+            let passed = if has_runtime_command || !has_script { Vec::new() } else { self.script_variables(values) };
+            heaps.extend(passed.into_iter().filter_map(|options| heap(command, values, options, limit)));
+        }
         let may_be_larger = heaps.iter().any(|heap| heap.may_be_larger || heap.max.bytes().is_none());
         // An explicit setting outranks a default.
         let largest =
@@ -110,51 +146,62 @@ pub(super) fn heaps(commands: &[Command], limit: Option<u64>) -> Vec<Heap> {
     let runs = |launcher: &Launcher| commands.iter().any(|command| launcher.arguments(command).is_some());
     let (runs_java, runs_node) = (runs(&JAVA), runs(&NODE_JS));
     // Containers often share one environment, so if the command starts a known runtime, ignore the others' settings.
-    let jvm = JAVA.largest(commands, |command, values| jvm(command, values, limit)).filter(|_| runs_java || !runs_node);
-    let node = NODE_JS.largest(commands, |command, values| node(command, values, limit));
-    let node = node.filter(|_| runs_node || !runs_java);
+    let jvm = JAVA.heaps(commands, limit, jvm).into_iter().filter(|_| runs_java || !runs_node);
+    let node = NODE_JS.heaps(commands, limit, node).into_iter().filter(|_| runs_node || !runs_java);
     let go = commands.iter().rev().find_map(|command| go(&command.environment)).filter(|_| !runs_java && !runs_node);
-    [jvm, node, go].into_iter().flatten().collect()
+    let redis = commands.iter().flat_map(redis).max_by_key(|heap| heap.max.bytes());
+    jvm.chain(node).chain(go).chain(redis.filter(|_| !runs_java && !runs_node)).collect()
 }
 
 /// An option, and the variable that holds it (`None` on the command line).
-type RuntimeOption = (String, Option<&'static str>);
+type RuntimeOption<'a> = (String, Option<&'a str>);
 
-fn options_in(values: &Variables, variable: &'static str) -> Vec<RuntimeOption> {
+/// Computes a heap from a command, its variables, the options that a start script adds, and the limit at startup.
+type HeapParser = fn(&Command, &Variables, Vec<RuntimeOption<'_>>, Option<u64>) -> Option<Heap>;
+
+/// The words of a text with unknown syntax.
+fn loose_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| c.is_whitespace() || "\"',;".contains(c)).filter(|word| !word.is_empty())
+}
+
+fn options_in(values: &Variables, variable: &'static str) -> Vec<RuntimeOption<'static>> {
     let options = values.get(variable).map(|text| split(text)).unwrap_or_default();
     options.into_iter().map(|option| (option, Some(variable))).collect()
 }
 
 #[derive(Clone, Copy)]
-struct Setting {
+struct Setting<'a> {
     name: &'static str,
-    variable: Option<&'static str>,
+    variable: Option<&'a str>,
     /// Bytes, or thousandths of a percent.
     value: Result<u64, UnknownSource>,
 }
 
-impl Setting {
-    fn parse(name: &'static str, variable: Option<&'static str>, text: &str, parse: fn(&str) -> Option<u64>) -> Self {
+impl<'a> Setting<'a> {
+    fn parse(name: &'static str, variable: Option<&'a str>, text: &str, parse: fn(&str) -> Option<u64>) -> Self {
         let value = UnknownSource::within(text).map_or_else(|| parse(text).ok_or(UnknownSource::Unparsed), Err);
         Self { name, variable, value }
     }
 
     /// A word that may stand for any options: an unresolved variable or an options file.
-    fn unresolved((option, variable): &RuntimeOption) -> Option<Self> {
+    fn unresolved((option, variable): &RuntimeOption<'a>) -> Option<Self> {
         let is_file = ["@", "-XX:Flags=", "-XX:VMOptionsFile="].iter().any(|prefix| option.starts_with(prefix));
         let source = UnknownSource::within(option).filter(|_| !option.starts_with('-'));
         let source = source.or(is_file.then_some(UnknownSource::Unparsed))?;
-        Some(Self { name: variable.unwrap_or("an option"), variable: None, value: Err(source) })
+        let known = VARIABLES.into_iter().find(|known| Some(*known) == *variable);
+        let variable = variable.filter(|_| known.is_none());
+        Some(Self { name: known.unwrap_or("an option"), variable, value: Err(source) })
     }
 
     fn heap(self, runtime: Runtime, max: fn(u64) -> MaxHeap) -> Heap {
         let max = self.value.map_or_else(MaxHeap::Unknown, max);
-        Heap { runtime: Some(runtime), setting: self.name, variable: self.variable, max, may_be_larger: false }
+        let variable = self.variable.map(str::to_owned);
+        Heap { runtime: Some(runtime), setting: self.name, variable, max, may_be_larger: false }
     }
 }
 
 /// Makes `heap` a lower bound or unknown if an unresolved option could override it.
-fn apply_unresolved(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting>) -> Option<Heap> {
+fn apply_unresolved(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Setting<'_>>) -> Option<Heap> {
     let Some(unresolved) = unresolved else { return heap };
     match heap.filter(|heap| !heap.is_default() && unresolved.value == Err(UnknownSource::Unparsed)) {
         // Usually an optional `$JAVA_OPTS`. Keep the explicit setting, so that a limit below it is still refused.
@@ -163,9 +210,10 @@ fn apply_unresolved(runtime: Runtime, heap: Option<Heap>, unresolved: Option<Set
     }
 }
 
-fn jvm(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap> {
+fn jvm(command: &Command, values: &Variables, passed: Vec<RuntimeOption<'_>>, limit: Option<u64>) -> Option<Heap> {
     let before = BEFORE_COMMAND.into_iter().flat_map(|variable| options_in(values, variable));
-    let options = before.chain(JAVA.options(command)).chain(options_in(values, AFTER_COMMAND));
+    let options =
+        [before.collect(), passed, JAVA.options(command), options_in(values, AFTER_COMMAND)].into_iter().flatten();
     let (mut size, mut initial, mut percentage, mut unresolved) = (None, None, None, None);
     let (mut min_percentage, mut max_ram, mut visible_limit) = (DEFAULT_MIN_RAM_PERCENTAGE, None, limit);
     for option in options {
@@ -198,7 +246,7 @@ fn jvm(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap
         // `-XX:MaxRAM` replaces the container's limit, even if it is larger.
         let memory = max_ram.map_or(visible_limit.ok_or(UnknownSource::Start), |max_ram| max_ram.value);
         let value = setting.value.and_then(|percentage| Ok(jvm_max_heap(memory?, percentage, min_percentage)));
-        let exceeds_max = |initial: &Setting| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
+        let exceeds_max = |initial: &Setting<'_>| initial.value.is_ok_and(|initial| initial > value.unwrap_or(0));
         match (initial.filter(exceeds_max), max_ram) {
             // The maximum heap is never below the initial heap.
             (Some(initial), _) => Heap { may_be_larger: value.is_err(), ..initial.heap(Runtime::Jvm, MaxHeap::Bytes) },
@@ -228,12 +276,12 @@ fn percent_of(memory: u64, percentage: u64) -> u64 {
     u64::try_from(u128::from(memory) * u128::from(percentage) / u128::from(HUNDRED_PERCENT)).unwrap_or(u64::MAX)
 }
 
-fn node(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Heap> {
+fn node(command: &Command, values: &Variables, passed: Vec<RuntimeOption<'_>>, limit: Option<u64>) -> Option<Heap> {
     const SIZE: &str = "--max-old-space-size";
     const PERCENTAGE: &str = "--max-old-space-size-percentage";
     let mebibytes = |text: &str| text.parse::<u64>().ok()?.checked_mul(1 << 20).filter(|size| *size > 0);
     let (mut size, mut percentage, mut unresolved) = (None, None, None);
-    for option in options_in(values, NODE_OPTIONS).into_iter().chain(NODE_JS.options(command)) {
+    for option in [options_in(values, NODE_OPTIONS), passed, NODE_JS.options(command)].into_iter().flatten() {
         let (name, text) = option.0.split_once('=').unwrap_or((&option.0, ""));
         match &*name.replace('_', "-") {
             SIZE => (size, unresolved) = (Some(Setting::parse(SIZE, option.1, text, mebibytes)), None),
@@ -251,6 +299,36 @@ fn node(command: &Command, values: &Variables, limit: Option<u64>) -> Option<Hea
 fn go(values: &Variables) -> Option<Heap> {
     let text = values.get(GOMEMLIMIT).filter(|text| !["", "off"].contains(&text.as_str()))?;
     Some(Setting::parse(GOMEMLIMIT, None, text, go_size).heap(Runtime::Go, MaxHeap::Bytes))
+}
+
+/// The last `--maxmemory` of the command line, and of each variable. Zero means no maximum.
+fn redis(command: &Command) -> Vec<Heap> {
+    const OPTION: &str = "--maxmemory";
+    let line = command.words.join(" ");
+    let variables = command.environment.iter().map(|(name, text)| (text, Some(name.as_str())));
+    let settings = variables.chain([(&line, None)]).filter_map(|(text, variable)| {
+        let words = loose_words(text).flat_map(|word| word.split('=')).collect::<Vec<_>>();
+        let size = words.windows(2).rfind(|pair| pair[0] == OPTION)?[1];
+        Some(Setting::parse(OPTION, variable, size, redis_size)).filter(|setting| setting.value != Ok(0))
+    });
+    settings.map(|setting| setting.heap(Runtime::Redis, MaxHeap::Bytes)).collect()
+}
+
+/// `2gb`, `500M`, `1073741824`. Units with a `b` are binary, and those without are decimal.
+fn redis_size(text: &str) -> Option<u64> {
+    const UNITS: [(&str, u64); 7] = [
+        ("kb", 1 << 10),
+        ("mb", 1 << 20),
+        ("gb", 1 << 30),
+        ("k", 1000),
+        ("m", 1_000_000),
+        ("g", 1_000_000_000),
+        ("b", 1),
+    ];
+    let text = text.to_ascii_lowercase();
+    let unit = UNITS.iter().find_map(|(unit, factor)| Some((text.strip_suffix(unit)?, *factor)));
+    let (digits, factor) = unit.unwrap_or((&text, 1));
+    digits.parse::<u64>().ok()?.checked_mul(factor)
 }
 
 /// `512m`, `1G`, `1073741824`.

@@ -5,7 +5,7 @@ use std::fmt;
 use serde_json::Value;
 
 use super::detection::PodGroup;
-use super::environment::{items, text};
+use super::environment::{containers_of, items, text};
 use super::start_limit::limit_of;
 use crate::core::model::quantity::Bytes;
 use crate::core::model::resources::ResourceKey;
@@ -21,18 +21,30 @@ pub struct OversizedVolumes {
     limit: u64,
 }
 
+/// The names and the total size of the volumes that a container can write. The size is `None` if one has no limit.
+fn writable_volumes(manifest: &Value, container: &Value) -> (Vec<String>, Option<u64>) {
+    let is_mounted_writable = |volume: &&Value| {
+        items(&container["volumeMounts"]).any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
+    };
+    let volumes = items(&manifest["spec"]["volumes"]).filter(|volume| volume["emptyDir"]["medium"] == "Memory");
+    let volumes = volumes.filter(is_mounted_writable).collect::<Vec<_>>();
+    let size = volumes.iter().try_fold(0_u64, |sum, volume| {
+        let size = Bytes::parse(text(&volume["emptyDir"]["sizeLimit"])).ok()?.get();
+        (size > 0).then(|| sum.saturating_add(size))
+    });
+    (volumes.iter().map(|volume| text(&volume["name"]).to_owned()).collect(), size)
+}
+
+/// How much each container of a pod or a pod template can write to such volumes.
+pub(crate) fn memory_volume_sizes(manifest: &Value) -> impl Iterator<Item = (String, u64)> {
+    containers_of(manifest).map(|container| {
+        (text(&container["name"]).to_owned(), writable_volumes(manifest, container).1.unwrap_or(u64::MAX))
+    })
+}
+
 pub(crate) fn oversized_volumes(group: &PodGroup<'_>, manifest: &Value) -> Vec<OversizedVolumes> {
     let check_container = |(container, limit): (&Value, u64)| {
-        let is_mounted_writable = |volume: &&Value| {
-            items(&container["volumeMounts"]).any(|mount| mount["name"] == volume["name"] && mount["readOnly"] != true)
-        };
-        let volumes = items(&manifest["spec"]["volumes"]).filter(|volume| volume["emptyDir"]["medium"] == "Memory");
-        let volumes = volumes.filter(is_mounted_writable).collect::<Vec<_>>();
-        let size = volumes.iter().try_fold(0_u64, |sum, volume| {
-            let size = Bytes::parse(text(&volume["emptyDir"]["sizeLimit"])).ok()?.get();
-            (size > 0).then(|| sum.saturating_add(size))
-        });
-        let names = volumes.iter().map(|volume| text(&volume["name"]).to_owned()).collect();
+        let (names, size) = writable_volumes(manifest, container);
         let is_lowered = limit_of(container).is_none_or(|before| limit < before);
         let container = text(&container["name"]).to_owned();
         let is_oversized = is_lowered && size.is_none_or(|size| size >= limit);

@@ -18,6 +18,7 @@ use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
+use crate::core::status::command;
 use crate::core::time::ConnectedInstant;
 
 /// How long a stop waits for the new pods to be restored. After that, the run stays open for `resume`.
@@ -280,7 +281,10 @@ impl Rollout {
         let outdated =
             outdated.filter(|pod| !contains_values(&pod.desired_of(target.keys()), &target)).collect::<Vec<_>>();
         for pod in &outdated {
-            out.warn(format!("pod {} was created during the adoption and does not have the values", pod.name));
+            let is_new = pod.created_at.is_some_and(|created| created.as_second() >= self.run.at.as_second());
+            let origin = if is_new { "was created during the adoption" } else { "could not be resized" };
+            let remedy = command("evict --off-target", &self.workload);
+            out.warn(format!("pod {} {origin} and does not have the values; to replace it: {remedy}", pod.name));
         }
         self.adopting.has_outdated_pods = !outdated.is_empty();
         self.finish_adoption(observation, out);

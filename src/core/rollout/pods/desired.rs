@@ -12,8 +12,9 @@ use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
 use crate::core::rollout::health::reverts::describe_manager;
 
 /// Checks that every value of the touched containers comes from the baseline, this run or a superseded run. While a
-/// resize is pending, the applied value may satisfy this instead of the spec.
+/// resize is pending, or if kapr itself wrote a spec that was never applied, the applied value may satisfy this instead.
 pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodView) -> Result<(), String> {
+    let may_be_unapplied = view.resize_pending.is_some() || view.is_resized_by_kapr();
     for (name, baseline) in &*recorded.baseline {
         let Some(container) = view.containers.get(name.as_str()) else {
             return Err(format!("container {name} is not in the pod"));
@@ -22,7 +23,7 @@ pub(crate) fn check_not_foreign(run: &Run, recorded: &RecordedPod, view: &PodVie
         for key in ResourceKey::ALL {
             let current = container.desired.without_zero_limits().get(key);
             let is_ours = |value| is_baseline_or_target(run, (name, baseline), key, value);
-            let is_accounted_for = is_ours(current) || (view.resize_pending.is_some() && is_ours(applied.get(key)));
+            let is_accounted_for = is_ours(current) || (may_be_unapplied && is_ours(applied.get(key)));
             if !is_accounted_for {
                 let current_text = current.map_or_else(|| "absent".to_owned(), |value| key.exact(value));
                 return Err(format!(

@@ -13,7 +13,7 @@ use crate::core::rollout::result::current_template;
 use crate::core::run::observation::Observation;
 use crate::core::run::outcome::StopReason;
 use crate::core::startup::monitor::{StartupVerdict, max_duration};
-use crate::core::startup::trial::{Action, Response};
+use crate::core::startup::trial::{Action, Response, exceeds_quota};
 use crate::core::startup::{StartupCheck, StartupFailure};
 use crate::core::time::{ConnectedInstant, after, elapsed};
 
@@ -21,6 +21,8 @@ use crate::core::time::{ConnectedInstant, after, elapsed};
 const DEADLINE_MARGIN: Duration = Duration::from_secs(30);
 /// How long an interrupted process tries to delete the trial pod before it leaves that to `resume` or `abort`.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+const NEEDS_NO_EXTRA_POD: &str = "--verify-startup=replace, with --persist=adopt or `adopt`, needs no extra pod";
 
 impl Rollout {
     /// Runs the trial pod. If `failure` is set, the trial pod has failed, and a control pod with the old values runs
@@ -69,12 +71,19 @@ impl Rollout {
         let is_created = self.startup.phase.monitor.is_some();
         let blocked = |message| Some(StartupVerdict::Blocked(message));
         match self.startup.response.take() {
-            Some(Response::Found { pod, unschedulable }) => {
+            Some(Response::Found { pod, unschedulable, awaits_node }) => {
                 if let Some(message) = values_mismatch(&pod, &self.template_target(observation)).filter(|_| !is_control)
                 {
                     return blocked(message);
                 }
                 let monitor = self.startup.monitor(&pod, observation.connected_now);
+                if let Some(reason) = &unschedulable
+                    && !awaits_node
+                    && monitor.has_waited_for_scheduler(&mut out.deadlines)
+                {
+                    let reason = reason.trim_end_matches('.');
+                    return blocked(format!("pod {name} was not scheduled: {reason}; {NEEDS_NO_EXTRA_POD}"));
+                }
                 match (monitor.observe(&pod, &policy, observation.connected_now, &mut out.deadlines), unschedulable) {
                     (Some(StartupVerdict::Blocked(message)), Some(reason)) => {
                         return blocked(format!("{message}: {reason}"));
@@ -83,6 +92,8 @@ impl Rollout {
                     (None, _) => {}
                 }
             }
+            // The trial pod of another workload of the fleet may hold the quota.
+            Some(Response::Rejected(message)) if policy.verify && !timed_out && exceeds_quota(&message) => {}
             Some(Response::Rejected(message)) => return blocked(message),
             Some(Response::Disrupted(reason)) => return blocked(format!("pod {name} was stopped: {reason}")),
             Some(Response::NotFound | Response::Terminating) if is_created => {

@@ -1,5 +1,6 @@
 //! The eviction reconcile loop.
 
+mod owners;
 mod polling;
 
 use std::collections::BTreeMap;
@@ -59,8 +60,13 @@ impl<L: Lifecycle + Sync> EvictionRunner<'_, L> {
     pub async fn evict(&self, spec: EvictionSpec, on_event: EvictionEventSink<'_>) -> EvictResult {
         let EvictionSpec { targets, mode, max_unavailable, .. } = &spec;
         let mut watches = Watches::open(self.lifecycle, &self.namespace, &spec);
-        let slot =
-            |target: &Target| (target.uid.clone(), PodSlot::new(PodEviction::new(target.clone(), &self.operator)));
+        let slot = |target: &Target| {
+            let mut eviction = PodEviction::new(target.clone(), &self.operator);
+            if *mode == Mode::Api {
+                eviction.retry_at_fixed_interval();
+            }
+            (target.uid.clone(), PodSlot::new(eviction))
+        };
         let pods = targets.iter().map(slot).collect();
         let started = Started {
             context: self.context.clone(),
@@ -149,6 +155,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             .chain(pod_requeues)
             .chain(self.budgets_due)
             .chain(self.replica_poll.requeue_at())
+            .chain(self.availability.next_change())
             .chain(withdrawal_deadline)
             .min()?;
         // Anything due now was just reconciled, so do not spin.
@@ -171,6 +178,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Starts queued evictions, reconciles every pod that is due, and sends the polls that are due.
     fn reconcile(&mut self, now: Timestamp) {
+        self.availability.advance(now);
         self.check_controllers(now);
         self.start_evictions();
         self.reconcile_due(now);
@@ -307,6 +315,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             // The watch will deliver the conflicting write.
             LifecycleWriteResult::Stale { .. } | LifecycleWriteResult::FieldConflict { .. } => slot.back_off(now),
             LifecycleWriteResult::EvictResponse(response) => {
+                slot.reset_backoff();
                 let observation = self.cache.observe(&slot.eviction.target, now);
                 slot.eviction.on_evict_response(&response, &observation);
             }
@@ -363,8 +372,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn update_pod(&mut self, mut pod: TargetPod, now: Timestamp) {
         let Some(slot) = self.pods.get_mut(&pod.target.uid) else { return };
         if self.spec.mode == Mode::Api {
-            // Responders are not invoked in this mode.
+            // Neither responders nor the limits of the lifecycle API apply in this mode.
             pod.responders.clear();
+            pod.has_scheduling_group = false;
         }
         self.cache.update_pod(pod, now);
         slot.dirty = true;

@@ -7,10 +7,11 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::EvictionLoop;
+use super::owners::{self, OwnerReading};
 use crate::cluster::ClusterError;
 use crate::cluster::eviction::{Lifecycle, LifecycleWriteResult};
 use crate::core::eviction::budget::BudgetView;
-use crate::core::eviction::objects::ControllerRef;
+use crate::core::eviction::outcome::EvictStopReason;
 use crate::core::eviction::pod_state::PodState;
 use crate::core::eviction::requester::DesiredEviction;
 use crate::core::eviction::write::Write;
@@ -31,6 +32,9 @@ const IN_FLIGHT_POSTPONEMENT: Duration = Duration::from_secs(50);
 /// How long to wait for a replacement pod to become ready before telling the user.
 const REPLACEMENT_NOTICE_DELAY: Duration = Duration::from_secs(30);
 
+/// Timeout for a replacement pod to be created, if no desired replica count says that one will be.
+const CREATION_TIMEOUT: Duration = Duration::from_mins(1);
+
 /// Timeout for the last replacement pods to be scheduled.
 const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -38,8 +42,7 @@ const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) enum ApiResponse {
     Written(PodUid, Box<(Write, LifecycleWriteResult)>),
     Budgets(PodUid, Result<Vec<BudgetView>, ClusterError>),
-    /// Each workload's desired replicas; `None` if unknown.
-    DesiredReplicas(Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>),
+    DesiredReplicas(Result<Vec<OwnerReading>, ClusterError>),
 }
 
 /// The poll of the workloads' desired replicas, and the notice about a shortage of ready pods.
@@ -53,11 +56,13 @@ pub(super) struct ReplicaPoll {
     notify_at: Option<Timestamp>,
     /// Whether the user was told.
     is_notified: bool,
+    /// When to give up on replacements that may never be created.
+    give_up_at: Option<Timestamp>,
 }
 
 impl ReplicaPoll {
     pub(super) fn requeue_at(&self) -> Option<Timestamp> {
-        self.due.into_iter().chain(self.notify_at.filter(|_| !self.is_notified)).min()
+        self.due.into_iter().chain(self.notify_at.filter(|_| !self.is_notified)).chain(self.give_up_at).min()
     }
 }
 
@@ -113,50 +118,46 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     pub(super) fn poll_desired_replicas(&mut self, now: Timestamp) {
         let has_queued = self.pods.values().any(|slot| slot.eviction.desired == DesiredEviction::Queued);
         if !has_queued || self.stopped.is_some() || !self.tracks_availability() {
-            (self.replica_poll.due, self.replica_poll.notify_at) = (None, None);
+            (self.replica_poll.due, self.replica_poll.notify_at, self.replica_poll.give_up_at) = (None, None, None);
             return;
         }
-        self.report_shortage(now);
+        if self.replica_poll.is_known {
+            self.report_shortage(now);
+            self.limit_wait_for_creation(now);
+        }
         if self.replica_poll.due.is_some_and(|due| now < due) {
             return;
         }
         // Postpones the next poll while this one is in flight. Its response sets the actual time.
         self.replica_poll.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
-        let (runner, controllers) = (self.runner, self.availability.controllers().cloned().collect::<Vec<_>>());
+        let (runner, workloads) = (self.runner, self.availability.to_read());
         self.in_flight.push(Box::pin(async move {
-            let mut desired = Vec::new();
-            for controller in controllers {
-                let replicas = match &controller {
-                    ControllerRef::Workload(workload) => runner.lifecycle.desired_replicas(workload).await.map(Some),
-                    ControllerRef::Other(_) => Ok(None),
-                };
-                match replicas {
-                    // A deleted workload has zero desired replicas.
-                    Ok(replicas) => desired.push((controller, replicas.map(Option::unwrap_or_default))),
+            let mut readings = Vec::new();
+            for (controller, owners) in workloads {
+                match owners::read(runner.lifecycle, &runner.namespace, controller, owners).await {
+                    Ok(reading) => readings.push(reading),
                     Err(error) => return ApiResponse::DesiredReplicas(Err(error)),
                 }
             }
-            ApiResponse::DesiredReplicas(Ok(desired))
+            ApiResponse::DesiredReplicas(Ok(readings))
         }));
     }
 
-    fn on_desired_replicas(
-        &mut self,
-        now: Timestamp,
-        response: Result<Vec<(ControllerRef, Option<usize>)>, ClusterError>,
-    ) {
+    fn on_desired_replicas(&mut self, now: Timestamp, response: Result<Vec<OwnerReading>, ClusterError>) {
         let has_shortage = self.replica_poll.notify_at.is_some();
         let mut interval = if has_shortage { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
         match response {
-            Ok(replicas) => {
-                for (controller, replicas) in replicas {
-                    self.availability.set_desired(&controller, replicas);
+            Ok(readings) => {
+                for OwnerReading { controller, state, denial } in readings {
+                    self.availability.set_state(&controller, state);
+                    if let Some(denial) = denial.filter(|_| !self.replica_poll.is_known) {
+                        let message = format!("counting live pods as replicas, without minReadySeconds: {denial}");
+                        self.notice(Level::Warning, message);
+                    }
                 }
                 self.replica_poll.is_known = true;
             }
-            // Without read permission, the peak ready count is used instead.
-            Err(ClusterError::Forbidden { .. }) => self.replica_poll.is_known = true,
-            Err(error @ ClusterError::Unknown { .. }) => {
+            Err(error) => {
                 interval = POLL_INTERVAL;
                 if !self.replica_poll.is_known {
                     self.notice(Level::Warning, format!("{error}; evictions wait until the replica count is known"));
@@ -164,6 +165,22 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             }
         }
         self.replica_poll.due = Some(after(now, interval));
+    }
+
+    /// Stops if only pods that may never be replaced keep the evictions waiting. Continuing instead would take down a
+    /// workload whose controller is broken.
+    fn limit_wait_for_creation(&mut self, now: Timestamp) {
+        let (count, owners) = self.availability.unreplaced();
+        let is_evicting = self.pods.values().any(|slot| slot.eviction.is_in_flight());
+        if is_evicting || self.spec.max_unavailable.is_none_or(|max| count < max) {
+            self.replica_poll.give_up_at = None;
+        } else if *self.replica_poll.give_up_at.get_or_insert(after(now, CREATION_TIMEOUT)) <= now {
+            let (owners, seconds) = (owners.join(", "), CREATION_TIMEOUT.as_secs());
+            let message = format!(
+                "{owners} created no replacement within {seconds}s; if none is expected, raise --max-unavailable"
+            );
+            self.stop(EvictStopReason::Refused { message });
+        }
     }
 
     /// Reports once that evictions are waiting only for unready pods.
@@ -191,7 +208,9 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if !self.replica_poll.is_notified && notify_at <= now {
             self.replica_poll.is_notified = true;
             let (ready, expected) = self.availability.ready_and_expected();
-            let shortage = format!("waiting for ready pods before the next eviction: {ready} of {expected} ready");
+            let young = if self.availability.next_change().is_some() { ", not all for minReadySeconds" } else { "" };
+            let shortage =
+                format!("waiting for ready pods before the next eviction: {ready} of {expected} ready{young}");
             let message =
                 std::iter::once(shortage).chain(self.availability.unschedulable()).collect::<Vec<_>>().join("; ");
             self.notice(Level::Info, message);

@@ -32,7 +32,7 @@ impl<S: Store + Sync> ReconcileLoop<'_, S> {
                 self.responses.push((uid, ResizePatchResult::Lost { message }));
             }
             Input::Renewed(lease, renewed) => self.handle_renewal(lease, renewed),
-            Input::Measured(measured) => self.measured = Some(measured),
+            Input::Measured(measured) => self.measured.get_or_insert_default().extend(measured),
             Input::Persisted(outcome) => self.persist_outcome = Some(outcome),
             Input::Adopted(outcome) => self.adoption_outcome = Some(outcome),
             Input::Startup(response) => self.startup_response = Some(response),

@@ -1,6 +1,7 @@
 //! Evictions, on their own and as a rollout's fallback: crashes at every write, silent responders, PDBs and
 //! availability. Most use drive mode, in which kapr does the work of the cluster's eviction controllers.
 
+mod api_mode;
 mod timeouts;
 
 use std::sync::Arc;

@@ -42,6 +42,30 @@ fn messages(java_options: &str, template: &str, target: &str, resized_at: Option
     errors.chain(heap_warnings(&heaps)).collect::<Vec<_>>().join("\n")
 }
 
+/// A refusal cannot be overridden, so it needs a setting that is known to be in effect.
+#[rstest::rstest]
+#[case::start_script(json!({"JAVA_OPTS": "-Xmx2g"}), 0, "may grow to 2Gi (-Xmx in JAVA_OPTS)")]
+#[case::redis(json!({"REDIS_ARGS": "--maxmemory 2gb"}), 0, "may grow to 2Gi (--maxmemory in REDIS_ARGS)")]
+#[case::both(json!({"JAVA_TOOL_OPTIONS": "-Xmx1g", "JAVA_OPTS": "-Xmx2g"}), 1, "2Gi (-Xmx in JAVA_OPTS)")]
+fn a_setting_that_may_not_apply_is_a_warning(#[case] variables: Value, #[case] errors: usize, #[case] want: &str) {
+    let env = variables.as_object().unwrap().iter().map(|(name, value)| json!({"name": name, "value": value}));
+    let heaps = container_heaps(&json!({"env": env.collect::<Vec<_>>()}), &ConfigMaps::new(), None);
+    let check =
+        |heap| HeapCheck { container: "app".into(), pods: 1, before: None, after: 768 << 20, restarts: false, heap };
+    let checks = heaps.into_iter().map(check).collect::<Vec<_>>();
+    assert_eq!(heap_errors(&checks, &testing::workload("").reference).len(), errors);
+    assert!(heap_warnings(&checks).concat().contains(want), "{checks:?}");
+}
+
+#[rstest::rstest]
+#[case::option_of_a_tool("CLI_JAVA_OPTS", true)]
+#[case::option_of_the_runtime("JAVA_TOOL_OPTIONS", false)]
+fn only_a_certain_heap_rules_out_one_from_a_secret(#[case] name: &str, #[case] is_unknown: bool) {
+    let container = json!({"env": [{"name": name, "value": "-Xmx64m"}], "envFrom": [{"secretRef": {"name": "app"}}]});
+    let heaps = container_heaps(&container, &ConfigMaps::new(), None);
+    assert_eq!(heaps.iter().any(|heap| heap.setting == "envFrom"), is_unknown, "{heaps:?}");
+}
+
 const PERCENTAGE_OPTION: &str = "-XX:MaxRAMPercentage=50";
 
 #[test]

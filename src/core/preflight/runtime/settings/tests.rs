@@ -141,7 +141,9 @@ fn gomemlimit_values(#[case] value: &str, #[case] want: &str) {
 #[case::eval("eval \"java $JAVA_OPTS A\"", "-Xmx: 512Mi")]
 fn shell_scripts(#[case] script: &str, #[case] want: &str) {
     for flags in ["-ec", "-ce"] {
-        assert_eq!(detected_in(&[("JAVA_OPTS", "-Xss1m -Xmx512m")], &["/bin/sh", flags, script]), want);
+        let variables = [("JAVA_OPTS", "-Xss1m -Xmx512m")];
+        let variables = if script.contains("java") { &variables[..] } else { &[] };
+        assert_eq!(detected_in(variables, &["/bin/sh", flags, script]), want);
     }
 }
 
@@ -208,6 +210,13 @@ fn the_program_selects_among_the_settings_of_several_runtimes(#[case] program: &
     }),
     "-Xmx: 512Mi"
 )]
+#[case::a_secret_for_the_start_script(
+    json!({"env": [
+        {"name": "JAVA_OPTS", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}},
+        {"name": "PASSWORD", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}},
+    ]}),
+    "an option in JAVA_OPTS: unknown (Secret)"
+)]
 #[case::the_limit_itself(
     json!({"env": [{"name": "GOMEMLIMIT", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory"}}}]}), "GOMEMLIMIT: 1Gi"
 )]
@@ -223,7 +232,7 @@ fn where_a_setting_comes_from(#[case] container: Value, #[case] want: &str) {
 }
 
 #[test]
-fn only_relevant_config_maps_are_read() {
+fn the_config_map_of_every_variable_is_read() {
     let key =
         |name: &str, map: &str| json!({"name": name, "valueFrom": {"configMapKeyRef": {"name": map, "key": "k"}}});
     let container = json!({
@@ -231,5 +240,22 @@ fn only_relevant_config_maps_are_read() {
         "envFrom": [{"configMapRef": {"name": "whole"}}, {"secretRef": {"name": "secret"}}],
         "args": ["-Xmx$(HEAP)"],
     });
-    assert_eq!(config_map_names(&container), ["go", "heap", "whole"].map(str::to_owned).into());
+    assert_eq!(config_map_names(&container), ["colours", "go", "heap", "whole"].map(str::to_owned).into());
+}
+
+#[rstest]
+#[case::tomcat(&[("CATALINA_OPTS", "-server -Xmx2g")], &[], "-Xmx in CATALINA_OPTS: 2Gi")]
+#[case::any_name(&[("FLAGS", "it's -Xmx2g")], &["/start.sh"], "-Xmx in FLAGS: 2Gi")]
+#[case::the_largest(&[("CLI_JAVA_OPTS", "-Xmx64m"), ("ES_JAVA_OPTS", "-Xms1g -Xmx2g")], &[], "-Xmx in ES_JAVA_OPTS: 2Gi")]
+#[case::a_percentage(&[("JAVA_OPTS", "-XX:MaxRAMPercentage=50")], &[], "-XX:MaxRAMPercentage in JAVA_OPTS: 512Mi of the limit")]
+#[case::overridden(&[("JAVA_OPTS", "-Xmx2g"), ("_JAVA_OPTIONS", "-Xmx1g")], &[], "-Xmx in _JAVA_OPTIONS: 1Gi")]
+#[case::java_does_not_read_it(&[("JAVA_OPTS", "-Xmx2g")], &["java", "-Xmx64m", "Main"], "-Xmx: 64Mi")]
+#[case::node(&[("NODE_ARGS", "--max-old-space-size=512")], &[], "--max-old-space-size in NODE_ARGS: 512Mi")]
+#[case::no_heap_option(&[("JAVA_OPTS", "-Dfile.encoding=UTF-8")], &[], "")]
+#[case::redis(&[], &["redis-server", "--maxmemory", "2gb", "--maxmemory-policy", "allkeys-lru"], "--maxmemory: 2Gi")]
+#[case::redis_in_one_word(&[], &["--maxmemory 1GB", "--maxmemory=512mb"], "--maxmemory: 512Mi")]
+#[case::redis_in_a_variable(&[("REDIS_ARGS", "--maxmemory 1gb")], &[], "--maxmemory in REDIS_ARGS: 1Gi")]
+#[case::redis_without_a_maximum(&[], &["redis-server", "--maxmemory", "0"], "")]
+fn options_that_an_image_passes_on(#[case] variables: &[(&str, &str)], #[case] command: &[&str], #[case] want: &str) {
+    assert_eq!(detected_in(variables, command), want);
 }

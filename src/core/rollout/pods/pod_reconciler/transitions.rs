@@ -7,6 +7,7 @@ use crate::core::journal::RecordedPod;
 use crate::core::model::pod::PodView;
 use crate::core::model::pod_health;
 use crate::core::model::resize::{self, ResizeState};
+use crate::core::model::resize_errors::lacks_statistics;
 use crate::core::rollout::health::recovery;
 use crate::core::rollout::pods::desired::{expected_restarts, unremovable_keys};
 use crate::core::rollout::pods::state::{PodGoal, PodProgress, TrackedRunPod, kubelet_message, to_pod_state};
@@ -154,7 +155,13 @@ impl PodReconciler<'_> {
                 let (message, waited) = (message.to_string(), self.now.since(state_since));
                 self.does_not_fit(PodState::Deferred, Cause::DeferredTooLong { pod, message, waited })
             }
-            ResizeState::Failed(message) if deadlines.has_elapsed(state_since, RESIZE_ERROR_GRACE) => {
+            ResizeState::Failed(message) => {
+                // Statistics may still arrive.
+                let is_final = deadlines.has_elapsed(attempt_started, policy.resize_timeout)
+                    || (!lacks_statistics(message) && deadlines.has_elapsed(state_since, RESIZE_ERROR_GRACE));
+                if !is_final {
+                    return PodTransition::Unchanged;
+                }
                 PodTransition::failed(PodState::Failed, Cause::ResizeFailed { pod, message: message.to_string() })
             }
             ResizeState::Unsettled(message) if deadlines.has_elapsed(state_since, resize::DIVERGENCE_GRACE) => {
@@ -163,7 +170,6 @@ impl PodReconciler<'_> {
             _ if !deadlines.has_elapsed(attempt_started, policy.resize_timeout) => PodTransition::Unchanged,
             ResizeState::Pending
             | ResizeState::InProgress
-            | ResizeState::Failed(_)
             | ResizeState::Unsettled(_)
             | ResizeState::Applied
             | ResizeState::Foreign(_)

@@ -1,5 +1,9 @@
 //! Reading and editing Helmfile's `*.gotmpl` values files. Template actions (`{{ … }}`) are never evaluated. They are
-//! masked with filler of the same length, so that the rest parses as YAML at unchanged byte offsets.
+//! masked with filler of the same length, so that the rest parses as YAML at unchanged byte offsets. If a helmfile
+//! tells the environment, [`resolve`] applies instead.
+
+pub(crate) mod resolve;
+mod syntax;
 
 use std::ops::Range;
 
@@ -35,6 +39,12 @@ fn mask(text: &str) -> (String, Vec<Range<usize>>) {
 
 pub(crate) fn masked(text: &str) -> String {
     mask(text).0
+}
+
+/// Like [`masked`], without the text in conditionals and loops.
+pub(crate) fn unconditional(text: &str) -> String {
+    let scope = resolve::Scope { root: &serde_json::Value::Null, has_all_values: false, keeps_unknown_blocks: false };
+    resolve::resolve(text, 0..text.len(), scope).text
 }
 
 /// Like [`path::set`], but fails if the edit touches an action or lies in a conditional or a loop.

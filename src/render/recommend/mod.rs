@@ -1,19 +1,22 @@
 //! The output of `recommend`: a table for many workloads, reasons and charts for a single one, JSON, and the comments
 //! in `-o yaml`.
 
+mod table;
+mod totals;
+
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::fleet::{delta_cells, requests_delta_text};
+pub(crate) use self::table::table;
 use super::term::page::Page;
-use super::term::table::{Column, Table, TruncateAt};
 use super::term::text::{self, plural, sanitize};
 use super::usage::charts;
 use crate::core::fleet::RequestsDelta;
-use crate::core::model::resources::ResourceKey;
-use crate::core::recommend::{ContainerRecommendation, SkipReason, WorkloadRecommendation};
+use crate::core::model::resources::{Amounts, ResourceKey};
+use crate::core::recommend::{ContainerRecommendation, SkipReason, Totals, WorkloadRecommendation};
+use crate::core::report::Prices;
 use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
 
 #[derive(Debug)]
@@ -23,6 +26,10 @@ pub(crate) struct RecommendView {
     pub until: Timestamp,
     /// Largest saving first.
     pub workloads: Vec<WorkloadRecommendation>,
+    pub totals: Totals,
+    /// What could not be listed.
+    pub notes: Vec<String>,
+    pub prices: Option<Prices>,
     /// The usage history of each container. Set only if there is a single workload.
     pub usage_histories: Vec<UsageHistory>,
     /// Set with `--all-namespaces`, so that each workload is shown with its namespace.
@@ -30,21 +37,6 @@ pub(crate) struct RecommendView {
     /// Prometheus was given by flags, which a rollout may need too.
     pub has_prometheus_flags: bool,
 }
-
-const COLUMNS: &[Column] = &[
-    Column::non_empty("NAMESPACE"),
-    Column::new("WORKLOAD"),
-    Column::non_empty("CONTAINER"),
-    Column::wide("PODS"),
-    Column::wide("DATA"),
-    Column::non_empty("CPU-REQUEST"),
-    Column::non_empty("CPU-LIMIT"),
-    Column::non_empty("MEM-REQUEST"),
-    Column::non_empty("MEM-LIMIT"),
-    Column::new("TOTAL-CPU"),
-    Column::new("TOTAL-MEM"),
-];
-const CONTAINER_COLUMN: usize = 2;
 
 /// In the order of the table's columns.
 const KEYS: [ResourceKey; 4] =
@@ -54,10 +46,6 @@ const KEYS: [ResourceKey; 4] =
 const MAX_NAMES: usize = 3;
 
 impl RecommendView {
-    fn total_delta(&self) -> RequestsDelta {
-        self.workloads.iter().fold(RequestsDelta::default(), |total, workload| total.plus(workload.requests_delta))
-    }
-
     fn workload_name(&self, workload: &WorkloadRecommendation) -> String {
         let reference = &workload.workload;
         if self.all_namespaces { format!("{reference} in {}", reference.namespace) } else { reference.to_string() }
@@ -68,7 +56,8 @@ impl RecommendView {
         let usage = || workload.containers.iter().map(|container| container.usage);
         let shortest_coverage = usage().map(|usage| usage.covered).min();
         let partial_coverage = shortest_coverage
-            .filter(|covered| !is_fully_covered(*covered, self.span))
+            // Pods that run on a schedule always leave gaps.
+            .filter(|covered| workload.pods > 0 && !is_fully_covered(*covered, self.span))
             .map(|covered| format!("the data covers {} of {}", short_duration(covered), short_duration(self.span)));
         let lacks_oom_data = usage().any(|usage| usage.oom_kills.is_none());
         let unknown_kills =
@@ -90,12 +79,27 @@ pub(crate) fn json(view: &RecommendView) -> Value {
             "containers": workload.containers,
             "notes": view.notes(workload),
             "requestsDelta": workload.requests_delta,
+            "nextSteps": workload.next_steps().collect::<Vec<_>>(),
         })
+    };
+    let (Totals { change, not_examined, not_resizable }, workloads) = (&view.totals, view.workloads.iter());
+    let amounts = |amounts: &Amounts| {
+        let [millicores, bytes] = ResourceKey::REQUESTS.map(|key| amounts.get(key).unwrap_or(0));
+        json!({"millicores": millicores, "bytes": bytes})
     };
     json!({
         "history": humantime::format_duration(view.span).to_string(),
         "until": view.until,
-        "total": view.total_delta(),
+        "total": workloads.fold(RequestsDelta::default(), |total, workload| total.plus(workload.requests_delta)),
+        "requests": {
+            "before": amounts(&change.before),
+            "after": amounts(&change.after),
+            "notExamined": amounts(not_examined),
+            "notResizableDelta": not_resizable,
+        },
+        "savedEachMonth": view.prices.as_ref().and_then(|prices| prices.saved(change)),
+        "currency": view.prices.as_ref().map(|prices| &prices.currency),
+        "notes": view.notes,
         "workloads": view.workloads.iter().map(workload_json).collect::<Vec<_>>(),
     })
 }
@@ -127,12 +131,7 @@ fn next_steps(view: &RecommendView) -> Vec<String> {
     }
     let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
     let save = format!("add `-o yaml > FILE` to save the values, then run{flags}:");
-    let rollout = "kubectl kapr rollout -f FILE --analyze auto";
-    if changed().all(|workload| workload.workload.kind.has_replica_sets()) {
-        return vec![save, format!("{rollout} --verify-startup")];
-    }
-    let note = "to add --verify-startup, save the Deployments separately: other kinds cannot have a trial pod";
-    vec![save, rollout.to_owned(), note.to_owned()]
+    vec![save, "kubectl kapr rollout -f FILE --verify".to_owned()]
 }
 
 /// The totals, risks, skipped workloads and notes, for output formats that print only the recommended values.
@@ -142,49 +141,26 @@ pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
     page.into_text()
 }
 
-pub(crate) fn table(view: &RecommendView, wide: bool, columns: usize) -> Table {
-    let mut table = Table::new(COLUMNS, wide);
-    let shown_if = |is_shown: bool, text: &str| if is_shown { text.to_owned() } else { "-".to_owned() };
-    let shows_containers = wide || view.workloads.iter().any(|workload| workload.containers.len() > 1);
-    for workload in &view.workloads {
-        // The total of the whole workload goes into its first row only; `take` leaves zero for the others.
-        let mut delta = workload.requests_delta;
-        for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {
-            let [cpu_request, cpu_limit, memory_request, memory_limit] =
-                KEYS.map(|key| change(container, key, "→").unwrap_or_else(|| "-".to_owned()));
-            let [cpu, memory] = delta_cells(std::mem::take(&mut delta));
-            table.row([
-                shown_if(view.all_namespaces, &workload.workload.namespace),
-                workload.workload.to_string(),
-                shown_if(shows_containers, &container.name),
-                workload.pods.to_string(),
-                short_duration(container.usage.covered).replace(' ', ""),
-                cpu_request,
-                cpu_limit,
-                memory_request,
-                memory_limit,
-                cpu,
-                memory,
-            ]);
-        }
-    }
-    table.fit(columns, &[(CONTAINER_COLUMN, TruncateAt::Middle)]);
-    table
-}
-
-/// `500m→120m`; `None` if the value is unchanged.
+/// `500m→120m`, or `none→120m`; `None` if the value is unchanged.
 fn change(container: &ContainerRecommendation, key: ResourceKey, arrow: &str) -> Option<String> {
-    let (before, after) = key.display_pair(container.current.get(key)?, container.recommended.get(key)?);
+    let after = container.changes().get(key)?;
+    let Some(before) = container.current.get(key) else { return Some(format!("none{arrow}{}", key.display(after))) };
+    let (before, after) = key.display_pair(before, after);
     // The two are equal if some pods, but not all, already have the recommended value.
     Some(if before == after { after } else { format!("{before}{arrow}{after}") })
 }
 
+/// The marker of a value that cannot be applied in place.
+fn marker(container: &ContainerRecommendation, key: ResourceKey) -> &'static str {
+    if container.not_resizable.as_ref().is_some_and(|other| other.values.get(key).is_some()) { "*" } else { "" }
+}
+
 /// One line per value, with its reason.
-fn reasons(container: &ContainerRecommendation) -> impl Iterator<Item = String> {
+fn reasons(container: &ContainerRecommendation) -> impl Iterator<Item = (ResourceKey, String)> {
     KEYS.into_iter().filter_map(|key| {
-        let (current, reason) = (container.current.get(key)?, container.reasons.get(&key)?);
-        let value = change(container, key, " → ").unwrap_or_else(|| format!("stays {}", key.display(current)));
-        Some(sanitize(&format!("{key} {value}: {reason}")).into_owned())
+        let stays = || Some(format!("stays {}", key.display(container.current.get(key)?)));
+        let (value, reason) = (change(container, key, " → ").or_else(stays)?, container.reasons.get(&key)?);
+        Some((key, sanitize(&format!("{key} {value}{}: {reason}", marker(container, key))).into_owned()))
     })
 }
 
@@ -197,26 +173,25 @@ fn add_details(view: &RecommendView, workload: &WorkloadRecommendation, page: &m
     for (container, history) in workload.containers.iter().zip(&view.usage_histories) {
         page.gap();
         page.field("container", &sanitize(&container.name));
-        page.fields("", &reasons(container).collect::<Vec<_>>());
+        page.fields("", &reasons(container).map(|(_, line)| line).collect::<Vec<_>>());
         page.fields("", &charts(history));
     }
 }
 
 fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
-    let changed = view.workloads.iter().filter(|workload| workload.recommendation().is_some()).count();
-    let total = format!(
-        "{changed} of {} to change{}",
-        plural(view.workloads.len(), "workload"),
-        requests_delta_text(view.total_delta())
-    );
-    page.field("total", &total);
-    let (mut risks, mut skipped, mut notes) = (Vec::new(), Vec::new(), Vec::new());
+    totals::add(view, page);
+    let (mut risks, mut skipped, mut notes, mut manual) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for workload in &view.workloads {
         let name = view.workload_name(workload);
         for container in &workload.containers {
             risks.extend(
                 container.risks.iter().map(|risk| (name.clone(), format!("container {} {risk}", container.name))),
             );
+        }
+        risks.extend(workload.next_steps().map(|step| (name.clone(), step.clone())));
+        for other in workload.containers.iter().filter_map(|container| container.not_resizable.as_ref()) {
+            manual
+                .push((name.clone(), format!("not resizable in place, because {}: {}", other.reason, other.set_with)));
         }
         skipped.extend(workload.skipped.iter().map(|reason| (name.clone(), reason.to_string())));
         notes.extend(view.notes(workload).into_iter().map(|note| (name.clone(), note)));
@@ -225,7 +200,7 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
     let line = |names: &str, message: &str| {
         sanitize(&if is_single { message.to_owned() } else { format!("{names}: {message}") }).into_owned()
     };
-    for (label, entries) in [("at risk", risks), ("skipped", skipped)] {
+    for (label, entries) in [("* manual", manual), ("at risk", risks), ("skipped", skipped)] {
         page.fields(label, &entries.iter().map(|(name, message)| line(name, message)).collect::<Vec<_>>());
     }
     let mut names_by_note = std::collections::BTreeMap::<&str, Vec<&str>>::new();
@@ -234,7 +209,8 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
     }
     let max_names = if wide { usize::MAX } else { MAX_NAMES };
     let notes = names_by_note.into_iter().map(|(note, names)| line(&text::list(names, max_names), note));
-    page.fields("notes", &notes.collect::<Vec<_>>());
+    let unlisted = view.notes.iter().map(|note| sanitize(note).into_owned());
+    page.fields("notes", &unlisted.chain(notes).collect::<Vec<_>>());
 }
 
 /// The comment lines above a workload's YAML document.
@@ -242,7 +218,8 @@ pub(crate) fn comments(view: &RecommendView, workload: &WorkloadRecommendation) 
     let mut lines =
         vec![format!("{}: from usage in the {} until {}", workload.workload, short_duration(view.span), view.until)];
     for container in workload.containers.iter().filter(|container| !container.recommended.is_empty()) {
-        lines.extend(reasons(container).map(|reason| format!("{}: {reason}", container.name)));
+        let in_place = reasons(container).filter(|(key, _)| marker(container, *key).is_empty());
+        lines.extend(in_place.map(|(_, reason)| format!("{}: {reason}", container.name)));
     }
     lines.extend(view.notes(workload));
     lines.iter().map(|line| sanitize(line).into_owned()).collect()

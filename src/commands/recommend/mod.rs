@@ -1,37 +1,39 @@
 //! `kubectl kapr recommend`: requests and limits from usage history.
 
+mod selection;
+
 use std::time::Duration;
 
 use clap::Args;
 use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
 
-use super::args::analysis::PrometheusFlags;
+use self::selection::Selection;
 use super::args::formats;
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat};
-use super::args::workload::parse_all;
+use super::args::prices::PriceFlags;
+use super::args::prometheus::PrometheusFlags;
 use super::session::{CONCURRENT_READS, Session, inform, print, stderr_columns, write_stderr_verbatim};
 use super::ui::printer::show;
 use super::ui::progress;
 use crate::clock::Clock as _;
 use crate::core::exit::Exit;
-use crate::core::model::workload::WorkloadRef;
-use crate::core::recommend::{Candidate, MIN_HISTORY, Margins, SkipReason, WorkloadRecommendation};
+use crate::core::recommend::{MIN_HISTORY, Margins, Options, SkipReason, Totals, WorkloadRecommendation};
 use crate::core::run::policy::parse_duration;
 use crate::engine::preflight::PreflightFailure;
-use crate::error::{CommandError, CommandResult};
+use crate::error::CommandResult;
 use crate::manifest::export::{Export, yaml};
 use crate::render::recommend::{self, RecommendView};
 
 /// Recommend requests and limits from usage history
 ///
-/// Reads CPU and memory usage from Prometheus. Requests follow the 95th percentile of the busiest pod, and memory limits
-/// follow the highest sample. The values keep the quality of service class and pass the preflight of `rollout`. Changes nothing. -o yaml
+/// Reads CPU and memory usage from Prometheus. Requests follow the 95th percentile of the busiest pod. Limits are raised
+/// where needed, and lowered only with an equal request or --lower-limits. The values keep the quality of service class and pass the preflight of `rollout`. Changes nothing. -o yaml
 /// prints a file for `rollout -f`.
 #[derive(Args, Clone, Debug, Default)]
 #[command(after_help = super::help::examples::RECOMMEND)]
 pub struct RecommendArgs {
-    /// The workloads; defaults to all in the namespace
-    #[arg(value_name = "TYPE/NAME", conflicts_with_all = ["selector", "all_namespaces"], add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
+    /// The workloads, or only types such as deployments,cronjobs; defaults to all in the namespace
+    #[arg(value_name = "TYPE/NAME", add = clap_complete::ArgValueCompleter::new(super::completion::candidates::workloads))]
     pub workloads: Vec<String>,
     /// Label selector of the workloads
     #[arg(short = 'l', long, value_name = "SELECTOR")]
@@ -48,6 +50,11 @@ pub struct RecommendArgs {
     /// Headroom above peak usage
     #[arg(long, value_name = "PERCENT", default_value_t = Margins::default().limit, value_parser = parse_percent)]
     pub limit_margin: u32,
+    /// Also lower limits to peak usage, which frees no capacity and risks OOM kills and throttling
+    #[arg(long)]
+    pub lower_limits: bool,
+    #[command(flatten)]
+    pub prices: PriceFlags,
     #[command(flatten)]
     pub prometheus: PrometheusFlags,
 }
@@ -64,15 +71,18 @@ fn parse_percent(text: &str) -> Result<u32, &'static str> {
 
 pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputFlags) -> CommandResult {
     formats::validate(&output.output, "recommend")?;
+    selection::validate(args)?;
     let session = Session::open(kube, output, "recommend").await?;
     session.require_resize_support()?;
     print_view(&session, &compute(args, &session).await?)
 }
 
 pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResult {
+    let write_findings =
+        || write_stderr_verbatim(&session.connection_flags.add_to(&recommend::findings(view, stderr_columns())));
     if session.output.output == OutputFormat::Yaml {
         // The YAML has only the recommendations, so the other findings go to stderr.
-        write_stderr_verbatim(&recommend::findings(view, stderr_columns()));
+        write_findings();
         print(&documents(view))?;
         return Ok(Exit::Done);
     }
@@ -81,7 +91,7 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
             return recommend::text(view, wide, columns);
         }
         // Scripts read stdout, so it has only the rows.
-        write_stderr_verbatim(&recommend::findings(view, stderr_columns()));
+        write_findings();
         session.output.apply_no_headers(recommend::table(view, wide, columns).to_string())
     };
     show(session, || recommend::json(view), text)
@@ -89,21 +99,26 @@ pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResu
 
 pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandResult<RecommendView> {
     let (preflight, mode) = (session.preflight(), session.mode());
-    let candidates = progress::during(mode, "reading workloads", None, read_candidates(args, session)).await?;
+    let selection = progress::during(mode, "reading workloads", None, Selection::read(args, session)).await?;
+    let margins = Margins { request: args.request_margin, limit: args.limit_margin };
+    let (candidates, options) = (&selection.candidates, Options { margins, lower_limits: args.lower_limits });
     let has_charts = candidates.len() == 1;
-    let targets = candidates.iter().map(|candidate| candidate.usage_target(has_charts)).collect::<Vec<_>>();
-    let (source, mut notices) = (args.prometheus.source().unwrap_or_default(), Vec::new());
-    let query = preflight.usage(&source, &targets, args.history, &mut notices, &progress::update);
+    let targets = candidates.iter().map(|candidate| candidate.usage_target(options, has_charts)).collect::<Vec<_>>();
+    // The variables name the user's own Prometheus, which knows nothing of a demo.
+    let source =
+        if session.is_embedded { args.prometheus.source().unwrap_or_default() } else { args.prometheus.resolve()? };
+    let mut notices = Vec::new();
+    let only = candidates.first().filter(|_| has_charts).and_then(|only| Some(&only.workload()?.reference));
+    let query = preflight.usage(&source, &targets, only, args.history, &mut notices, &progress::update);
     let usage = progress::during(mode, "querying usage history", Some(0), query).await?;
     inform(&notices);
 
-    let (preflight, margins) = (&preflight, Margins { request: args.request_margin, limit: args.limit_margin });
-    let recommendations = iter(candidates.into_iter().zip(&usage)).map(|(candidate, usage)| async move {
-        let reference = candidate.workload.reference.clone();
-        match preflight.recommend(candidate, usage, margins).await {
-            // The workload was deleted in the meantime, so it is skipped and has no pods.
+    let preflight = &preflight;
+    let recommendations = iter(candidates.iter().zip(&usage)).map(|(candidate, usage)| async move {
+        match preflight.recommend(candidate, usage, options).await {
+            // The workload was deleted in the meantime.
             Err(PreflightFailure::NotFound(reason)) => {
-                Ok(WorkloadRecommendation::new(reference, 0, Some(SkipReason::Preflight(reason))))
+                Ok(WorkloadRecommendation::new(candidate, Some(SkipReason::Preflight(reason))))
             }
             result => result,
         }
@@ -111,50 +126,23 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
     let recommendations =
         recommendations.buffered(CONCURRENT_READS).inspect(|_| progress::advance()).try_collect::<Vec<_>>();
     let mut workloads = progress::during(mode, "checking recommendations", Some(usage.len()), recommendations).await?;
+    for (workload, note) in workloads.iter_mut().zip(selection.workload_notes) {
+        workload.notes.extend(note);
+    }
     let usage_histories = if has_charts { workloads[0].histories(&usage[0]) } else { Vec::new() };
     // Largest saving first.
     workloads.sort_by_key(WorkloadRecommendation::cost_delta);
-    let until = usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end);
-    let (span, all_namespaces, has_prometheus_flags) = (args.history, args.all_namespaces, source.is_configured());
-    Ok(RecommendView { span, until, workloads, usage_histories, all_namespaces, has_prometheus_flags })
-}
-
-async fn read_candidates(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<Candidate>> {
-    let (is_named, namespace) = (!args.workloads.is_empty(), &session.connection.namespace);
-    let references =
-        if is_named { parse_all(&args.workloads, namespace)? } else { list_workloads(args, session).await? };
-    session.start_informers(references.iter());
-    let preflight = &session.preflight();
-    let candidates = iter(&references).map(|reference| async move {
-        match preflight.candidate(reference).await {
-            // The workload was deleted after it was listed.
-            Err(PreflightFailure::NotFound(_)) if !is_named => Ok(None),
-            result => result.map(Some),
-        }
-    });
-    Ok(candidates.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?.into_iter().flatten().collect())
-}
-
-async fn list_workloads(args: &RecommendArgs, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
-    let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
-    let selector = args.selector.as_deref().unwrap_or_default();
-    let (built_in, argo_rollouts) = tokio::join!(
-        session.cluster.list_workloads(namespace, selector),
-        session.cluster.list_rollouts(namespace, selector)
-    );
-    let mut workloads = [built_in?, argo_rollouts].concat();
-    if workloads.is_empty() {
-        let scope = namespace.map_or_else(|| "any namespace".to_owned(), |name| format!("namespace {name:?}"));
-        let labels = if selector.is_empty() { String::new() } else { format!(" with the labels {selector}") };
-        let error = CommandError::refused(format!("no workloads{labels} were found in {scope}"));
-        return Err(if args.all_namespaces {
-            error
-        } else {
-            error.hint("name another namespace with -n, or use -A for all")
-        });
-    }
-    workloads.sort_by(|a, b| (&a.namespace, a).cmp(&(&b.namespace, b)));
-    Ok(workloads)
+    Ok(RecommendView {
+        span: args.history,
+        until: usage.first().map_or_else(|| session.clock.now(), |usage| usage.period.end),
+        totals: Totals::of(&workloads, selection.other_pods),
+        workloads,
+        notes: selection.notes,
+        prices: args.prices.prices(),
+        usage_histories,
+        all_namespaces: args.all_namespaces,
+        has_prometheus_flags: source.is_configured() && !source.is_from_environment,
+    })
 }
 
 /// A Recommendation document for each workload that is to change, with its reasons as comments.

@@ -1,0 +1,68 @@
+//! What runs in a namespace besides the workloads that kapr resizes: `CronJob`s, and the pods of other controllers.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams};
+use kube::{Api, Client};
+use serde::Deserialize as _;
+use serde_json::Value;
+
+use super::workloads::PAGE_SIZE;
+use crate::cluster::cache::pod_watch::list_pods;
+use crate::cluster::wire::convert::{pod_view, template_resources};
+use crate::cluster::wire::partial_pod::{PartialPod, Spec, StringInterner};
+use crate::cluster::wire::pods_api::PodsApi;
+use crate::cluster::{ClusterError, KubeCluster};
+use crate::core::model::pod::PodView;
+use crate::core::model::resources::ContainerResources;
+
+pub(crate) struct CronJob {
+    pub namespace: String,
+    pub name: String,
+    pub resources: ContainerResources,
+    /// The pod template, for its heap settings.
+    pub template: Value,
+}
+
+/// The `CronJob`s that match a label selector, in one namespace or in all.
+pub(crate) async fn cron_jobs(
+    client: &Client,
+    namespace: Option<&str>,
+    selector: &str,
+) -> Result<Vec<CronJob>, ClusterError> {
+    // Untyped, because a deserialization error could quote environment variables.
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("batch", "v1", "CronJob"));
+    let api = namespace.map_or_else(
+        || Api::<DynamicObject>::all_with(client.clone(), &resource),
+        |namespace| Api::namespaced_with(client.clone(), namespace, &resource),
+    );
+    let (mut params, mut cron_jobs) = (ListParams::default().labels(selector).limit(PAGE_SIZE), Vec::new());
+    loop {
+        let page = api.list(&params).await.map_err(|error| ClusterError::of("cannot list cronjobs", &error))?;
+        cron_jobs.extend(page.items.into_iter().filter_map(|item| cron_job(item.metadata, item.data)));
+        params.continue_token = page.metadata.continue_.filter(|token| !token.is_empty());
+        if params.continue_token.is_none() {
+            return Ok(cron_jobs);
+        }
+    }
+}
+
+fn cron_job(meta: ObjectMeta, mut object: Value) -> Option<CronJob> {
+    let template = object.pointer_mut("/spec/jobTemplate/spec/template")?.take();
+    let resources = template_resources(&Spec::deserialize(&template["spec"]).ok()?);
+    Some(CronJob { namespace: meta.namespace?, name: meta.name?, resources, template })
+}
+
+impl KubeCluster {
+    /// The pods that match a label selector, in one namespace or in all, each with its namespace.
+    pub(crate) async fn all_pods(
+        &self,
+        namespace: Option<&str>,
+        selector: &str,
+    ) -> Result<Vec<(String, PodView)>, ClusterError> {
+        let api = namespace.map_or_else(|| PodsApi::all_namespaces(&self.read), |name| PodsApi::new(&self.read, name));
+        let project = |pod: &PartialPod, interner: &StringInterner| {
+            Some((pod.metadata.namespace.as_deref()?.to_owned(), pod_view(pod, interner)?))
+        };
+        Ok(list_pods(&api, selector, &self.interner, project).await?.pods)
+    }
+}

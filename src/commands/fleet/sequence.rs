@@ -1,0 +1,55 @@
+//! Several workloads without fleet flags: one plan and one prompt, then one run after another.
+
+use super::survey::{Surveyed, await_room, survey};
+use super::{planned_duration, prompt, show_plan};
+use crate::commands::pipeline::{Clusters, Target, run_confirmed_in_sequence};
+use crate::commands::plan::PlanSummary;
+use crate::commands::session::{command_line_flags, print};
+use crate::commands::ui::confirm::confirm;
+use crate::commands::ui::printer::stdout_columns;
+use crate::core::exit::Exit;
+use crate::core::fleet::Parallel;
+use crate::engine::preflight::PreflightDepth;
+use crate::error::CommandResult;
+use crate::render::fleet::PlanTable;
+
+/// Changes nothing if any workload would be refused.
+pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: super::Options<'_>) -> CommandResult {
+    let mut workloads = survey(targets, clusters, PreflightDepth::Run).await;
+    await_room(&mut workloads, true);
+    let has_work = workloads.iter().any(Surveyed::is_pending);
+    if has_work || workloads.iter().any(|surveyed| surveyed.error.is_some()) {
+        show_plan(&workloads, options);
+    }
+    if let Some(error) = workloads.iter_mut().find_map(|surveyed| surveyed.error.take()) {
+        return Err(
+            error.hint("no workload was changed; to roll out the others, name them after -f FILE, or add --parallel 1")
+        );
+    }
+    if has_work && !confirm(prompt(&workloads, options), options.yes)? {
+        return Ok(Exit::Done);
+    }
+    let confirmed =
+        workloads.iter().map(|surveyed| (&surveyed.target, surveyed.is_pending().then_some(&surveyed.member.checks)));
+    run_confirmed_in_sequence(confirmed.collect()).await
+}
+
+/// Prints the table that [`run`] would show.
+pub(crate) async fn plan(
+    targets: Vec<Target<'_>>,
+    clusters: &Clusters,
+    depth: PreflightDepth,
+) -> CommandResult<PlanSummary> {
+    let mut workloads = survey(targets, clusters, depth).await;
+    await_room(&mut workloads, true);
+    let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
+    let (min_duration, flags) = (planned_duration(&workloads, Parallel::Count(1), None), command_line_flags());
+    print(&PlanTable { items: &items, min_duration, is_abridged: false, flags: &flags }.text(stdout_columns()))?;
+    let summary = PlanSummary {
+        is_refused: workloads.iter().any(|surveyed| surveyed.refusal().is_some()),
+        has_changes: workloads.iter().any(|surveyed| surveyed.member.pods > 0),
+    };
+    // As for one workload, a plan that cannot be made is an error, unlike one that would be refused.
+    let failure = workloads.into_iter().filter(|surveyed| !surveyed.has_plan()).find_map(|surveyed| surveyed.error);
+    failure.map_or(Ok(summary), Err)
+}

@@ -1,0 +1,170 @@
+//! What `recommend` examines: named workloads, all of some types, or everything in scope.
+
+use futures::stream::{StreamExt as _, TryStreamExt as _, iter};
+
+use super::RecommendArgs;
+use crate::commands::args::workload::parse_all;
+use crate::commands::session::{CONCURRENT_READS, Session};
+use crate::core::model::resources::Amounts;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+use crate::core::recommend::Candidate;
+use crate::engine::preflight::PreflightFailure;
+use crate::error::{CommandError, CommandResult};
+
+#[derive(Default)]
+pub(super) struct Selection {
+    pub candidates: Vec<Candidate>,
+    /// What could not be read about each of the first candidates.
+    pub workload_notes: Vec<Option<String>>,
+    /// The requests of the running pods in scope that belong to no candidate.
+    pub other_pods: Amounts,
+    /// What could not be listed.
+    pub notes: Vec<String>,
+}
+
+/// The positional arguments.
+enum Arguments {
+    Everything,
+    Types {
+        kinds: Vec<WorkloadKind>,
+        has_cron_jobs: bool,
+    },
+    /// `workloads` is in a form that `parse_all` accepts.
+    Names {
+        workloads: Vec<String>,
+        cron_jobs: Vec<String>,
+    },
+}
+
+fn is_cron_job(resource_type: &str) -> bool {
+    let resource_type = resource_type.to_ascii_lowercase();
+    let name = [".v1.batch", ".batch"].iter().find_map(|group| resource_type.strip_suffix(group));
+    matches!(name.unwrap_or(&resource_type), "cronjob" | "cronjobs" | "cj")
+}
+
+impl Arguments {
+    fn parse(words: &[String]) -> Self {
+        let listed_kind = |name: &str| WorkloadKind::parse(name).filter(|kind| kind.rolls_out_template());
+        match words {
+            [] => Self::Everything,
+            [types] if types.split(',').all(|name| is_cron_job(name) || listed_kind(name).is_some()) => {
+                let kinds = types.split(',').filter_map(listed_kind).collect();
+                Self::Types { kinds, has_cron_jobs: types.split(',').any(is_cron_job) }
+            }
+            [kind, names @ ..] if is_cron_job(kind) => Self::Names { workloads: Vec::new(), cron_jobs: names.to_vec() },
+            _ => {
+                let cron_job =
+                    |word: &String| Some(word.split_once('/').filter(|(kind, _)| is_cron_job(kind))?.1.to_owned());
+                let workloads = words.iter().filter(|word| cron_job(word).is_none()).cloned().collect();
+                Self::Names { workloads, cron_jobs: words.iter().filter_map(cron_job).collect() }
+            }
+        }
+    }
+}
+
+pub(super) fn validate(args: &RecommendArgs) -> CommandResult<()> {
+    let is_named = matches!(Arguments::parse(&args.workloads), Arguments::Names { .. });
+    if is_named && (args.selector.is_some() || args.all_namespaces) {
+        return Err(CommandError::usage("a workload's name cannot be used with --selector or --all-namespaces")
+            .hint("name only its type, such as deployments"));
+    }
+    Ok(())
+}
+
+impl Selection {
+    pub(super) async fn read(args: &RecommendArgs, session: &Session) -> CommandResult<Self> {
+        let namespace = (!args.all_namespaces).then_some(session.connection.namespace.as_str());
+        let (selector, preflight) = (args.selector.as_deref().unwrap_or_default(), session.preflight());
+        let mut selection = Self::default();
+        match Arguments::parse(&args.workloads) {
+            Arguments::Names { workloads, cron_jobs } => {
+                selection.add_workloads(&parse_all(&workloads, &session.connection.namespace)?, true, session).await?;
+                selection.add_named_cron_jobs(&cron_jobs, session).await?;
+            }
+            Arguments::Types { kinds, has_cron_jobs } => {
+                let mut references =
+                    if kinds.is_empty() { Vec::new() } else { list(namespace, selector, session).await? };
+                references.retain(|reference| kinds.contains(&reference.kind));
+                selection.add_workloads(&references, false, session).await?;
+                if has_cron_jobs {
+                    selection.candidates.extend(preflight.cron_jobs(namespace, selector).await?);
+                }
+            }
+            Arguments::Everything => {
+                selection.add_workloads(&list(namespace, selector, session).await?, false, session).await?;
+                selection.add_other_controllers(namespace, selector, session).await;
+            }
+        }
+        if selection.candidates.is_empty() {
+            return Err(none_found(args, namespace));
+        }
+        Ok(selection)
+    }
+
+    async fn add_workloads(
+        &mut self,
+        references: &[WorkloadRef],
+        is_named: bool,
+        session: &Session,
+    ) -> CommandResult<()> {
+        session.start_informers(references.iter());
+        let preflight = &session.preflight();
+        let candidates = iter(references).map(|reference| async move {
+            match preflight.candidate(reference).await {
+                // The workload was deleted after it was listed.
+                Err(PreflightFailure::NotFound(_)) if !is_named => Ok(None),
+                result => result.map(Some),
+            }
+        });
+        let candidates = candidates.buffered(CONCURRENT_READS).try_collect::<Vec<_>>().await?;
+        (self.candidates, self.workload_notes) = candidates.into_iter().flatten().unzip();
+        Ok(())
+    }
+
+    async fn add_named_cron_jobs(&mut self, names: &[String], session: &Session) -> CommandResult<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        let namespace = &session.connection.namespace;
+        let mut cron_jobs = session.preflight().cron_jobs(Some(namespace), "").await?;
+        cron_jobs.retain(|cron_job| names.contains(&cron_job.subject.name));
+        if let Some(name) = names.iter().find(|name| cron_jobs.iter().all(|cron_job| cron_job.subject.name != **name)) {
+            return Err(CommandError::refused(format!("cronjob {name:?} was not found in namespace {namespace:?}"))
+                .hint(format!("to list them: kubectl get cronjobs -n {namespace}")));
+        }
+        self.candidates.extend(cron_jobs);
+        Ok(())
+    }
+
+    /// Adds `CronJob`s and the pods of operators. A role that cannot list them still gets the workloads.
+    async fn add_other_controllers(&mut self, namespace: Option<&str>, selector: &str, session: &Session) {
+        let preflight = session.preflight();
+        let (cron_jobs, others) = tokio::join!(
+            preflight.cron_jobs(namespace, selector),
+            preflight.other_pods(namespace, selector, &self.candidates)
+        );
+        let errors = [cron_jobs.as_ref().err(), others.as_ref().err()].into_iter().flatten();
+        self.notes.extend(errors.map(|error| format!("not examined: {error}")));
+        let (of_operators, other_pods) = others.unwrap_or_default();
+        self.candidates.extend(cron_jobs.unwrap_or_default().into_iter().chain(of_operators));
+        self.other_pods = other_pods;
+    }
+}
+
+async fn list(namespace: Option<&str>, selector: &str, session: &Session) -> CommandResult<Vec<WorkloadRef>> {
+    let (built_in, argo_rollouts) = tokio::join!(
+        session.cluster.list_workloads(namespace, selector),
+        session.cluster.list_rollouts(namespace, selector)
+    );
+    let mut workloads = [built_in?, argo_rollouts].concat();
+    workloads.sort_by(|a, b| (&a.namespace, a).cmp(&(&b.namespace, b)));
+    Ok(workloads)
+}
+
+fn none_found(args: &RecommendArgs, namespace: Option<&str>) -> CommandError {
+    let scope = namespace.map_or_else(|| "any namespace".to_owned(), |name| format!("namespace {name:?}"));
+    let of_type = args.workloads.first().map(|types| format!(" of type {types}")).unwrap_or_default();
+    let labels = args.selector.as_ref().map(|selector| format!(" with the labels {selector}")).unwrap_or_default();
+    let error = CommandError::refused(format!("no workloads{of_type}{labels} were found in {scope}"));
+    if args.all_namespaces { error } else { error.hint("name another namespace with -n, or use -A for all") }
+}

@@ -1,0 +1,70 @@
+//! The early check: while a step waits, a short window is examined for severe harm. It can fail a step, but never pass
+//! one.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::evaluator::{Evaluator, QuerySet};
+use super::gate::{self, ServerTiming};
+use super::policy::AnalysisPolicy;
+use super::selector::SeriesSelector;
+
+/// In a shorter window, one burst of work could look like severe harm.
+const MIN_LOOKBACK: Duration = Duration::from_mins(1);
+
+/// The shortest window that has three samples even with the kubelet's timestamps, and at most the full one.
+pub(crate) fn lookback(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
+    let scrapes = server.interval.saturating_mul(3).saturating_add(policy.collection_lag);
+    scrapes.max(policy.collection_lag.saturating_mul(2)).max(MIN_LOOKBACK).min(policy.lookback)
+}
+
+/// How long a pod must have been at target, so that the short window has no data from before its resize.
+pub(crate) fn settle_time(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
+    gate::settle_time(policy, server).saturating_sub(policy.lookback).saturating_add(lookback(policy, server))
+}
+
+/// The time between two checks.
+pub(crate) fn period(policy: &AnalysisPolicy, server: &ServerTiming) -> Duration {
+    (lookback(policy, server) / 3).max(server.interval)
+}
+
+/// The queries of one check. `selector` has the full lookback, which the baseline keeps, so that it includes the pod's
+/// usual bursts.
+pub(crate) fn build_queries(
+    evaluators: &[Box<dyn Evaluator>],
+    selector: &SeriesSelector<'_>,
+    (end, lookback): (Timestamp, Duration),
+    baseline_at: Option<Timestamp>,
+) -> Vec<QuerySet> {
+    let mut out = Vec::new();
+    for evaluator in evaluators.iter().filter(|evaluator| evaluator.has_early_check()) {
+        let query_set = |at, selector: &SeriesSelector<'_>, is_baseline| QuerySet {
+            evaluator: evaluator.name(),
+            at,
+            queries: evaluator.queries(selector),
+            is_baseline,
+            is_early: true,
+        };
+        out.extend(baseline_at.filter(|_| evaluator.needs_baseline()).map(|at| query_set(at, selector, true)));
+        out.push(query_set(end, &SeriesSelector { lookback, ..*selector }, false));
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+
+    #[rstest]
+    #[case(1, 60, 91)]
+    #[case(30, 120, 180)]
+    #[case(60, 210, 300)]
+    fn the_window_follows_the_scrape_interval(#[case] interval: u64, #[case] window: u64, #[case] settled: u64) {
+        let policy = AnalysisPolicy::default();
+        let server = ServerTiming { interval: Duration::from_secs(interval), ..ServerTiming::default() };
+        assert_eq!((lookback(&policy, &server).as_secs(), settle_time(&policy, &server).as_secs()), (window, settled));
+    }
+}

@@ -1,0 +1,150 @@
+//! `cpu-starvation`: the share of its expected CPU that a pod did not get.
+//!
+//! On a saturated node every pod waits for CPU, so pressure says little, but usage follows the requests. A pod also uses
+//! less when it has less to do, so the expectation is the lowest that the data supports. This needs only CPU usage, which
+//! every monitoring stack keeps.
+
+use std::collections::BTreeMap;
+
+use super::USAGE;
+use super::psi::{self, CPU_WAITING, MIN_CONTENTION};
+use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::evaluator::{Evaluator, EvaluatorRules, SevereRule};
+use crate::core::analysis::expected::{AnalysisGroup, ExpectedPod, ExpectedPods};
+use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, EvaluatorSpec};
+use crate::core::analysis::sample::{PodSample, SampleState, SampleValue};
+use crate::core::analysis::selector::SeriesSelector;
+use crate::core::analysis::window::{SeriesIndex, Window};
+
+pub(crate) const NAME: &str = "cpu-starvation";
+
+const THRESHOLD: Decimal = Decimal::percent(35);
+const SEVERE: Decimal = Decimal::percent(60);
+
+/// With a lower expectation, a shortfall is noise.
+const MIN_MILLICORES: u64 = 10;
+
+struct CpuStarvation {
+    rules: EvaluatorRules,
+}
+
+pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
+    let rules = EvaluatorRules {
+        margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
+        lower_bound: Some(Decimal::ZERO),
+        upper_bound: Some(Decimal::ONE),
+        severe: Some(SevereRule { factor: 1, margin: SEVERE }),
+        ..EvaluatorRules::absolute(spec.threshold.unwrap_or(THRESHOLD), policy)
+    };
+    vec![Box::new(CpuStarvation { rules })]
+}
+
+/// The mean CPU usage of the control group, in millicores.
+#[derive(Clone, Copy)]
+struct ControlUsage {
+    now: u64,
+    before: Option<u64>,
+}
+
+/// The share of time in which the pod waited for CPU; `None` without PSI.
+fn waiting(value: &SampleValue) -> Option<Decimal> {
+    Decimal::ratio(value.part, value.whole)
+}
+
+fn mean_control_usage(samples: &[PodSample]) -> Option<u64> {
+    let control = samples.iter().filter(|sample| sample.group == AnalysisGroup::Control);
+    let usage = control.filter_map(|sample| sample.state.measured()?.usage).collect::<Vec<_>>();
+    usage.iter().sum::<u64>().checked_div(u64::try_from(usage.len()).ok()?)
+}
+
+/// The pod's shortfall, or why it has none. `request` is its new CPU request.
+fn shortfall(
+    now: &SampleValue,
+    before: Option<&SampleValue>,
+    control: Option<ControlUsage>,
+    request: u64,
+) -> Result<Decimal, SampleState> {
+    let (usage, usage_before) = (now.usage.ok_or(SampleState::NoSeries)?, before.and_then(|before| before.usage));
+    let with_drift = control.and_then(|control| usage_before?.saturating_mul(control.now).checked_div(control.before?));
+    let expectations = [usage_before, control.map(|control| control.now), with_drift];
+    let expected = expectations.into_iter().flatten().min().ok_or(SampleState::NotApplicable)?;
+    if expected < MIN_MILLICORES {
+        return Err(SampleState::Idle);
+    }
+    // A container that lacks CPU waits more than it did, and the kernel still gives it about its request.
+    let does_not_wait = |share| share < MIN_CONTENTION || Some(share) <= before.and_then(waiting);
+    let has_less_to_do = waiting(now).map_or(usage.saturating_mul(2) < request, does_not_wait);
+    let missing =
+        Decimal::ratio(expected.saturating_sub(usage), expected).filter(|_| !has_less_to_do).unwrap_or_default();
+    // Without PSI, only the baseline and the control group together tell starvation from lower load. A very large
+    // shortfall still holds the run.
+    let is_comparable = waiting(now).is_some() || (control.is_some() && usage_before.is_some());
+    let holds_run = control.is_none() && missing > SEVERE;
+    if is_comparable || holds_run { Ok(missing) } else { Err(SampleState::NotApplicable) }
+}
+
+impl Evaluator for CpuStarvation {
+    fn name(&self) -> String {
+        NAME.to_owned()
+    }
+
+    fn queries(&self, selector: &SeriesSelector<'_>) -> Vec<String> {
+        selector.range_queries(&[USAGE, CPU_WAITING])
+    }
+
+    fn rules(&self) -> EvaluatorRules {
+        self.rules
+    }
+
+    fn required_metrics(&self) -> &'static [&'static str] {
+        &[USAGE]
+    }
+
+    fn needs_baseline(&self) -> bool {
+        true
+    }
+
+    /// A value of 0 with the containers' total usage, because the kernel divides CPU between pods first. The numerator
+    /// and denominator are those of the longest wait.
+    fn sample(&self, pod: &ExpectedPod, index: &SeriesIndex<'_>, window: &Window) -> PodSample {
+        let mut sample = index.sample_containers(pod, |container, series| {
+            let samples = series.counter(USAGE, container, window)?.summary.samples;
+            let waiting = psi::share_of_time(CPU_WAITING, container, series, window).ok();
+            Ok(waiting.filter(|_| !psi::is_placeholder(series)).unwrap_or(SampleValue::plain(Decimal::ZERO, samples)))
+        });
+        sample.at_least = None;
+        if let SampleState::Measured(value) = &mut sample.state {
+            let usage = |name: &str| index.of_container(pod, name).metric(USAGE)?.summary.thousandths_per_second();
+            (value.value, value.usage) = (Decimal::ZERO, pod.containers.keys().map(|name| usage(name)).sum());
+        }
+        sample
+    }
+
+    fn relate(&self, expected: &ExpectedPods, current: &mut [PodSample], baseline: &[PodSample]) {
+        let control = mean_control_usage(current).map(|now| ControlUsage { now, before: mean_control_usage(baseline) });
+        let baselines = baseline.iter().filter_map(|sample| Some((&sample.uid, sample.state.measured()?)));
+        let baselines = baselines.collect::<BTreeMap<_, _>>();
+        let request =
+            |pod: &ExpectedPod| pod.containers.values().filter_map(|container| container.cpu_request).sum::<u64>();
+        let requests = expected.pods.iter().map(|pod| (&pod.uid, request(pod))).collect::<BTreeMap<_, _>>();
+        for sample in current.iter_mut().filter(|sample| sample.group == AnalysisGroup::Canary) {
+            let SampleState::Measured(now) = &mut sample.state else { continue };
+            let request = requests.get(&sample.uid).copied().unwrap_or_default();
+            match shortfall(now, baselines.get(&sample.uid).copied(), control, request) {
+                Ok(missing) => {
+                    now.value = missing;
+                    // One window without PSI never proves severe harm.
+                    sample.at_least = (waiting(now).is_none() && missing > SEVERE).then_some(SEVERE);
+                }
+                Err(state) => sample.state = state,
+            }
+        }
+    }
+
+    fn remarks(&self, expected: &ExpectedPods, index: &SeriesIndex<'_>) -> Vec<String> {
+        let canaries = || expected.in_group(AnalysisGroup::Canary);
+        let lacks_psi = canaries().next().is_some() && psi::highest_waiting(canaries(), index).is_none();
+        let remark = "without PSI, it is unknown whether the CPU request was tested under contention";
+        lacks_psi.then(|| remark.to_owned()).into_iter().collect()
+    }
+}

@@ -1,0 +1,106 @@
+//! A pod's traffic from its request counters: each request counts once, and probes and scrapes do not count.
+
+use std::collections::BTreeMap;
+
+use super::series::{Labels, Series, SeriesSummary, round_to_u64};
+
+/// The labels in which instrumentations put the request path.
+const PATH_LABELS: [&str; 7] = ["http_route", "http_target", "uri", "handler", "path", "route", "endpoint"];
+
+/// The usual paths of probes and scrapes. Each also stands for the paths below it.
+const PROBE_PATHS: [&str; 12] = [
+    "/actuator",
+    "/health",
+    "/healthz",
+    "/healthcheck",
+    "/livez",
+    "/liveness",
+    "/ready",
+    "/readyz",
+    "/readiness",
+    "/metrics",
+    "/q/health",
+    "/-",
+];
+
+/// How Linkerd marks the requests to its proxy's admin port, and the kubelet's probes.
+const MESH_INTERNAL: [(&str, &str); 2] = [("target_port", "4191"), ("route_name", "probe")];
+
+pub(super) fn is_path(name: &str, value: &str) -> bool {
+    value.starts_with('/') && PATH_LABELS.contains(&name)
+}
+
+pub(super) fn is_mesh_internal(name: &str, value: &str) -> bool {
+    MESH_INTERNAL.contains(&(name, value))
+}
+
+fn is_traffic(labels: &Labels) -> bool {
+    let is_probe =
+        |path: &&str| labels.path.strip_prefix(*path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    !labels.is_mesh_internal && !PROBE_PATHS.iter().any(is_probe)
+}
+
+/// Label matchers that select only traffic, for queries that the server aggregates.
+pub(super) fn matchers() -> impl Iterator<Item = String> {
+    let paths = format!("({})(/.*)?", PROBE_PATHS.join("|"));
+    let by_path = PATH_LABELS.into_iter().map(move |label| format!("{label}!~\"{paths}\""));
+    by_path.chain(MESH_INTERNAL.into_iter().map(|(label, value)| format!("{label}!=\"{value}\"")))
+}
+
+/// One pod's requests in one window.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Requests<'a> {
+    pub total: u64,
+    /// `None` if the counter has no status label.
+    pub failed: Option<u64>,
+    /// The series that covers most of the window. It may count probes, which still show that the pod was scraped.
+    pub longest: &'a SeriesSummary,
+}
+
+impl<'a> Requests<'a> {
+    /// Counts the requests of one pod's counter series; `None` without any.
+    pub(super) fn count(counters: &[&'a Series]) -> Option<Self> {
+        let longest = longest(counters)?;
+        let (mut total, mut failed) = (0_u64, 0_u64);
+        for scraped in distinct_targets(counters) {
+            for series in scraped.iter().filter(|series| is_traffic(&series.labels)) {
+                // Client libraries create a series on first use, so its first value is an increase. Otherwise a burst
+                // of errors would be missed.
+                let initial = if is_new(&series.summary, &scraped) { series.summary.first.value } else { 0.0 };
+                let requests = round_to_u64(series.summary.increase + initial);
+                total = total.saturating_add(requests);
+                failed = failed.saturating_add(if series.labels.is_server_error == Some(true) { requests } else { 0 });
+            }
+        }
+        let has_status = counters.iter().any(|series| series.labels.is_server_error.is_some());
+        Some(Self { total, failed: has_status.then_some(failed), longest })
+    }
+}
+
+fn longest<'a>(series: &[&'a Series]) -> Option<&'a SeriesSummary> {
+    series.iter().map(|series| &series.summary).max_by_key(|summary| summary.span_ms())
+}
+
+/// The series of each process that exports the counter, from the one scraper that covers most of the window.
+fn distinct_targets<'a>(counters: &[&'a Series]) -> impl Iterator<Item = Vec<&'a Series>> {
+    let mut targets = BTreeMap::<_, BTreeMap<u64, Vec<&Series>>>::new();
+    for series in counters {
+        let labels = &series.labels;
+        // Only some scrape jobs add the container label.
+        let target = (labels.instance, if labels.instance == 0 { &*labels.container } else { "" });
+        targets.entry(target).or_default().entry(labels.scraper).or_default().push(series);
+    }
+    let span = |scraped: &Vec<&Series>| longest(scraped).map(SeriesSummary::span_ms);
+    targets.into_values().filter_map(move |copies| copies.into_values().max_by_key(span))
+}
+
+/// Whether the series began in the window, while its process was already being scraped. A copy from an unrecognized
+/// scraper also begins later than another series, but ends at another time, and begins less than one interval later.
+fn is_new(summary: &SeriesSummary, scraped: &[&Series]) -> bool {
+    scraped.iter().map(|other| &other.summary).any(|other| {
+        let lead_ms = u64::try_from(summary.first.at.as_millisecond() - other.first.at.as_millisecond()).unwrap_or(0);
+        let is_far_later = other.spacing_ms().is_some_and(|spacing| lead_ms > spacing.saturating_mul(3) / 2);
+        let overlaps = other.last.at >= summary.first.at;
+        lead_ms > 0 && (other.last.at == summary.last.at || (is_far_later && overlaps))
+    })
+}

@@ -1,0 +1,50 @@
+//! How far a request that an HPA measures can be lowered: until the highest total usage would reach the target at
+//! `minReplicas`. The HPA then adds no pod at any load that the history has seen.
+
+use std::collections::BTreeMap;
+
+use super::proposal::{Proposal, round_up};
+use crate::core::model::hpa::{Hpa, UtilizationTarget};
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::usage::UsageSummary;
+
+/// The lowest request of each container that `hpa` measures. It is `u64::MAX` if the request must not be lowered.
+/// `requests` has every container of a pod, with the values that it gets if none is lowered.
+pub(super) fn floors(
+    hpa: &Hpa,
+    requests: &ContainerResources,
+    usage: &BTreeMap<String, UsageSummary>,
+    margin: u32,
+) -> Vec<(String, ResourceKey, Proposal)> {
+    let of_target = |target: &UtilizationTarget| {
+        let (key, replicas) = (target.key, hpa.min_replicas.max(1));
+        let needed = |name: &str| {
+            let usage = usage.get(name)?;
+            let total = if key.is_cpu() { usage.cpu_total_peak } else { usage.memory_total_peak }?;
+            Some(total.saturating_mul(100 + u64::from(margin)).div_ceil(replicas.saturating_mul(target.percent.max(1))))
+        };
+        let measured =
+            || requests.iter().filter(|(name, _)| target.container.as_ref().is_none_or(|only| only == *name));
+        // The HPA divides the sums of a pod, so the other containers make up for one that requests too little.
+        let shortfall = measured().try_fold(0_u64, |sum, (name, values)| {
+            Some(sum.saturating_add(needed(name)?.saturating_sub(values.get(key).unwrap_or(0))))
+        });
+        let floor = |name: &str| {
+            let Some((needed, shortfall)) = needed(name).zip(shortfall) else {
+                return Proposal::new(
+                    u64::MAX,
+                    format!("not lowered: {hpa} scales on it, and the total usage is unknown"),
+                );
+            };
+            let reason =
+                format!("keeps the peak below the {}% target of {hpa} at minReplicas {replicas}", target.percent);
+            let value = round_up(key, needed.saturating_add(shortfall).max(1));
+            if requests[name].get(key).is_some_and(|request| value > request) {
+                return Proposal::new(value, format!("not lowered: {hpa} would add pods sooner"));
+            }
+            Proposal::new(value, reason)
+        };
+        measured().map(|(name, _)| (name.clone(), key, floor(name))).collect::<Vec<_>>()
+    };
+    hpa.targets.iter().flat_map(of_target).collect()
+}

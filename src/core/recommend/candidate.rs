@@ -1,0 +1,253 @@
+//! What `recommend` examines: a workload, a `CronJob` or the pods of an operator, and the usage that it needs for each.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::Serialize;
+use serde_json::Value;
+
+use super::{Margins, Options, SkipReason};
+use crate::core::analysis::pod_names::PodNames;
+use crate::core::model::hpa::Hpa;
+use crate::core::model::operator_owner::{OperatorOwner, operator_owner};
+use crate::core::model::pod::{ContainerRole, ContainerView, PodPhase, PodView, QosClass};
+use crate::core::model::qos::qos_class;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
+use crate::core::model::workload::{ConflictingController, WorkloadRef, WorkloadView};
+use crate::core::usage::{MemoryThreshold, UsageQuery, UsageTarget};
+
+/// Like [`WorkloadRef`], for any kind.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct Subject {
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+}
+
+impl From<&WorkloadRef> for Subject {
+    fn from(workload: &WorkloadRef) -> Self {
+        Self {
+            kind: workload.kind.name().to_owned(),
+            namespace: workload.namespace.clone(),
+            name: workload.name.clone(),
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind.to_ascii_lowercase(), self.name)
+    }
+}
+
+/// What creates the pods.
+#[derive(Clone, Debug)]
+pub(super) enum Controller {
+    Workload(Box<WorkloadView>),
+    /// With its pod template.
+    CronJob(Value),
+    /// It owns the pods directly.
+    Operator(OperatorOwner),
+}
+
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    pub subject: Subject,
+    pub(super) controller: Controller,
+    /// The containers that are not injected.
+    pub(super) template: ContainerResources,
+    names: PodNames,
+    /// The running pods. A `CronJob` has none, because they do not last.
+    pub(super) pods: Vec<PodView>,
+}
+
+impl Candidate {
+    pub fn new(workload: WorkloadView, mut pods: Vec<PodView>) -> Self {
+        pods.retain(|pod| workload.owns(pod) && is_running(pod));
+        let (reference, template) = (&workload.reference, workload.template.clone());
+        let (subject, names) = (reference.into(), PodNames::of(reference));
+        Self { subject, names, template, pods, controller: Controller::Workload(Box::new(workload)) }
+    }
+
+    pub(crate) fn cron_job(namespace: String, name: String, mut template: ContainerResources, manifest: Value) -> Self {
+        for values in template.values_mut() {
+            *values = values.with_implied_requests();
+        }
+        let (names, subject) = (PodNames::of_cron_job(&name), Subject { kind: "CronJob".to_owned(), namespace, name });
+        Self { subject, controller: Controller::CronJob(manifest), template, names, pods: Vec::new() }
+    }
+
+    /// The pods that `owner` controls directly, as one candidate for each pattern of names.
+    pub(crate) fn of_operator(namespace: &str, owner: &OperatorOwner, pods: &[PodView]) -> Vec<Self> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for pod in pods.iter().filter(|pod| is_running(pod)) {
+            groups.entry(PodNames::like(&pod.name)).or_default().push(pod.clone());
+        }
+        let has_several = groups.len() > 1;
+        let candidates = groups.into_iter().map(|(names, pods)| {
+            let name = if has_several { names.stem.trim_end_matches('-') } else { &owner.name };
+            let subject = Subject { kind: owner.kind.clone(), namespace: namespace.to_owned(), name: name.to_owned() };
+            Self {
+                subject,
+                controller: Controller::Operator(owner.clone()),
+                template: highest_values(&pods),
+                names,
+                pods,
+            }
+        });
+        candidates.collect()
+    }
+
+    pub(crate) fn workload(&self) -> Option<&WorkloadView> {
+        match &self.controller {
+            Controller::Workload(workload) => Some(workload),
+            Controller::CronJob(_) | Controller::Operator(_) => None,
+        }
+    }
+
+    pub(crate) fn pods(&self) -> &[PodView] {
+        &self.pods
+    }
+
+    /// The pod template of a `CronJob`.
+    pub(crate) const fn job_template(&self) -> Option<&Value> {
+        match &self.controller {
+            Controller::CronJob(manifest) => Some(manifest),
+            Controller::Workload(_) | Controller::Operator(_) => None,
+        }
+    }
+
+    /// The operator that sets the resources of the pods.
+    pub(super) fn operator(&self) -> Option<&OperatorOwner> {
+        match &self.controller {
+            Controller::Workload(workload) => operator_owner(workload).filter(|owner| owner.resource_source.is_some()),
+            Controller::Operator(owner) => Some(owner),
+            Controller::CronJob(_) => None,
+        }
+    }
+
+    /// The workload, if a rollout can resize its pods.
+    pub(super) fn resizable(&self) -> Option<&WorkloadView> {
+        self.workload().filter(|_| self.operator().is_none())
+    }
+
+    pub(crate) fn add_hpas(&mut self, hpas: Vec<Hpa>) {
+        if let Controller::Workload(workload) = &mut self.controller {
+            workload.conflicting_controllers.extend(hpas.into_iter().map(ConflictingController::Hpa));
+        }
+    }
+
+    pub(super) fn hpas(&self) -> impl Iterator<Item = &Hpa> {
+        let controllers = self.workload().into_iter().flat_map(|workload| &workload.conflicting_controllers);
+        controllers.filter_map(|controller| match controller {
+            ConflictingController::Hpa(hpa) => Some(hpa),
+            ConflictingController::Vpa { .. } | ConflictingController::Owner(_) => None,
+        })
+    }
+
+    /// The queries that the sizing rules need. `has_charts` adds those for the usage charts.
+    pub(crate) fn usage_target(&self, options: Options, has_charts: bool) -> UsageTarget {
+        let (current, is_job) = (self.current(), self.job_template().is_some());
+        let is_set = |key| current.values().any(|resources| resources.get(key).is_some());
+        let is_autoscaled = |key| self.hpas().flat_map(|hpa| &hpa.targets).any(|target| target.key == key);
+        let may_lower_cpu_limit = self.is_guaranteed() || (options.lower_limits && is_set(ResourceKey::LimitsCpu));
+        let queries = [
+            (UsageQuery::Memory, true),
+            (UsageQuery::MemoryRecent, !is_job),
+            (UsageQuery::MemoryTotalPeak, is_autoscaled(ResourceKey::RequestsMemory)),
+            (UsageQuery::PageCache, true),
+            (if is_job { UsageQuery::CpuOfJobs } else { UsageQuery::CpuPercentile }, true),
+            (UsageQuery::CpuRecent, !is_job),
+            (UsageQuery::CpuCounter, !is_job),
+            (UsageQuery::CpuTotalPeak, is_autoscaled(ResourceKey::RequestsCpu)),
+            (UsageQuery::OomReason, true),
+            (UsageQuery::ChildOomKills, is_set(ResourceKey::LimitsMemory)),
+            (UsageQuery::Throttling, is_set(ResourceKey::LimitsCpu)),
+            // A 5-minute average says too little about a short Job to lower its limit.
+            (UsageQuery::CpuPeak, may_lower_cpu_limit && !is_job),
+            (UsageQuery::CpuSamples, has_charts),
+        ];
+        let queries = queries.into_iter().filter(|(_, is_needed)| *is_needed && self.skip_reason().is_none());
+        // An OOM kill gets a next step even without usage data.
+        let (queries, queries_if_measured) = queries
+            .map(|(query, _)| query)
+            .partition(|query| matches!(query, UsageQuery::Memory | UsageQuery::OomReason));
+        let thresholds = current.iter().map(|(name, values)| {
+            let [request, limit] = [ResourceKey::RequestsMemory, ResourceKey::LimitsMemory].map(|key| values.get(key));
+            (name.clone(), cache_threshold(request, limit, options.margins))
+        });
+        let target = UsageTarget::new(&self.subject.namespace, self.names.clone(), queries);
+        UsageTarget { queries_if_measured, cache_thresholds: thresholds.collect(), ..target.with_pods(&self.pods) }
+    }
+
+    /// Why there is no recommendation, whatever the usage history.
+    pub(super) fn skip_reason(&self) -> Option<SkipReason> {
+        // Which values are set, and whether each request equals its limit.
+        let shape = |pod: &PodView| {
+            let pairs = |view: &ContainerView| {
+                ResourceKey::PAIRS.map(|(request, limit)| {
+                    let [request, limit] = [request, limit].map(|key| view.desired.get(key).filter(|value| *value > 0));
+                    (request.is_some(), limit.is_some(), request == limit)
+                })
+            };
+            self.template.keys().map(|name| pod.containers.get(name).map(pairs)).collect::<Vec<_>>()
+        };
+        match &self.pods[..] {
+            [] => self.job_template().is_none().then_some(SkipReason::NoRunningPods),
+            [first, others @ ..] => {
+                let differs = |pod: &PodView| pod.qos != first.qos || shape(pod) != shape(first);
+                (self.resizable().is_some() && others.iter().any(differs)).then_some(SkipReason::PodsDiffer)
+            }
+        }
+    }
+
+    pub(super) fn is_guaranteed(&self) -> bool {
+        self.pods.first().map_or_else(|| qos_class(self.template.values()), |pod| pod.qos) == QosClass::Guaranteed
+    }
+
+    /// The container `name` in each pod that has it.
+    pub(super) fn instances<'a>(&'a self, name: &'a str) -> impl Iterator<Item = (&'a PodView, &'a ContainerView)> {
+        self.pods.iter().filter_map(move |pod| Some((pod, pod.containers.get(name)?)))
+    }
+
+    /// The values of the pods' containers and sidecars, or those of a `CronJob`'s template.
+    pub(super) fn current(&self) -> ContainerResources {
+        if self.job_template().is_none() {
+            return highest_values(&self.pods);
+        }
+        let mut current = self.template.clone();
+        for values in current.values_mut() {
+            for key in ResourceKey::ALL {
+                values.set(key, values.get(key).filter(|value| *value > 0));
+            }
+        }
+        current
+    }
+}
+
+pub(super) fn is_running(pod: &PodView) -> bool {
+    pod.phase == PodPhase::Running && !pod.terminating
+}
+
+/// The highest values of the pods' containers and sidecars. A value of zero is treated as unset.
+fn highest_values(pods: &[PodView]) -> ContainerResources {
+    let mut current = ContainerResources::new();
+    for (name, view) in
+        pods.iter().flat_map(|pod| pod.containers.iter()).filter(|(_, view)| view.role != ContainerRole::Init)
+    {
+        let highest = current.entry(name.to_string()).or_default();
+        for (key, value) in view.desired.present().filter(|(_, value)| *value > 0) {
+            highest.set(key, highest.get(key).max(Some(value)));
+        }
+    }
+    current
+}
+
+/// Below these working sets no value is raised, with a fifth to spare for rounding.
+fn cache_threshold(request: Option<u64>, limit: Option<u64>, margins: Margins) -> MemoryThreshold {
+    let threshold = |value: u64, margin: u32| value / (100 + u64::from(margin)) * 80;
+    MemoryThreshold {
+        steady: threshold(request.unwrap_or(0), margins.request),
+        peak: threshold(limit.unwrap_or(u64::MAX), margins.limit),
+    }
+}

@@ -1,0 +1,111 @@
+//! What the history shows about a container's need for one resource.
+
+use super::proposal::{MIB, Proposal};
+use crate::core::model::resources::ResourceKey;
+use crate::core::usage::UsageSummary;
+
+/// A smaller share of page cache in the working set, in percent, is ignored.
+const MIN_CACHE_PERCENT: u64 = 10;
+
+#[derive(Clone, Copy)]
+pub(super) struct Demand {
+    pub request_key: ResourceKey,
+    pub limit_key: ResourceKey,
+    /// The usage that the request must cover.
+    pub steady: Usage,
+    /// The usage that the limit must cover.
+    pub highest: Usage,
+    /// The sustained usage of the last hours.
+    pub recent: Option<u64>,
+    /// Set if the container was throttled or OOM-killed, so that usage understates demand.
+    pub starvation: Option<Starvation>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Usage {
+    pub label: &'static str,
+    /// Without page cache, where that is known.
+    pub value: u64,
+    /// The working set, if page cache makes it larger than `value`.
+    pub with_cache: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Starvation {
+    pub label: &'static str,
+    /// The limit at which the container was throttled or OOM-killed, if known.
+    pub limit: Option<u64>,
+}
+
+/// Files in memory-backed volumes of this `size` count as cache, but cannot be reclaimed. Unless the history tells them
+/// from page cache, the volumes are assumed to be full.
+pub(super) fn with_memory_volumes(usage: &UsageSummary, size: u64) -> UsageSummary {
+    if usage.knows_shared_memory || size == 0 {
+        return *usage;
+    }
+    let add = |uncached: Option<u64>, working_set| uncached.map(|bytes| bytes.saturating_add(size)).min(working_set);
+    UsageSummary {
+        uncached_steady: add(usage.uncached_steady, usage.memory_steady),
+        uncached_peak: add(usage.uncached_peak, usage.memory_peak),
+        ..*usage
+    }
+}
+
+impl Usage {
+    fn of_memory(label: &'static str, working_set: u64, uncached: Option<u64>) -> Self {
+        let uncached = uncached.filter(|uncached| *uncached < working_set / 100 * (100 - MIN_CACHE_PERCENT));
+        Self { label, value: uncached.unwrap_or(working_set), with_cache: uncached.map(|_| working_set) }
+    }
+
+    /// Page cache grows to fill any limit, so it never raises a value. It may be what makes the workload fast, so the
+    /// value is not lowered into it either.
+    pub(super) fn proposal(self, key: ResourceKey, margin: u32, current: u64) -> Proposal {
+        let Some(with_cache) = self.with_cache else {
+            return Proposal::with_margin(key, self.label, self.value, margin);
+        };
+        let mut bound = Proposal::with_margin(key, self.label, with_cache, margin);
+        if bound.value > current {
+            let [total, own] = [with_cache, self.value].map(|bytes| key.display(bytes.next_multiple_of(MIB)));
+            bound.reason = format!("{} is {total} with page cache, {own} without", self.label);
+        }
+        let label = format!("{} without page cache", self.label);
+        Proposal::with_margin(key, &label, self.value, margin).not_lowered_below(bound, current)
+    }
+}
+
+impl Demand {
+    pub(super) fn of_cpu(usage: &UsageSummary) -> Option<Self> {
+        let p95 = Usage { label: "p95 usage", value: usage.cpu_p95?, with_cache: None };
+        let starvation = Starvation { label: "throttled", limit: usage.throttled_limit };
+        Some(Self {
+            request_key: ResourceKey::RequestsCpu,
+            limit_key: ResourceKey::LimitsCpu,
+            steady: p95,
+            highest: p95,
+            recent: usage.cpu_recent,
+            starvation: usage.is_heavily_throttled().then_some(starvation),
+        })
+    }
+
+    pub(super) fn of_memory(usage: &UsageSummary) -> Option<Self> {
+        let starvation = Starvation { label: "OOM-killed", limit: usage.oom_limit };
+        Some(Self {
+            request_key: ResourceKey::RequestsMemory,
+            limit_key: ResourceKey::LimitsMemory,
+            steady: Usage::of_memory("steady usage", usage.memory_steady?, usage.uncached_steady),
+            highest: Usage::of_memory("peak usage", usage.memory_peak?, usage.uncached_peak),
+            recent: usage.memory_recent,
+            starvation: usage.was_oom_killed().then_some(starvation),
+        })
+    }
+
+    /// A throttled or OOM-killed container keeps at least its current value.
+    pub(super) fn starvation_floor(&self, current: u64) -> Option<Proposal> {
+        self.starvation.map(|starvation| Proposal::new(current, format!("not lowered: it was {}", starvation.label)))
+    }
+
+    /// The smallest difference between a request and a limit that it must not equal.
+    pub(super) const fn min_gap(&self) -> u64 {
+        if self.limit_key.is_cpu() { 1 } else { MIB }
+    }
+}

@@ -1,0 +1,276 @@
+//! The draft of a workload's recommendation: each container's values, from its usage and its constraints.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::demand::with_memory_volumes;
+use super::proposal::Proposal;
+use super::sizing::Sizing;
+use super::{
+    Candidate, Constraints, ContainerRecommendation, MIN_HISTORY, SkipReason, WorkloadRecommendation, autoscaler,
+};
+use crate::core::fleet::RequestsDelta;
+use crate::core::model::pod::{ContainerRole, ContainerView};
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, format_set_flags};
+use crate::core::preflight::limit_range::LimitRanges;
+use crate::core::preflight::oom_denials;
+use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
+use crate::core::status::command;
+use crate::core::usage::{UsageSummary, WorkloadUsage};
+
+type Summaries = BTreeMap<String, UsageSummary>;
+
+impl Candidate {
+    /// Drafts a recommendation, which [`WorkloadRecommendation::verified`] then checks against preflight.
+    pub fn recommend(&self, usage: &WorkloadUsage, constraints: &Constraints<'_>) -> WorkloadRecommendation {
+        let summaries = self.current().into_keys().map(|name| (self.summary(&name, usage), name));
+        let summaries = summaries.map(|(summary, name)| (name, summary)).collect();
+        let mut draft = self.recommend_from(&summaries, usage.period.span, constraints);
+        draft.notes.extend(usage.warning.clone().filter(|_| draft.skipped.is_none()));
+        if let Some(reason) = &usage.incomplete {
+            draft.skip(SkipReason::IncompleteHistory(reason.clone()));
+        }
+        draft
+    }
+
+    /// Drops CPU figures that rest on too little data, and adds the OOM kills that pod status shows.
+    pub(super) fn summary(&self, name: &str, usage: &WorkloadUsage) -> UsageSummary {
+        let (mut summary, mut kills) = (usage.summary(name), 0);
+        if self.job_template().is_some() {
+            summary.covered = summary.covered.max(usage.extent(name));
+        } else if usage.cpu_covered(name) < MIN_HISTORY {
+            (summary.cpu_p95, summary.cpu_peak) = (None, None);
+        }
+        for (pod, view) in self.instances(name) {
+            let oom_kill = view.last_termination().filter(|termination| termination.is_oom_kill());
+            if oom_kill.is_some_and(|termination| termination.finished_at >= Some(usage.period.start())) {
+                kills += 1;
+                summary.oom_kills = summary.oom_kills.max(Some(kills));
+                // If the pod was resized, its current limit may not be the one at which it was killed.
+                let limit = view.desired.get(ResourceKey::LimitsMemory).filter(|_| pod.resized_by.is_none());
+                summary.oom_limit = summary.oom_limit.max(limit);
+            }
+        }
+        summary
+    }
+
+    pub(super) fn recommend_from(
+        &self,
+        summaries: &Summaries,
+        span: Duration,
+        constraints: &Constraints<'_>,
+    ) -> WorkloadRecommendation {
+        let (mut draft, current) = (WorkloadRecommendation::new(self, self.skip_reason()), self.current());
+        let usage_of = |name: &String| summaries.get(name).copied().unwrap_or_default();
+        let next_step = |(name, values): (&String, _)| {
+            Some((name.clone(), self.oom_step(name, values, &usage_of(name), constraints)?))
+        };
+        draft.oom_kills = current.iter().filter_map(next_step).collect();
+        if draft.skipped.is_some() {
+            return draft;
+        }
+        let (mut sizings, mut no_data_reason) = (BTreeMap::new(), None);
+        for (name, values) in &current {
+            let usage = usage_of(name);
+            if !self.template.contains_key(name) {
+                draft.notes.push(format!("container {name} is injected, so its injector sets its values"));
+            } else if usage.covered < MIN_HISTORY {
+                let has_data = usage.memory_peak.is_some();
+                let reason = if has_data { SkipReason::ShortHistory } else { SkipReason::NoHistory(span) };
+                draft.notes.push(format!("container {name} is not changed: {reason}"));
+                no_data_reason = Some(reason);
+            } else {
+                sizings.insert(name.clone(), self.sizing(name, *values, &usage, constraints));
+            }
+        }
+        self.bound_by_autoscalers(&mut sizings, summaries, constraints);
+        for (name, sizing) in &sizings {
+            draft.containers.push(self.recommend_container(name, sizing, &mut draft.notes));
+        }
+        draft.not_examined = self.not_examined(&sizings).combine(draft.requested, u64::min);
+        draft.not_resizable_delta = self.not_resizable_delta(&draft.containers);
+        if let Some(reason) = no_data_reason.filter(|_| draft.containers.is_empty()) {
+            draft.notes.clear();
+            draft.skip(reason);
+        } else if let Some(run) = constraints.record.active() {
+            draft.skip(SkipReason::RunUnfinished(run.started.run));
+        } else if let Some(key) = self.limit_range_violation(&draft.target(), &constraints.limit_ranges) {
+            draft.skip(SkipReason::LimitRange(key));
+        }
+        if self.is_ahead_of_template() && constraints.record.active().is_none() {
+            draft.notes.push("the pods have values that the template lacks: see `commit` and `adopt`".to_owned());
+        }
+        draft
+    }
+
+    fn sizing<'a>(
+        &self,
+        name: &str,
+        current: Resources,
+        usage: &UsageSummary,
+        constraints: &Constraints<'a>,
+    ) -> Sizing<'a> {
+        let volumes = constraints.memory_volumes.iter().filter(|(container, _)| container == name);
+        let assumed = with_memory_volumes(usage, volumes.map(|(_, size)| *size).max().unwrap_or(0));
+        Sizing {
+            current,
+            assumes_full_volumes: assumed.uncached_peak != usage.uncached_peak,
+            usage: assumed,
+            options: constraints.options,
+            is_guaranteed: self.is_guaranteed(),
+            is_job: self.job_template().is_some(),
+            limit_range: constraints.limit_ranges.container,
+            heaps: constraints.heaps.iter().filter(|(container, _)| container == name).map(|(_, heap)| heap).collect(),
+            autoscaled: Vec::new(),
+            denied_limit: oom_denials::highest_killed_limit(constraints.record.compacted.denied.values(), name),
+            is_memory_limit_fixed: self.resizable().is_some()
+                && forbids_memory_limit_decrease(constraints.server_minor)
+                && self.instances(name).any(|(_, view)| !view.restarts_on.memory),
+        }
+    }
+
+    /// One container's bound depends on the others' requests, so they are first sized with no measured one lowered.
+    fn bound_by_autoscalers(
+        &self,
+        sizings: &mut BTreeMap<String, Sizing<'_>>,
+        summaries: &Summaries,
+        constraints: &Constraints<'_>,
+    ) {
+        let mut requests = self.current();
+        for summaries in [&Summaries::new(), summaries].into_iter().filter(|_| self.hpas().next().is_some()) {
+            let floors = self
+                .hpas()
+                .flat_map(|hpa| autoscaler::floors(hpa, &requests, summaries, constraints.options.margins.request));
+            let floors = floors.collect::<Vec<_>>();
+            for (name, sizing) in &mut *sizings {
+                let own = floors.iter().filter(|(container, ..)| container == name);
+                sizing.autoscaled = own.map(|(_, key, floor)| (*key, floor.clone())).collect();
+                let values = requests.entry(name.clone()).or_default();
+                for (key, proposal) in sizing.proposals() {
+                    values.set(key, sizing.current.get(key).map(|_| proposal.value));
+                }
+            }
+        }
+    }
+
+    fn recommend_container(&self, name: &str, sizing: &Sizing<'_>, notes: &mut Vec<String>) -> ContainerRecommendation {
+        let (mut in_place, mut others, mut reasons) = (Resources::default(), Resources::default(), BTreeMap::new());
+        let Sizing { current, usage, .. } = *sizing;
+        for (key, Proposal { value, reason }) in sizing.proposals() {
+            let is_set = current.get(key).is_some();
+            if !is_set && self.pods.iter().any(|pod| pod.pod_level.get(key).is_some()) {
+                notes.push(format!("{key} of container {name} is not set: it shares the pod-level request"));
+                continue;
+            }
+            // A request that is added cannot be removed in place, not even by a rollback.
+            let values = if is_set && self.resizable().is_some() { &mut in_place } else { &mut others };
+            values.set(key, Some(value));
+            reasons.insert(key, reason);
+        }
+        notes.extend(sizing.notes(name, &in_place.overlaid(&others)));
+        let changes = self.instances(name).map(|(_, view)| in_place.changes_from(&view.desired));
+        let others = others.changes_from(&current);
+        ContainerRecommendation {
+            name: name.to_owned(),
+            usage,
+            current,
+            recommended: changes.fold(Resources::default(), |merged, changes| merged.overlaid(&changes)),
+            not_resizable: (!others.is_empty()).then(|| self.not_resizable(name, others)),
+            reasons,
+            risks: sizing.risks(),
+        }
+    }
+
+    /// What to do about an OOM kill if no higher limit is recommended. `None` if the limit has been raised since.
+    fn oom_step(
+        &self,
+        name: &str,
+        current: &Resources,
+        usage: &UsageSummary,
+        constraints: &Constraints<'_>,
+    ) -> Option<String> {
+        let key = ResourceKey::LimitsMemory;
+        let limit = current.get(key);
+        if !usage.was_oom_killed()
+            || usage.oom_limit.is_some_and(|killed_at| limit.is_none_or(|limit| limit > killed_at))
+        {
+            return None;
+        }
+        let Some(limit) = limit else {
+            return Some(format!(
+                "container {name} was OOM-killed without a limit of its own: check the memory of its node, and raise requests.memory"
+            ));
+        };
+        let mut raised = Resources::default();
+        raised.set(key, Some(Proposal::with_margin(key, "", limit, constraints.options.margins.limit).value));
+        if current.get(ResourceKey::RequestsMemory) == Some(limit) {
+            raised.set(ResourceKey::RequestsMemory, raised.get(key));
+        }
+        let how = match self.resizable() {
+            _ if !self.template.contains_key(name) => "change the settings of its injector".to_owned(),
+            Some(workload) => {
+                command("plan", &workload.reference) + &format_set_flags(&[(name.to_owned(), raised)].into())
+            }
+            None => self.set_with(name, &raised),
+        };
+        let condition = if usage.oom_limit.is_some() { "" } else { ", unless that was done since" };
+        Some(format!("container {name} was OOM-killed, so raise its limit{condition}: {how}"))
+    }
+
+    /// The requests of the containers that were not sized.
+    fn not_examined(&self, sizings: &BTreeMap<String, Sizing<'_>>) -> Amounts {
+        let containers = self.pods.iter().flat_map(|pod| pod.containers.iter());
+        containers.filter(|(_, view)| view.role != ContainerRole::Init).fold(
+            Amounts::default(),
+            |total, (name, view)| {
+                let mut values = view.desired;
+                sizings
+                    .get(&**name)
+                    .into_iter()
+                    .flat_map(Sizing::demands)
+                    .for_each(|demand| values.set(demand.request_key, None));
+                total.combine(values.requests, u64::saturating_add)
+            },
+        )
+    }
+
+    fn not_resizable_delta(&self, containers: &[ContainerRecommendation]) -> RequestsDelta {
+        let mut total = RequestsDelta::default();
+        for container in containers {
+            let Some(values) = container.not_resizable.as_ref().map(|other| other.values) else { continue };
+            for (_, view) in self.instances(&container.name) {
+                let delta = |key| {
+                    values
+                        .get(key)
+                        .map_or(0, |new| new.cast_signed() - view.desired.get(key).unwrap_or(0).cast_signed())
+                };
+                let [millicores, bytes] = ResourceKey::REQUESTS.map(delta);
+                total = total.plus(RequestsDelta { millicores, bytes });
+            }
+        }
+        total
+    }
+
+    /// Whether a pod was resized to values that new pods do not get.
+    fn is_ahead_of_template(&self) -> bool {
+        let mut resized = self.pods.iter().filter(|pod| pod.resized_by.is_some() && self.resizable().is_some());
+        resized.any(|pod| {
+            let differs = |(name, values): (&String, &Resources)| {
+                let values = values.with_implied_requests();
+                pod.containers.get(name).is_some_and(|view| !values.changes_from(&view.desired).is_empty())
+            };
+            self.template.iter().any(differs)
+        })
+    }
+
+    /// Admission checks the whole pod, so a value that predates a `LimitRange` blocks every resize.
+    fn limit_range_violation(&self, target: &ContainerResources, ranges: &LimitRanges) -> Option<ResourceKey> {
+        let after =
+            |name: &str, view: &ContainerView| view.desired.overlaid(&target.get(name).copied().unwrap_or_default());
+        self.pods.iter().filter(|_| !target.is_empty()).find_map(|pod| {
+            let container =
+                pod.containers.iter().find_map(|(name, view)| ranges.container.violation(&after(name, view)));
+            container.or_else(|| ranges.pod.violation(&pod.effective_container_resources(after)))
+        })
+    }
+}

@@ -1,0 +1,117 @@
+//! What the user should know about a container besides its values: risks, and notes on what a value leaves out.
+
+use super::demand::{Demand, Starvation};
+use super::proposal::MIB;
+use super::sizing::{HEAP_FOLLOWS_LIMIT, Sizing};
+use crate::core::model::resources::{ResourceKey, Resources};
+
+/// A memory peak at or above this percentage of the limit is a risk.
+const NEAR_LIMIT_PERCENT: u64 = 90;
+
+/// A start is worth a note if it uses twice the request, and at least this many millicores more.
+const MIN_STARTUP_EXCESS: u64 = 100;
+
+/// Page cache is worth a note from this size. Any process that writes logs has some.
+const MIN_NOTED_CACHE: u64 = 128 * MIB;
+
+fn mebibytes(bytes: u64) -> String {
+    ResourceKey::RequestsMemory.display(bytes.next_multiple_of(MIB))
+}
+
+impl Sizing<'_> {
+    /// Signs that the current values are too low.
+    pub(super) fn risks(&self) -> Vec<String> {
+        let mut risks = Vec::new();
+        for demand in self.demands().collect::<Vec<_>>().into_iter().rev() {
+            let Demand { request_key, limit_key, steady, .. } = demand;
+            let limit = self.current.get(limit_key);
+            // A limit that was raised since is no longer a risk.
+            let starvation =
+                demand.starvation.filter(|starvation| starvation.limit.is_none() || starvation.limit >= limit);
+            if let Some(Starvation { label, limit }) = starvation {
+                let at = limit.map(|limit| format!(" at {limit_key} {}", limit_key.display(limit)));
+                risks.push(format!("was {label}{}", at.unwrap_or_default()));
+            } else if let Some(limit) = limit.filter(|_| self.is_near_limit(&demand)) {
+                let [peak, limit] = [demand.highest.value, limit].map(|value| limit_key.display(value));
+                risks.push(format!("peaked at {peak} with {limit_key} {limit}"));
+            }
+            let Some(request) = self.current.get(request_key) else { continue };
+            let recent = demand.recent.filter(|_| demand.highest.with_cache.is_none());
+            let usages = [(steady.label, steady.value), ("recent usage", recent.unwrap_or(0))];
+            if let Some((label, usage)) = usages.into_iter().find(|(_, usage)| *usage > request) {
+                let (usage, request) = request_key.display_pair(usage, request);
+                risks.push(format!("has {label} {usage} above {request_key} {request}"));
+            }
+        }
+        risks
+    }
+
+    fn is_near_limit(&self, demand: &Demand) -> bool {
+        let limit = self.current.get(demand.limit_key).filter(|_| !demand.limit_key.is_cpu());
+        limit.is_some_and(|limit| demand.highest.value.saturating_mul(100) >= limit.saturating_mul(NEAR_LIMIT_PERCENT))
+    }
+
+    /// `after` has the container's values with the recommendation.
+    pub(super) fn notes(&self, name: &str, after: &Resources) -> Vec<String> {
+        let unchanged = |key, reason: &str| format!("{key} of container {name} is not changed: {reason}");
+        let unmeasured = |key: &ResourceKey| self.demands().all(|demand| demand.request_key != *key);
+        let unmeasured = ResourceKey::REQUESTS.into_iter().filter(unmeasured);
+        let mut notes =
+            unmeasured.map(|key| unchanged(key, "Prometheus has less than 1d of its usage")).collect::<Vec<_>>();
+        for demand in self.demands().filter(|demand| !demand.limit_key.is_cpu()) {
+            let limit = self.current.get(demand.limit_key);
+            if limit.is_some_and(|limit| self.limit(&demand, limit).reason == HEAP_FOLLOWS_LIMIT) {
+                notes.push(unchanged(demand.limit_key, HEAP_FOLLOWS_LIMIT));
+            }
+            notes.extend(self.cache_note(&demand, after).map(|note| format!("container {name} {note}")));
+        }
+        if self.assumes_full_volumes
+            && [ResourceKey::RequestsMemory, ResourceKey::LimitsMemory]
+                .iter()
+                .any(|key| after.get(*key) > self.current.get(*key))
+        {
+            notes.push(format!(
+                "container {name} has a memory-backed emptyDir, so its page cache counts as usage up to the volume's sizeLimit"
+            ));
+        }
+        notes.extend(self.startup_note(after).map(|note| format!("container {name} {note}")));
+        notes
+    }
+
+    fn startup_note(&self, after: &Resources) -> Option<String> {
+        let (key, startup) = (ResourceKey::RequestsCpu, self.usage.cpu_startup?);
+        let request = after.get(key)?.max(self.usage.cpu_p95?);
+        (startup >= request.saturating_mul(2).max(request.saturating_add(MIN_STARTUP_EXCESS))).then(|| {
+            format!("used {} of CPU in its first minutes, so on a busy node it may start slowly", key.display(startup))
+        })
+    }
+
+    fn cache_note(&self, demand: &Demand, after: &Resources) -> Option<String> {
+        let (own, cache) = (self.usage.uncached_steady.unwrap_or(demand.steady.value), self.usage.page_cache);
+        let lowered = [demand.limit_key, demand.request_key].into_iter().find_map(|key| {
+            let value = after.get(key).filter(|value| Some(*value) < self.current.get(key))?;
+            let cache = cache.filter(|cache| *cache >= MIN_NOTED_CACHE.max(value / 4))?;
+            (own.saturating_add(cache) > value).then_some((key, cache))
+        });
+        if let Some((key, cache)) = lowered {
+            let cache = mebibytes(cache);
+            return Some(format!(
+                "has {cache} of page cache, which the lower {key} may not keep: a database may get slower"
+            ));
+        }
+        if let Some(total) = demand.steady.with_cache.filter(|total| total - own >= MIN_NOTED_CACHE) {
+            let [cache, total] = [total - own, total].map(mebibytes);
+            let doubt = ", but shared memory, such as PostgreSQL's buffers, looks the same and needs a request";
+            let doubt = if self.usage.knows_shared_memory { "" } else { doubt };
+            return Some(format!(
+                "has {cache} of page cache in its working set of {total}; no value is raised for that{doubt}"
+            ));
+        }
+        let is_raised = after.get(demand.limit_key) > self.current.get(demand.limit_key);
+        let may_be_cache = self.usage.uncached_peak.is_none() && demand.starvation.is_none();
+        (is_raised && may_be_cache && self.is_near_limit(demand)).then(|| {
+            "may fill its limit with page cache, which needs no higher limit: Prometheus has no container_memory_rss to tell"
+                .to_owned()
+        })
+    }
+}

@@ -1,0 +1,80 @@
+//! Values that only new pods can get, and where to set them.
+
+use serde::Serialize;
+
+use super::candidate::{Candidate, Controller};
+use crate::core::model::operator_owner::OperatorOwner;
+use crate::core::model::pod::ContainerRole;
+use crate::core::model::resources::Resources;
+
+/// Recommended values that cannot be applied in place.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NotResizable {
+    pub values: Resources,
+    pub reason: String,
+    /// A command, or the field to change.
+    pub set_with: String,
+}
+
+impl Candidate {
+    pub(super) fn not_resizable(&self, container: &str, values: Resources) -> NotResizable {
+        let reason = match self.operator() {
+            Some(OperatorOwner { resource_source: Some(source), .. }) => {
+                format!("{} sets its resources", source.operator)
+            }
+            Some(owner) => format!("{} {} creates its pods", owner.kind, owner.name),
+            None if self.job_template().is_some() => "each Job starts new pods".to_owned(),
+            None => "adding a request replaces the pods".to_owned(),
+        };
+        NotResizable { values, reason, set_with: self.set_with(container, &values) }
+    }
+
+    /// How to give new pods these values.
+    pub(super) fn set_with(&self, container: &str, values: &Resources) -> String {
+        if let Some(owner) = self.operator() {
+            return self.operator_field(owner, container);
+        }
+        let (path, is_sidecar, has_command) = match &self.controller {
+            Controller::CronJob(manifest) => {
+                let mut sidecars = manifest["spec"]["initContainers"].as_array().into_iter().flatten();
+                ("spec.jobTemplate.spec.template", sidecars.any(|sidecar| sidecar["name"] == container), true)
+            }
+            Controller::Workload(_) | Controller::Operator(_) => {
+                let is_sidecar = self.instances(container).any(|(_, view)| view.role == ContainerRole::Sidecar);
+                // A GitOps tool would revert the command.
+                let has_command = self.workload().is_some_and(|workload| {
+                    let kind = workload.reference.kind;
+                    kind.is_built_in() && !kind.has_immutable_template() && workload.managed_by.is_none()
+                });
+                ("spec.template", is_sidecar, has_command)
+            }
+        };
+        if is_sidecar || !has_command {
+            let list = if is_sidecar { "initContainers" } else { "containers" };
+            return format!("change {path}.spec.{list}[name={container}].resources in its manifest");
+        }
+        let flag = |name: &str, is_limit: bool| {
+            let values = values.present().filter(|(key, _)| key.is_limit() == is_limit);
+            let values = values
+                .map(|(key, value)| format!("{}={}", if key.is_cpu() { "cpu" } else { "memory" }, key.exact(value)));
+            let values = values.collect::<Vec<_>>().join(",");
+            if values.is_empty() { values } else { format!(" --{name}={values}") }
+        };
+        let (subject, requests, limits) = (&self.subject, flag("requests", false), flag("limits", true));
+        format!("kubectl set resources {subject} -n {} -c {container}{requests}{limits}", subject.namespace)
+    }
+
+    fn operator_field(&self, owner: &OperatorOwner, container: &str) -> String {
+        let is_main =
+            self.instances(container).any(|(_, view)| view.role == ContainerRole::Regular && view.position == 0);
+        match &owner.resource_source {
+            // A field such as `spec.resources` sets only the main container.
+            Some(source) if is_main || source.field.contains("containers") || source.field.contains(" and ") => {
+                format!("change {} of {}", source.field, source.object)
+            }
+            Some(source) => format!("change the resources of container {container} in {}", source.object),
+            None => format!("change the resources of container {container} in {} {}", owner.kind, owner.name),
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! A workload's recommendation, and its check against preflight.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::replacement::NotResizable;
+use super::{Candidate, SkipReason, Subject, requests_of};
+use crate::core::fleet::RequestsDelta;
+use crate::core::model::ineligible::PodWarning;
+use crate::core::model::operator_owner::unknown_owner_warning;
+use crate::core::model::recommendation::Recommendation;
+use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Resources, format_values};
+use crate::core::model::workload::WorkloadRef;
+use crate::core::preflight::capacity::quota_surge_warnings;
+use crate::core::preflight::runtime::heap_warnings;
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::run::policy::Policy;
+use crate::core::usage::{UsageHistory, UsageSummary, WorkloadUsage};
+
+/// A core costs about as much as this many bytes of memory. Used only for sorting.
+const BYTES_PER_CORE: i128 = 8 << 30;
+
+#[derive(Clone, PartialEq, Debug)]
+pub struct WorkloadRecommendation {
+    pub workload: Subject,
+    /// Set if a rollout can resize the pods.
+    pub resizable: Option<WorkloadRef>,
+    pub pods: usize,
+    /// Why there is no recommendation. The containers may still have risks.
+    pub skipped: Option<SkipReason>,
+    pub containers: Vec<ContainerRecommendation>,
+    /// Messages about values that stay unchanged or could not be checked.
+    pub notes: Vec<String>,
+    /// Each container that was OOM-killed and has no higher limit since, with what to do if none is recommended.
+    pub(super) oom_kills: Vec<(String, String)>,
+    /// The requests of all pods.
+    pub requested: Amounts,
+    /// The part of `requested` that has no verdict.
+    pub not_examined: Amounts,
+    pub requests_delta: RequestsDelta,
+    /// The change from the values that cannot be applied in place.
+    pub not_resizable_delta: RequestsDelta,
+}
+
+#[derive(Clone, PartialEq, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ContainerRecommendation {
+    pub name: String,
+    pub usage: UsageSummary,
+    /// The highest value of each key among the pods.
+    pub current: Resources,
+    /// Only the keys that a rollout changes on some pod.
+    pub recommended: Resources,
+    pub not_resizable: Option<NotResizable>,
+    pub reasons: BTreeMap<ResourceKey, String>,
+    /// Signs that the container is under-provisioned now.
+    pub risks: Vec<String>,
+}
+
+impl ContainerRecommendation {
+    /// The new values, whether or not they can be applied in place.
+    pub(crate) fn changes(&self) -> Resources {
+        self.not_resizable.iter().fold(self.recommended, |changes, other| changes.overlaid(&other.values))
+    }
+}
+
+impl WorkloadRecommendation {
+    pub fn new(candidate: &Candidate, skipped: Option<SkipReason>) -> Self {
+        let requested = requests_of(&candidate.pods);
+        Self {
+            workload: candidate.subject.clone(),
+            resizable: candidate.resizable().map(|workload| workload.reference.clone()),
+            pods: candidate.pods.len(),
+            skipped,
+            containers: Vec::new(),
+            notes: Vec::new(),
+            oom_kills: Vec::new(),
+            requested,
+            not_examined: requested,
+            requests_delta: RequestsDelta::default(),
+            not_resizable_delta: RequestsDelta::default(),
+        }
+    }
+
+    pub fn skip(&mut self, reason: SkipReason) {
+        (self.skipped, self.not_examined) = (Some(reason), self.requested);
+        self.not_resizable_delta = RequestsDelta::default();
+        for container in &mut self.containers {
+            (container.recommended, container.not_resizable) = (Resources::default(), None);
+            container.reasons.clear();
+        }
+    }
+
+    pub(super) fn target(&self) -> ContainerResources {
+        let changed = self.containers.iter().filter(|container| !container.recommended.is_empty());
+        changed.map(|container| (container.name.clone(), container.recommended)).collect()
+    }
+
+    /// `None` if nothing is to change in place.
+    pub fn recommendation(&self) -> Option<Recommendation> {
+        Recommendation::new(self.resizable.clone()?, self.target()).ok()
+    }
+
+    /// Whether a heap setting or a memory-backed volume could change the result: a memory value is lowered or added, or
+    /// cache is left out.
+    pub(crate) fn depends_on_manifests(&self) -> bool {
+        self.containers.iter().any(|container| {
+            let changes = container.changes();
+            let mut memory = changes.present().filter(|(key, _)| !key.is_cpu());
+            container.usage.uncached_peak.is_some()
+                || memory.any(|(key, value)| container.current.get(key).is_none_or(|current| value < current))
+        })
+    }
+
+    /// What to do about each OOM kill for which no higher limit is recommended.
+    pub(crate) fn next_steps(&self) -> impl Iterator<Item = &String> {
+        let is_raised = |name: &String| {
+            self.containers.iter().filter(|container| container.name == *name).any(|container| {
+                container.changes().get(ResourceKey::LimitsMemory) > container.current.get(ResourceKey::LimitsMemory)
+            })
+        };
+        self.oom_kills.iter().filter(move |(name, _)| !is_raised(name)).map(|(_, step)| step)
+    }
+
+    /// A rollout of the recommendation with default settings.
+    pub fn run_spec(&self) -> Option<RunSpec> {
+        Some(RunSpec {
+            recommendation: self.recommendation()?,
+            policy: Policy::default(),
+            origin: "recommend".to_owned(),
+        })
+    }
+
+    /// Withdraws the recommendation if preflight refuses it or a node cannot hold it, and otherwise adds the change in
+    /// requests and preflight's warnings.
+    #[must_use]
+    pub fn verified(mut self, report: &PreflightReport, spec: &RunSpec) -> Self {
+        if let Some(error) = report.errors(spec).into_iter().next() {
+            self.skip(SkipReason::Preflight(error));
+            return self;
+        }
+        if let Some(warning) = report.too_large_warning(spec) {
+            let node = report.too_large().first().and_then(|index| report.plan.pods[*index].node.clone());
+            let (values, node) = (format_values(&self.target()), node.unwrap_or_default());
+            self.skip(SkipReason::TooLarge(format!("node {node} cannot hold {values}: {warning}")));
+            return self;
+        }
+        self.requests_delta = RequestsDelta::of(&report.plan);
+        self.notes.extend(heap_warnings(&report.heap_checks));
+        self.notes.extend(report.oversized_volumes.iter().map(ToString::to_string));
+        self.notes.extend(report.plan.eligible().find_map(|(_, eligible)| eligible.restart_warning()));
+        self.notes.extend(pod_warnings(report));
+        self.notes.extend(report.shortages().first().map(ToString::to_string));
+        self.notes.extend(quota_surge_warnings(&report.plan.pod_resizes(), &report.quotas, &report.workload.template));
+        self.notes.extend(report.surge_warning.clone());
+        self.notes.extend(unknown_owner_warning(&report.workload));
+        self.notes.extend(report.input_warnings.iter().cloned());
+        self
+    }
+
+    /// Each container's usage compared with its recommended values.
+    pub fn histories(&self, usage: &WorkloadUsage) -> Vec<UsageHistory> {
+        self.containers.iter().map(|container| usage.history(&container.name, &container.changes())).collect()
+    }
+
+    /// The change in cost, in bytes of memory. Sorting by it puts the largest saving first.
+    pub(crate) fn cost_delta(&self) -> i128 {
+        let delta = self.requests_delta.plus(self.not_resizable_delta);
+        i128::from(delta.millicores) * BYTES_PER_CORE / 1000 + i128::from(delta.bytes)
+    }
+}
+
+/// Preflight's distinct warnings about pods, and its reasons to leave some out.
+fn pod_warnings(report: &PreflightReport) -> BTreeSet<String> {
+    let warnings = report.plan.eligible().flat_map(|(_, eligible)| &eligible.warnings);
+    // The rules have already made sure that a lower request adds no pods.
+    let warnings =
+        warnings.filter(|warning| !matches!(warning, PodWarning::Hpa { shift, .. } if shift.after < shift.before));
+    let left_out =
+        report.plan.ineligible().next().map(|(pod, reason)| format!("pod {} is not resized: {reason}", pod.name));
+    warnings.map(ToString::to_string).chain(left_out).collect()
+}

@@ -1,0 +1,102 @@
+//! Runs the early check of `core/analysis/early.rs` on the canary pods, from their resize until their step passes.
+//!
+//! Only a failure is recorded. A failed query is ignored, because the step's full analysis reports it.
+
+use std::collections::BTreeSet;
+
+use jiff::Timestamp;
+
+use super::analysis::{
+    at_target_since, baseline_at, expected_pods, failure_message, measurements_from, selected_pods, server_timing,
+    target_containers,
+};
+use super::reconciler::{PendingOutput, Rollout};
+use crate::core::analysis::early;
+use crate::core::analysis::evaluator::evaluators;
+use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::journal::{Entry, PodDisposition, Stage};
+use crate::core::model::pod::{ContainerState, PodUid, PodView};
+use crate::core::run::cause::Cause;
+use crate::core::run::event::Event;
+use crate::core::run::observation::Observation;
+use crate::core::time::after;
+
+impl Rollout {
+    /// The step whose pods are waiting for their analysis, if any.
+    fn early_check_step(&self) -> Option<usize> {
+        let (Stage::Stepping { step } | Stage::Pausing { step, .. } | Stage::Analyzing { step, .. }) = self.run.stage
+        else {
+            return None;
+        };
+        let is_analyzed = self.is_running() && self.run.started.policy.analysis.needs_prometheus();
+        (is_analyzed && step <= self.run.last_step()).then_some(step)
+    }
+
+    /// The canary pods that had their values during all of the short window that ends at `end`. Readiness does not
+    /// matter, because severe harm can cost it. A container that started during the run may still be warming up, so
+    /// only a full window judges it.
+    fn early_check_pods(&self, end: Timestamp, observation: &Observation<'_>) -> BTreeSet<&PodUid> {
+        let settle_time = early::settle_time(&self.run.started.policy.analysis, &server_timing(&self.run));
+        let targeted = target_containers(&self.run);
+        let is_warm = |view: &PodView| {
+            let mut containers = view.containers.iter().filter(|(name, _)| targeted.contains(&***name));
+            containers.all(|(_, container)| {
+                matches!(container.state, ContainerState::Running { since, .. } if since <= Some(self.run.at))
+            })
+        };
+        let settled = selected_pods(self).filter(|(uid, pod)| {
+            let since = at_target_since(self, uid, pod, observation);
+            since.is_some_and(|since| after(since, settle_time) <= end)
+                && observation.pods.get(*uid).is_some_and(is_warm)
+        });
+        settled.map(|(uid, _)| uid).collect()
+    }
+
+    /// Sends the queries of an early check, if one is due and the step has a pod to judge.
+    pub(super) fn start_early_check(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) {
+        let Some(step) = self.early_check_step() else { return };
+        let (policy, server) = (&self.run.started.policy.analysis, server_timing(&self.run));
+        if self.early_checked_at.is_some_and(|at| observation.connected_now.since(at) < early::period(policy, &server))
+        {
+            return;
+        }
+        let end = server.data_time(observation.now);
+        let is_of_step = |uid: &PodUid| {
+            self.run.pods.get(uid).is_some_and(|pod| pod.disposition == PodDisposition::Selected { step })
+        };
+        if !self.early_check_pods(end, observation).into_iter().any(is_of_step) {
+            return;
+        }
+        self.early_checked_at = Some(observation.connected_now);
+        // A full measurement also finds severe harm.
+        if out.queries.is_none() {
+            let scope = SelectorScope::Workload(&self.workload);
+            let selector = SeriesSelector { scope, source: &policy.prometheus, lookback: policy.lookback };
+            let window = (end, early::lookback(policy, &server));
+            let queries = early::build_queries(&evaluators(policy), &selector, window, baseline_at(&self.run));
+            out.queries = Some(queries).filter(|queries| !queries.is_empty());
+        }
+    }
+
+    /// Records the measurement and returns the cause of the failure, if the results of an early check show severe harm.
+    pub(super) fn early_failure(&mut self, observation: &Observation<'_>, out: &mut PendingOutput) -> Option<Cause> {
+        let (step, measured) = (self.early_check_step()?, observation.measured.as_ref()?);
+        let early = || measured.iter().filter(|completed| completed.query_set.is_early);
+        let end = early()
+            .filter(|completed| !completed.query_set.is_baseline)
+            .map(|completed| completed.query_set.at)
+            .max()?;
+        let round = early().filter(|completed| completed.query_set.is_baseline || completed.query_set.at == end);
+        let settled = self.early_check_pods(end, observation);
+        let expected = expected_pods(self, observation).with_settled_canaries(|uid| settled.contains(uid));
+        let evaluators = evaluators(&self.run.started.policy.analysis);
+        let measurements = measurements_from(&self.run, &round.collect::<Vec<_>>(), &evaluators, &expected);
+        let measurement = measurements.into_iter().find(|measurement| measurement.severe)?;
+        let Measurement { evaluator, query, .. } = measurement.clone();
+        let cause = Cause::Analysis { evaluator, message: failure_message(&measurement), query, seen: vec![end] };
+        self.record(out, Entry::Measured { step, measurements: vec![measurement.for_record()] });
+        out.events.push(Event::Measured { step, measurement: Box::new(measurement) });
+        Some(cause)
+    }
+}

@@ -1,0 +1,120 @@
+//! The kinds of usage queries, and the intervals that each covers.
+
+use std::ops::Range;
+
+use super::Period;
+
+/// What a query returns for each container of each workload. The busiest pod is the one with the highest usage at
+/// each point in time.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum UsageQuery {
+    /// The highest raw working set sample in each interval, with its pod.
+    Memory,
+    /// Like `Memory`, without the page cache and shared memory, for the pods that have an RSS series.
+    UncachedMemory,
+    /// Like `Memory`, for the pods and times that `UncachedMemory` lacks.
+    MemoryOfUnknownKind,
+    /// Like `Memory`, without the active file pages, so with shared memory. Only a recent cAdvisor has the series.
+    UnreclaimableMemory,
+    /// The raw memory samples of one container, for the exact time of its peak.
+    MemoryPeakTime {
+        pod: Box<str>,
+        container: String,
+    },
+    /// The level that the busiest pod reached for a sixth of the recent hours.
+    MemoryRecent,
+    /// The highest sum over all pods.
+    MemoryTotalPeak,
+    /// The most page cache in the recent hours.
+    PageCache,
+    /// A series if the history has one of the oldest running pods.
+    RunningPods,
+    /// A percentile of the busiest pod's usage.
+    CpuPercentile,
+    /// Like `CpuPercentile`, without containers that have just started. Three times as expensive.
+    CpuSteady,
+    /// Like `CpuPercentile`, for pods that may run for less than the rate window.
+    CpuOfJobs,
+    /// Like `MemoryRecent`, without containers that have just started.
+    CpuRecent,
+    /// Like `CpuRecent`, with them.
+    CpuRecentWithStarts,
+    CpuPeak,
+    /// The highest sum over all pods.
+    CpuTotalPeak,
+    /// The lowest CPU counter at the end of each interval with data. It rises unless a container started.
+    CpuCounter,
+    /// The share of the containers that ran well beyond their startup.
+    LongLivedShare,
+    /// The highest usage of a starting container, in the last interval with a start.
+    CpuStartup,
+    /// Every sample of the busiest pod, for charts and for comparison with any value.
+    CpuSamples,
+    /// A percentile of the share of CFS periods in which the most throttled pod was throttled, by interval.
+    Throttling,
+    /// Like `Throttling`, by rate window, and without containers that have just started.
+    SteadyThrottling,
+    /// The highest CPU limit at which a pod was heavily throttled.
+    ThrottledLimit,
+    Restarts,
+    /// 1 if a pod's last termination reason was ever an OOM kill, even one before the period, and 0 otherwise. Much
+    /// cheaper than `OomKills`.
+    OomReason,
+    /// The number of pods that were OOM-killed within the period.
+    OomKills,
+    /// The highest memory limit at which a pod was OOM-killed.
+    OomLimit,
+    /// The number of pods in which a process was OOM-killed while its container kept running.
+    ChildOomKills,
+    /// The highest memory limit at which that happened.
+    ChildOomLimit,
+}
+
+/// One query for some workloads and intervals.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Batch {
+    pub query: UsageQuery,
+    /// Indices of the reader's targets. Their pod names have the same suffix pattern.
+    pub(super) targets: Vec<usize>,
+    pub(super) intervals: Range<usize>,
+}
+
+/// `VictoriaMetrics` replaces the points of a subquery that are this close to the present, or in the future.
+pub(super) const LATENCY_OFFSET_SECONDS: u64 = 60;
+
+impl UsageQuery {
+    /// Whether the result has the peak of each interval.
+    pub(super) const fn has_interval_peaks(&self) -> bool {
+        matches!(self, Self::Memory | Self::UncachedMemory | Self::MemoryOfUnknownKind | Self::UnreclaimableMemory)
+    }
+
+    /// The ranges of intervals to read, each with its own request.
+    pub(super) fn ranges(&self, period: &Period) -> Vec<Range<usize>> {
+        let (end, interval) = (period.intervals, period.interval.as_secs());
+        let mut ranges = Vec::new();
+        if self.has_interval_peaks() {
+            // A subquery is evaluated up to one interval later than its data, so the last intervals are read alone.
+            let is_close = period.alignment().unsigned_abs().as_secs() + LATENCY_OFFSET_SECONDS > interval;
+            let first_alone = end.saturating_sub(if is_close { 2 } else { 1 });
+            ranges.extend((first_alone..end).map(|index| index..index + 1));
+            ranges.push(0..first_alone);
+        } else if matches!(
+            self,
+            Self::MemoryRecent | Self::PageCache | Self::CpuRecent | Self::CpuRecentWithStarts | Self::CpuStartup
+        ) {
+            // These have their own window, which cannot be split.
+            ranges.push(end - 1..end);
+        } else {
+            ranges.push(0..end);
+        }
+        ranges.retain(|range| !range.is_empty());
+        ranges
+    }
+}
+
+impl Batch {
+    /// Whether the query is evaluated [`Period::alignment`] later than the data that it covers.
+    pub(super) fn is_aligned(&self) -> bool {
+        self.query.has_interval_peaks() && self.intervals.len() > 1
+    }
+}

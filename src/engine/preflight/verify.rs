@@ -1,0 +1,84 @@
+//! `--verify`: adds the checks that suit the change, and notes why the others are impossible.
+
+use super::analysis::Strictness;
+use super::{PreflightFailure, PreflightRunner};
+use crate::cluster::rbac::{RbacFeature, permissions_for};
+use crate::core::analysis::auto;
+use crate::core::analysis::policy::EvaluatorSpec;
+use crate::core::evidence::scope::{Gap, OptionalCheck};
+use crate::core::model::pod::PodView;
+use crate::core::preflight::error::PreflightError;
+use crate::core::preflight::{PreflightReport, RunSpec};
+use crate::core::startup::StartupMode;
+use crate::core::startup::preflight::standby_gap;
+
+impl PreflightRunner<'_> {
+    /// Chooses each check that `spec` does not set itself.
+    pub(super) async fn choose_checks(
+        &self,
+        report: &mut PreflightReport,
+        spec: &RunSpec,
+        pods: &[PodView],
+    ) -> Result<(), PreflightFailure> {
+        let lowered = report.lowered_values(spec);
+        if !spec.policy.analysis.is_enabled() && !lowered.is_empty() {
+            self.choose_analysis(report, spec, pods).await;
+        }
+        // The warning also covers a limit that is only below the one with which the pods started.
+        let lowers_limit = lowered.iter().any(|key| key.is_limit()) || report.safety.startup_warning.is_some();
+        if spec.policy.verify_startup.is_none() && lowers_limit {
+            report.safety.startup_warning = None;
+            match self.check_trial(report, spec, pods).await? {
+                Ok(standby) => {
+                    report.chosen_startup = Some(StartupMode::Pod);
+                    report.not_checked.extend(standby);
+                }
+                Err(reason) => report.not_checked.push(Gap::whole(OptionalCheck::Startup, reason)),
+            }
+        }
+        Ok(())
+    }
+
+    async fn choose_analysis(&self, report: &mut PreflightReport, spec: &RunSpec, pods: &[PodView]) {
+        let mut spec = spec.clone();
+        spec.policy.analysis.evaluators = vec![EvaluatorSpec { name: auto::NAME.to_owned(), threshold: None }];
+        match Box::pin(self.check_analysis(report, &spec, pods.to_vec(), Strictness::BestEffort)).await {
+            Err(PreflightError::PrometheusNotConfigured { reason, .. }) => {
+                let reason = format!("no Prometheus is configured and {reason}");
+                report.not_checked.push(Gap::whole(OptionalCheck::Metrics, reason));
+            }
+            // Any other error is a mistake to correct or an outage, not a reason to go on without metrics.
+            checked => report.analysis_check = checked,
+        }
+    }
+
+    /// What a trial pod would not cover, or why there can be none.
+    async fn check_trial(
+        &self,
+        report: &PreflightReport,
+        spec: &RunSpec,
+        pods: &[PodView],
+    ) -> Result<Result<Option<Gap>, String>, PreflightFailure> {
+        let (reference, values) = (&report.workload.reference, spec.recommendation.containers());
+        let mut permissions = permissions_for(RbacFeature::VerifyStartup);
+        permissions.retain(|permission| permission.required);
+        if let Some(first) = self.missing_permissions(&reference.namespace, &permissions).await?.first() {
+            return Ok(Err(format!("a trial pod needs permission to {first}")));
+        }
+        let context = self.cluster.trial_context(reference).await?;
+        if let Some(reason) =
+            context.blocker(reference.kind, values).map(|blocker| blocker.reason()).or_else(|| context.doubt())
+        {
+            return Ok(Err(format!("an extra pod is not safe: {reason}")));
+        }
+        if report.surge_warning.is_some() {
+            return Ok(Err("no node has room for a trial pod".to_owned()));
+        }
+        let owned = pods.iter().filter(|pod| report.workload.owns(pod) && !pod.terminating);
+        let standby = standby_gap(&self.cluster.leases(reference).await, owned.clone());
+        if let Some(gap) = standby.as_ref().filter(|_| owned.clone().any(|pod| !pod.is_ready())) {
+            return Ok(Err(format!("{}, and may never become ready", gap.reason)));
+        }
+        Ok(self.cluster.trial_rejection(reference, &context, values).await.map_or(Ok(standby), Err))
+    }
+}

@@ -1,0 +1,234 @@
+//! The plan for several workloads: one table, what will not be checked, refusals, warnings and totals.
+
+use std::time::Duration;
+
+use super::{delta_cells, member_name, outcome_text, requests_delta_text};
+use crate::core::fleet::{FleetItem, FleetMember, RequestsDelta};
+use crate::core::outcome::Outcome;
+use crate::render::connection_flags::ConnectionFlags;
+use crate::render::rollout::checks::grouped_by_text;
+use crate::render::rollout::state_style;
+use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::text::{self, plural, sanitize, wrap_hanging};
+
+const COLUMNS: &[Column] = &[
+    Column::non_empty("CONTEXT"),
+    Column::non_empty("NAMESPACE"),
+    Column::new("WORKLOAD"),
+    Column::new("PODS"),
+    Column::new("CHANGE"),
+    Column::non_empty("CPU"),
+    Column::non_empty("MEMORY"),
+    Column::non_empty("CHECKS"),
+    Column::new("OUTCOME"),
+];
+
+const CHANGE: usize = 4;
+
+/// A narrower terminal shows the values at the expense of each workload's sums and of a common namespace.
+const MIN_WIDTH_FOR_SUMS: usize = 120;
+
+/// The most workloads that a table before a prompt lists.
+const MAX_PROMPT_ROWS: usize = 40;
+
+/// The most refusals, and the most warnings, that are listed.
+const MAX_NOTES: usize = 20;
+
+pub(crate) struct PlanTable<'a> {
+    pub items: &'a [FleetItem],
+    pub min_duration: Duration,
+    /// Whether a prompt follows, which a long table would push off the screen.
+    pub is_abridged: bool,
+    pub flags: &'a ConnectionFlags,
+}
+
+fn is_planned(item: &FleetItem) -> bool {
+    item.outcome.outcome == Outcome::Planned
+}
+
+fn is_refused(item: &FleetItem) -> bool {
+    !is_planned(item) && !item.outcome.is_success()
+}
+
+impl PlanTable<'_> {
+    pub(crate) fn text(&self, columns: usize) -> String {
+        let limit = if self.is_abridged { MAX_PROMPT_ROWS } else { usize::MAX };
+        let hidden = self.items.len().saturating_sub(limit);
+        let more = (hidden > 0).then(|| format!("{} {hidden} more: `plan` lists all", text::ELLIPSIS));
+        let lines = more.into_iter().chain([String::new()]).chain(self.notes()).chain(self.totals());
+        let lines = lines.map(|line| wrap_hanging(&sanitize(&line), columns) + "\n");
+        format!("{}{}", self.table(&self.items[..self.items.len() - hidden], columns), lines.collect::<String>())
+    }
+
+    fn differs<T: PartialEq>(&self, field: impl Fn(&FleetMember) -> &T) -> bool {
+        self.items.iter().any(|item| field(&item.member) != field(&self.items[0].member))
+    }
+
+    /// Values that do not fit continue on the next lines.
+    fn table(&self, items: &[FleetItem], columns: usize) -> Table {
+        let is_wide = columns >= MIN_WIDTH_FOR_SUMS;
+        let shown = (
+            self.differs(|member| &member.context),
+            is_wide || self.differs(|member| &member.workload.namespace),
+            is_wide,
+        );
+        let mut unwrapped = Table::new(COLUMNS, false);
+        for item in items {
+            unwrapped.row(row(item, String::new(), shown));
+        }
+        let room = columns.saturating_sub(unwrapped.width_without(CHANGE));
+        let mut table = Table::new(COLUMNS, false);
+        for item in items {
+            let mut lines = pack(&item.member.short_changes, room).into_iter();
+            table.row(row(item, lines.next().unwrap_or_else(|| "-".to_owned()), shown));
+            for line in lines {
+                table
+                    .row::<9>(std::array::from_fn(|index| if index == CHANGE { line.clone() } else { " ".to_owned() }));
+            }
+        }
+        table.fit(columns, &[(2, TruncateAt::Middle), (0, TruncateAt::Middle), (1, TruncateAt::Middle)]);
+        table
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let with_flags =
+            |member: &FleetMember, text: &str| self.flags.for_member(member.context.as_deref()).add_to(text);
+        let is_multi_context = self.differs(|member| &member.context);
+        let mut explained = self.items.iter().filter(|item| !item.outcome.reason.is_empty()).collect::<Vec<_>>();
+        explained.sort_by_key(|item| !is_refused(item));
+        let reasons = explained.into_iter().map(|FleetItem { member, outcome }| {
+            format!("{}: {}", member_name(member, is_multi_context), with_flags(member, &outcome_text(outcome)))
+        });
+        let planned = || self.items.iter().filter(|item| is_planned(item));
+        let gaps = planned().flat_map(|FleetItem { member, .. }| {
+            member.checks.not_checked.iter().map(move |gap| (member, gap.to_string()))
+        });
+        let warnings = planned().flat_map(|FleetItem { member, outcome }| {
+            let notes = member.notes.iter().filter(|note| **note != outcome.reason);
+            notes.map(move |note| (member, with_flags(member, note)))
+        });
+        let warnings = grouped_by_text(warnings).into_iter().map(|warning| format!("Warning: {warning}"));
+        let notices = planned()
+            .flat_map(|FleetItem { member, .. }| member.notices.iter().map(move |notice| (member, notice.clone())));
+        [reasons.collect(), grouped_by_text(notices), grouped_by_text(gaps), warnings.collect()]
+            .into_iter()
+            .flat_map(abridged)
+            .collect()
+    }
+
+    fn totals(&self) -> Vec<String> {
+        let planned = self.items.iter().filter(|item| is_planned(item)).map(|item| &item.member).collect::<Vec<_>>();
+        let refused = self.items.iter().filter(|item| is_refused(item)).count();
+        let pods = plural(planned.iter().map(|member| member.pods).sum(), "pod");
+        let delta = planned.iter().fold(RequestsDelta::default(), |sum, member| sum.plus(member.requests_delta));
+        let mut parts = vec![format!("{} checked", plural(self.items.len(), "workload"))];
+        parts.extend((refused > 0).then(|| format!("{refused} refused")));
+        let (symbol, effect) = match (planned.len(), refused) {
+            (0, _) => (state_style::WARNING, "nothing would change".to_owned()),
+            (count, 0) => (state_style::GOOD, format!("{count} to change ({pods})")),
+            (count, _) => (state_style::WARNING, format!("{count} to change ({pods})")),
+        };
+        let summary = format!("{symbol} {}, {effect}{}", parts.join(", "), requests_delta_text(delta));
+        let time = (!self.min_duration.is_zero())
+            .then(|| format!("  The rollout takes at least {}.", humantime::format_duration(self.min_duration)));
+        std::iter::once(summary).chain(time).collect()
+    }
+}
+
+fn abridged(mut lines: Vec<String>) -> Vec<String> {
+    let more = lines.len().saturating_sub(MAX_NOTES);
+    lines.truncate(MAX_NOTES);
+    lines.extend((more > 0).then(|| format!("and {more} more: `plan -o wide` shows each workload in full")));
+    lines
+}
+
+/// Joins the texts into lines of at most `room` columns. A text is never split.
+fn pack(texts: &[String], room: usize) -> Vec<String> {
+    let mut lines = Vec::<String>::new();
+    for next in texts {
+        match lines.last_mut() {
+            Some(line) if text::width(line) + 2 + text::width(next) <= room => line.extend([", ", next]),
+            Some(_) | None => lines.push(next.clone()),
+        }
+    }
+    lines
+}
+
+fn row(item: &FleetItem, change: String, (context, namespace, sums): (bool, bool, bool)) -> [String; 9] {
+    let member = &item.member;
+    let cell = |text: &str, is_shown: bool| if is_shown && !text.is_empty() { text.to_owned() } else { "-".to_owned() };
+    let [cpu, memory] = delta_cells(member.requests_delta);
+    let checks = match (!member.checks.evaluators.is_empty(), member.checks.startup) {
+        (true, true) => "metrics,startup",
+        (true, false) => "metrics",
+        (false, true) => "startup",
+        (false, false) => "",
+    };
+    [
+        cell(member.context.as_deref().unwrap_or_default(), context),
+        cell(&member.workload.namespace, namespace),
+        member.workload.to_string(),
+        member.pods.to_string(),
+        change,
+        cell(&cpu, sums),
+        cell(&memory, sums),
+        cell(checks, is_planned(item)),
+        item.outcome.outcome.label().to_owned(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::evidence::scope::{Gap, OptionalCheck, PlannedChecks};
+    use crate::core::fleet::WorkloadOutcome;
+    use crate::core::model::workload::{WorkloadKind, WorkloadRef};
+
+    fn item(index: usize, outcome: Outcome, reason: &str) -> FleetItem {
+        let workload =
+            WorkloadRef { kind: WorkloadKind::Deployment, namespace: "shop".into(), name: format!("web-{index}") };
+        let gap = Gap::whole(OptionalCheck::Startup, "no node has room");
+        let member = FleetMember {
+            pods: 2,
+            short_changes: vec!["cpu 1500m→250m".to_owned(), "memory limit 512Mi→256Mi".to_owned()],
+            checks: PlannedChecks { evaluators: vec!["latency".to_owned()], startup: false, not_checked: vec![gap] },
+            requests_delta: RequestsDelta { millicores: -2500, bytes: 0 },
+            ..FleetMember::new(workload, None)
+        };
+        FleetItem { member, outcome: WorkloadOutcome::new(outcome, reason) }
+    }
+
+    fn render(items: &[FleetItem]) -> String {
+        let flags = ConnectionFlags::default();
+        PlanTable { items, min_duration: Duration::from_mins(12), is_abridged: true, flags: &flags }.text(80)
+    }
+
+    #[test]
+    fn the_values_stay_whole_at_80_columns() {
+        insta::assert_snapshot!(render(&[item(1, Outcome::Planned, ""), item(2, Outcome::Refused, "denied")]), @r"
+        WORKLOAD          PODS  CHANGE                    CHECKS   OUTCOME
+        deployment/web-1  2     cpu 1500m→250m            metrics  planned
+                                memory limit 512Mi→256Mi
+        deployment/web-2  2     cpu 1500m→250m            -        refused
+                                memory limit 512Mi→256Mi
+
+        deployment/web-2 in shop: refused: denied
+        web-1: cannot check startup: no node has room
+        ⚠ 2 workloads checked, 1 refused, 1 to change (2 pods), requests -2500m CPU
+          The rollout takes at least 12m.
+        ");
+    }
+
+    #[test]
+    fn a_plan_that_does_nothing_has_no_check_mark_and_no_saving() {
+        let text = render(&[item(1, Outcome::Refused, "denied")]);
+        assert!(!text.contains(state_style::GOOD) && !text.contains("requests"), "{text}");
+    }
+
+    #[test]
+    fn a_plan_of_500_workloads_fits_on_a_few_screens() {
+        let text = render(&(0..500).map(|index| item(index, Outcome::Planned, "")).collect::<Vec<_>>());
+        assert!(text.lines().count() < 100 && text.lines().all(|line| text::width(line) <= 80), "{text}");
+        assert!(text.contains("460 more") && text.contains("500 to change (1000 pods)"), "{text}");
+    }
+}

@@ -1,0 +1,130 @@
+//! The table of recommended values. It gives up detail until it fits the terminal.
+
+use super::{KEYS, RecommendView, change, marker};
+use crate::core::usage::short_duration;
+use crate::render::fleet::delta_cells;
+use crate::render::term::table::{Column, Table, TruncateAt};
+use crate::render::term::text;
+
+const fn columns(total_cpu: Column, total_memory: Column) -> [Column; 11] {
+    [
+        Column::non_empty("NAMESPACE"),
+        Column::new("WORKLOAD"),
+        Column::non_empty("CONTAINER"),
+        Column::wide("PODS"),
+        Column::wide("DATA"),
+        Column::non_empty("CPU-REQUEST"),
+        Column::non_empty("CPU-LIMIT"),
+        Column::non_empty("MEM-REQUEST"),
+        Column::non_empty("MEM-LIMIT"),
+        total_cpu,
+        total_memory,
+    ]
+}
+
+const WITH_TOTALS: &[Column] = &columns(Column::new("TOTAL-CPU"), Column::new("TOTAL-MEM"));
+const WITHOUT_TOTALS: &[Column] = &columns(Column::wide("TOTAL-CPU"), Column::wide("TOTAL-MEM"));
+
+/// The container, namespace and workload columns, in the order in which they are shortened.
+const NAMES: [(usize, TruncateAt); 3] = [(2, TruncateAt::Middle), (0, TruncateAt::Middle), (1, TruncateAt::Middle)];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    Full,
+    NoTotals,
+    OnlyNewValues,
+}
+
+pub(crate) fn table(view: &RecommendView, wide: bool, line_width: usize) -> Table {
+    for detail in [Detail::Full, Detail::NoTotals] {
+        let mut table = build(view, wide, detail);
+        table.fit(line_width, &NAMES[..1]);
+        if wide || line_width == usize::MAX || table.to_string().lines().all(|line| text::width(line) <= line_width) {
+            return table;
+        }
+    }
+    let mut table = build(view, wide, Detail::OnlyNewValues);
+    table.fit(line_width, &NAMES);
+    table
+}
+
+fn build(view: &RecommendView, wide: bool, detail: Detail) -> Table {
+    let mut table = Table::new(if detail == Detail::Full { WITH_TOTALS } else { WITHOUT_TOTALS }, wide);
+    let shown_if = |is_shown: bool, text: &str| if is_shown { text.to_owned() } else { "-".to_owned() };
+    let shows_containers = wide || view.workloads.iter().any(|workload| workload.containers.len() > 1);
+    for workload in &view.workloads {
+        // The total of the whole workload goes into its first row only; `take` leaves zero for the others.
+        let mut delta = workload.requests_delta.plus(workload.not_resizable_delta);
+        for container in workload.containers.iter().filter(|container| !container.changes().is_empty()) {
+            let [cpu_request, cpu_limit, memory_request, memory_limit] = KEYS.map(|key| {
+                let value = match detail {
+                    Detail::OnlyNewValues => {
+                        container.changes().get(key).map(|value| format!("→{}", key.display(value)))
+                    }
+                    Detail::Full | Detail::NoTotals => change(container, key, "→"),
+                };
+                value.map_or_else(|| "-".to_owned(), |value| value + marker(container, key))
+            });
+            let [cpu, memory] = delta_cells(std::mem::take(&mut delta));
+            table.row([
+                shown_if(view.all_namespaces, &workload.workload.namespace),
+                workload.workload.to_string(),
+                shown_if(shows_containers, &container.name),
+                workload.pods.to_string(),
+                short_duration(container.usage.covered).replace(' ', ""),
+                cpu_request,
+                cpu_limit,
+                memory_request,
+                memory_limit,
+                cpu,
+                memory,
+            ]);
+        }
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::recommend::{Candidate, ContainerRecommendation, Totals, WorkloadRecommendation};
+    use crate::core::testing::{self, parse_resources};
+    use crate::core::usage::UsageSummary;
+
+    #[rstest]
+    #[case::wide_terminal(200, "1500m→120m")]
+    #[case::narrow_terminal(80, "→120m")]
+    fn rows_with_sidecars_fit_the_terminal(#[case] line_width: usize, #[case] want: &str) {
+        let container = |name: &str| ContainerRecommendation {
+            name: name.to_owned(),
+            usage: UsageSummary::default(),
+            current: parse_resources("requests.cpu=1500m,requests.memory=1500Mi,limits.cpu=1500m,limits.memory=1500Mi"),
+            recommended: parse_resources(
+                "requests.cpu=120m,requests.memory=1280Mi,limits.cpu=1250m,limits.memory=1280Mi",
+            ),
+            not_resizable: None,
+            reasons: std::collections::BTreeMap::new(),
+            risks: Vec::new(),
+        };
+        let mut workload = WorkloadRecommendation::new(&Candidate::new(testing::workload(""), Vec::new()), None);
+        "payments-reconciliation-worker".clone_into(&mut workload.workload.name);
+        workload.containers = vec![container("app"), container("cloud-sql-auth-proxy")];
+        let view = RecommendView {
+            span: Duration::ZERO,
+            until: jiff::Timestamp::UNIX_EPOCH,
+            workloads: vec![workload],
+            totals: Totals::default(),
+            notes: Vec::new(),
+            prices: None,
+            usage_histories: Vec::new(),
+            all_namespaces: true,
+            has_prometheus_flags: false,
+        };
+        let table = table(&view, false, line_width).to_string();
+        assert!(table.contains(want) && table.lines().all(|line| text::width(line) <= line_width), "{table}");
+    }
+}

@@ -1,0 +1,46 @@
+//! The totals below the recommended values.
+
+use super::RecommendView;
+use crate::core::model::resources::ResourceKey;
+use crate::core::recommend::{Totals, WorkloadRecommendation};
+use crate::render::fleet::requests_delta_text;
+use crate::render::report::cost_change;
+use crate::render::term::page::Page;
+use crate::render::term::text::plural;
+
+const RESOURCES: [(ResourceKey, &str); 2] =
+    [(ResourceKey::RequestsCpu, "CPU"), (ResourceKey::RequestsMemory, "memory")];
+
+pub(super) fn add(view: &RecommendView, page: &mut Page) {
+    let Totals { change, not_examined, not_resizable } = view.totals;
+    let count = |test: fn(&&WorkloadRecommendation) -> bool| view.workloads.iter().filter(test).count();
+    let changed = count(|workload| workload.recommendation().is_some());
+    let mut lines = vec![format!("{changed} of {} to change", plural(view.workloads.len(), "workload"))];
+    let mut unexamined = Vec::new();
+    for (key, name) in RESOURCES {
+        let Some(before) = change.before.get(key).filter(|before| *before > 0) else { continue };
+        let after = change.after.get(key).unwrap_or(0);
+        if after != before {
+            let ((from, to), sign) = (key.display_pair(before, after), if after < before { '-' } else { '+' });
+            lines.push(format!("{name} requests {from} → {to} ({sign}{})", percent(before.abs_diff(after), before)));
+        }
+        let amount = not_examined.get(key).filter(|amount| *amount > 0);
+        unexamined.extend(amount.map(|amount| format!("{} {name} ({})", key.display(amount), percent(amount, before))));
+    }
+    lines.extend(cost_change(view.prices.as_ref(), &change).map(|cost| format!("cost each month: {cost}")));
+    let manual = count(|workload| workload.containers.iter().any(|container| container.not_resizable.is_some()));
+    if manual > 0 {
+        lines.push(format!("not in place (*): {}{}", plural(manual, "workload"), requests_delta_text(not_resizable)));
+    }
+    if !unexamined.is_empty() {
+        lines.push(format!("not examined: {}", unexamined.join(", ")));
+    }
+    page.fields("total", &lines);
+}
+
+fn percent(part: u64, whole: u64) -> String {
+    match (u128::from(part) * 100 + u128::from(whole) / 2) / u128::from(whole) {
+        0 => "<1%".to_owned(),
+        percent => format!("{percent}%"),
+    }
+}

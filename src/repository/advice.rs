@@ -1,0 +1,90 @@
+//! The next step after a refusal. Flags are advised only after a search with them has succeeded.
+
+use super::discovery::distance::prefer;
+use super::discovery::release::is_manifest;
+use super::error::PlacementError;
+use super::files::{base_name, is_kustomization};
+use super::live::LiveSource;
+use super::{PlacementOptions, Repository};
+use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadRef;
+
+/// The most files that are tried.
+const MAX_CHOICES: usize = 4;
+
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Advice {
+    /// The options with which the edit is made; `None` for a refusal that kapr has no flags to try for.
+    pub choices: Option<Vec<PlacementOptions>>,
+    /// More files may work than were tried.
+    pub has_more: bool,
+    /// The values files of the workload's Helmfile release.
+    pub release_files: Vec<String>,
+}
+
+impl Repository {
+    /// What the user can do about an `error` that `place` returned for the same arguments.
+    pub fn advise(
+        &self,
+        workload: &WorkloadRef,
+        live: &LiveSource,
+        desired: &ContainerResources,
+        options: &PlacementOptions,
+        error: &PlacementError,
+    ) -> Advice {
+        let works = |options: &PlacementOptions| self.place(workload, live, desired, options).is_ok();
+        let or_shared = |options: PlacementOptions| {
+            [options.clone(), PlacementOptions { allow_shared: true, ..options }].into_iter().find(works)
+        };
+        let lookup = self.lookup(workload, live, desired, options);
+        let releases = lookup.helmfile_releases();
+        let own_files = || releases.iter().filter_map(|release| lookup.distinguishing_file(release)).collect();
+        let files: Option<Vec<String>> = match error {
+            PlacementError::Ambiguous { files, .. } | PlacementError::SplitValues { files, .. } => Some(files.clone()),
+            PlacementError::Unconfirmed { .. } if !releases.is_empty() => {
+                let last = releases.iter().find_map(|release| release.values_files().next_back());
+                Some(
+                    Some(own_files())
+                        .filter(|files: &Vec<_>| !files.is_empty())
+                        .unwrap_or_else(|| last.into_iter().map(str::to_owned).collect()),
+                )
+            }
+            PlacementError::Shared { .. }
+            | PlacementError::SideEffect { .. }
+            | PlacementError::Consumed { .. }
+            | PlacementError::Generated { .. } => Some(Vec::new()),
+            _ => None,
+        };
+        let choices = files.as_ref().map(|files| {
+            let named = files.iter().take(MAX_CHOICES).filter_map(|file| or_shared(self.naming(file, options)));
+            let choices = named.collect::<Vec<_>>();
+            let shared = PlacementOptions { allow_shared: true, ..options.clone() };
+            if choices.is_empty() && !options.allow_shared && works(&shared) { vec![shared] } else { choices }
+        });
+        let selected = lookup.select_in_helmfiles().and_then(Result::ok);
+        let id = selected.as_ref().and_then(|selected| selected.resolved.leaf.helmfile());
+        let mut own = releases.clone();
+        own.retain(|release| id.is_none_or(|id| release.is(id)));
+        prefer(
+            &mut own,
+            |release| matches!(error, PlacementError::Unconfirmed { origin, .. } if *origin == release.label()),
+        );
+        let mut release_files = Vec::new();
+        for release in own {
+            let files = release.values_files().map(str::to_owned).chain([release.environment.root.clone()]);
+            release_files.extend(files.filter(|file| !release_files.contains(file)).collect::<Vec<_>>());
+        }
+        Advice { choices, has_more: files.is_some_and(|files| files.len() > MAX_CHOICES), release_files }
+    }
+
+    /// The options with `file` as `--values-file` if it holds Helm values, and otherwise as `--file`.
+    fn naming(&self, file: &str, options: &PlacementOptions) -> PlacementOptions {
+        let is_values = self.catalog.files.text(file).is_some_and(|text| !is_manifest(text))
+            && !is_kustomization(file)
+            && base_name(file) != "Chart.yaml"
+            && !self.catalog.helmfiles.state_files.contains(file)
+            && !self.catalog.files.text(file).is_some_and(|text| text.contains("\"apiVersion\""));
+        let (file, values_file) = if is_values { (None, Some(file.to_owned())) } else { (Some(file.to_owned()), None) };
+        PlacementOptions { file, values_file, ..options.clone() }
+    }
+}

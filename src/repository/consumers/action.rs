@@ -1,0 +1,188 @@
+//! What a statement appears to do with a path.
+
+use super::destination::has_destination;
+use super::kind::Kind;
+use super::statement::{PARAMETER, Statement, Text, VARIABLE};
+use crate::repository::files::{base_name, is_yaml};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Action {
+    /// It lints, lists or prints the path, or is triggered by it.
+    Checks,
+    Reads,
+    /// It changes something else in the file, such as an image tag, and keeps the resources.
+    Amends,
+    Deploys,
+    Downloads,
+    Writes,
+}
+
+/// Tools and flags that neither write nor deploy a file, wherever they are in a command.
+const LINTERS: &str = "yamllint yamlfmt prettier kubeconform kubeval kube-linter kube-score kubesec conftest trivy checkov \
+    polaris pluto datree helm-docs ct hashFiles --dry-run";
+
+/// Commands and keys that do neither. As arguments they mean something else, such as the environment `test`.
+const CHECK_COMMANDS: &str = "git echo printf print console.log ls cd pushd mkdir test grep rm diff kustomize -f -d -e \
+    name: description: desc: working-directory: if:";
+
+/// The subcommands of a deploy tool that do neither.
+const CHECK_VERBS: &str = "lint unittest dependency dep diff delete uninstall template build kustomize";
+
+/// Commands of a pipeline that only pass text on.
+const FILTERS: &str = "cat find yq jq sed awk tr cut sort uniq head tail wc envsubst";
+
+/// The words that may precede a command.
+const PREFIXES: &str = "- ! run: cmd: command: script: if elif then else do while sudo time xargs";
+
+/// The keys of a CI workflow that list the paths which start it.
+const TRIGGERS: [&str; 6] = ["on:", "paths:", "paths-ignore:", "changes:", "filters:", "trigger:"];
+
+/// Each tool with the subcommands that deploy.
+const DEPLOY_COMMANDS: [(&str, &str); 9] = [
+    ("kubectl", "apply create replace"),
+    ("oc", "apply create replace process"),
+    ("k", "apply create replace"),
+    ("helm", "install upgrade"),
+    ("helmfile", "apply sync"),
+    ("argocd", "create set"),
+    ("flux", "create"),
+    ("skaffold", "run dev"),
+    ("werf", "converge"),
+];
+
+const WRITING_CALLS: [&str; 7] =
+    ["write_text", "write_bytes", "writeFile", "WriteFile", "File.write", "Set-Content", "Out-File"];
+
+fn is_in(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|known| known == word)
+}
+
+/// `is_ancestor`: the word at `index` names a directory above that of the file.
+pub(super) fn action(text: &Text, statement: &Statement, index: usize, is_ancestor: bool) -> Action {
+    let words = statement.words.iter().map(String::as_str).collect::<Vec<_>>();
+    let has = |list: &str| words.iter().any(|word| is_in(list, base_name(word)));
+    if let Some(action) = write(text, &words, index) {
+        return action;
+    }
+    let line = |index: usize| text.lines().get(index).map_or("", |line| line.trim().trim_start_matches("- "));
+    let is_trigger = |index| TRIGGERS.iter().any(|key| line(index).starts_with(key));
+    let is_label = words.iter().find(|word| **word != "-").is_some_and(|word| is_in("name: description: desc:", word));
+    if is_label
+        || text.kind == Kind::Script
+            && text.headings(statement.line).into_iter().chain([statement.line]).any(is_trigger)
+    {
+        return Action::Checks;
+    }
+    let is_piped = words.contains(&"|");
+    let is_check = words.rsplit(|word| *word == "|").take(1).any(|last| last.contains(&"--dry-run"))
+        || !is_piped && has("echo printf print diff");
+    let commands = commands_from(&words, index);
+    let only_checks = commands.iter().any(|command| is_check_command(command))
+        && commands.iter().all(|command| is_check_command(command) || is_in(FILTERS, program(command)));
+    let is_deploy_word = |word: &&str| {
+        let name = base_name(word).to_lowercase();
+        let is_apply = name.split('.').next() == Some("apply");
+        (is_apply || name.split(['-', '_', '.']).any(|part| part == "deploy")) && !name.ends_with(':')
+    };
+    let downstream = commands.iter().skip(1).flat_map(|command| command.iter().take(2));
+    let runs_deploy_script = text.kind == Kind::Script && words[..index].iter().chain(downstream).any(is_deploy_word);
+    let deploys =
+        DEPLOY_COMMANDS.iter().any(|(tool, verbs)| has(tool) && has(verbs)) || runs_deploy_script && !only_checks;
+    if deploys && !is_check {
+        return if is_ancestor && !has("-R --recursive") { Action::Checks } else { Action::Deploys };
+    }
+    // A step of a workflow that is configured with fields instead of a command.
+    let is_deploy_step = |index| {
+        let is_tool = ["deploy", "helm", "kubectl"].iter().any(|word| line(index).contains(word));
+        is_tool
+            && (line(index).starts_with("uses:")
+                || line(index).starts_with("task:")
+                || line(index).contains("builders/"))
+    };
+    let is_configured = match text.kind {
+        Kind::DeployTool => true,
+        Kind::Script => text.surroundings(statement.line).into_iter().any(is_deploy_step),
+        Kind::Other => has_destination(text, statement),
+        Kind::Manifest => false,
+    };
+    // Rendered output that is kept may be deployed later.
+    let keeps_output =
+        words.windows(2).any(|pair| is_in("> -o --output --output-dir", pair[0]) && pair[1] != "/dev/null");
+    if is_configured && !is_ancestor {
+        Action::Deploys
+    } else if only_checks && !(keeps_output && has("template build kustomize")) {
+        Action::Checks
+    } else {
+        Action::Reads
+    }
+}
+
+/// The command that has the word at `index`, and those that its output is piped to.
+fn commands_from<'a>(words: &'a [&'a str], index: usize) -> Vec<&'a [&'a str]> {
+    let start = words[..index].iter().rposition(|word| *word == "|").map_or(0, |pipe| pipe + 1);
+    words[start..].split(|word| *word == "|").collect()
+}
+
+fn program<'a>(command: &[&'a str]) -> &'a str {
+    command.iter().find(|word| !is_in(PREFIXES, word)).map_or("", |word| base_name(word))
+}
+
+fn is_check_command(command: &[&str]) -> bool {
+    let has = |list: &str| command.iter().any(|word| is_in(list, base_name(word)));
+    let runs_tool = has("kustomize") || DEPLOY_COMMANDS.iter().any(|(tool, _)| has(tool));
+    has(LINTERS) || is_in(CHECK_COMMANDS, program(command)) || runs_tool && has(CHECK_VERBS)
+}
+
+fn write(text: &Text, words: &[&str], index: usize) -> Option<Action> {
+    let has = |list: &str| words.iter().any(|word| is_in(list, base_name(word)));
+    let previous = index.checked_sub(1).map_or("", |previous| words[previous]);
+    let command = words[..index].rsplit(|word| *word == "|").next().unwrap_or_default();
+    let runs = |list: &str| command.iter().any(|word| is_in(list, base_name(word)));
+    // An expression may contain a `|`, so the editor need not be in `command`.
+    let editor = words[..index].iter().rposition(|word| is_in("sed gsed yq perl dasel", base_name(word)));
+    let end = words[index..].iter().position(|word| *word == "|").map_or(words.len(), |pipe| index + pipe);
+    let expression = editor.map_or(&[][..], |start| &words[start..end]);
+    let is_in_place =
+        |word: &&str| ["-i", "-pi", "-Ei", "-ri", "--in-place", "--inplace"].iter().any(|flag| word.starts_with(flag));
+    let is_piped_on = command.iter().any(|word| is_in("kubectl helm oc", base_name(word)));
+    if previous == "append" || expression.iter().any(is_in_place) && !is_piped_on {
+        // Only the expression counts, and not the names of the files.
+        let parts = if previous == "append" { words } else { expression };
+        let is_expression = |word: &&&str| **word != words[index] && !is_yaml(word);
+        let text = parts.iter().filter(is_expression).map(|word| word.to_lowercase()).collect::<Vec<_>>();
+        let sets_resources = |word: &String| {
+            is_in("load eval-all ea --from-file", word)
+                || ["cpu", "memory", "resources", "requests", "limits"].iter().any(|key| word.contains(key))
+        };
+        return Some(if text.iter().any(sets_resources) { Action::Writes } else { Action::Amends });
+    }
+    let is_copy = runs("cp mv rsync shutil.copy shutil.copyfile") && index + 1 == words.len();
+    let opens_to_write =
+        words.iter().any(|word| word.ends_with("open")) && words[index..].iter().any(|word| is_in("w wb w+", word));
+    let is_call_target =
+        |call: &&str| previous.contains(call) || words.get(index + 1).is_some_and(|next| next.contains(call));
+    let is_output = is_in("> -o -O --output --output-dir --output-file --out dest: output:", previous)
+        || previous == "filename" && text.kind == Kind::DeployTool
+        || runs("tee sponge")
+        || WRITING_CALLS.iter().any(is_call_target);
+    if !is_output && !is_copy && !opens_to_write {
+        return None;
+    }
+    // A script that creates a file under a name of the caller's choice is scaffolding, and runs once.
+    let is_scaffolding = words[index].contains([VARIABLE, PARAMETER]) && (is_copy || has("cat"));
+    let is_into_directory = is_copy && !words[index].contains(".y") && !words[index].contains(".json");
+    Some(if is_scaffolding || is_into_directory {
+        Action::Amends
+    } else if has("curl wget") {
+        Action::Downloads
+    } else {
+        Action::Writes
+    })
+}
+
+/// The positions of the values files in a helm command.
+pub(super) fn helm_values(statement: &Statement) -> Vec<usize> {
+    let words = &statement.words;
+    let is_helm = words.iter().any(|word| base_name(word) == "helm");
+    (1..words.len()).filter(|index| is_helm && is_in("-f --values", &words[index - 1])).collect()
+}

@@ -1,0 +1,210 @@
+//! Where a statement appears to deploy: the namespace, cluster, release and environment that it or its surroundings name.
+
+use std::collections::BTreeSet;
+
+use super::kind::Kind;
+use super::stages::{PRODUCTION, stages, stages_of_title};
+use super::statement::{PARAMETER, Statement, Text, VARIABLE, words};
+use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::files::base_name;
+use crate::repository::json;
+use crate::repository::render::build::Build;
+
+const NAMESPACE_KEYS: &str = "-n --namespace --dest-namespace namespace namespace: release_namespace: targetNamespace:";
+const CLUSTER_KEYS: &str = "--context --kube-context --cluster --dest-server use-context kubectx \
+    context context: kubeContext: kube_context config_context cluster cluster:";
+const KUBECONFIG_KEYS: &str = "--kubeconfig KUBECONFIG";
+const ENVIRONMENT_KEYS: &str = "environment environment: env env:";
+
+/// Keys that repeat a deployment for several targets.
+const REPEAT_KEYS: &str =
+    "for_each loop: with_items: targetCustomizations: environments: environments clusters: clusters";
+
+/// Signs of a cluster that exists only for a test run.
+const DISPOSABLE: [&str; 8] =
+    ["kind create", "kind load", "kind-", "minikube", "k3d", "e2e", "docker-desktop", "Tiltfile"];
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Destination {
+    namespace: Option<String>,
+    cluster: Option<String>,
+    kubeconfig: Option<String>,
+    release: Option<String>,
+    environment: Option<String>,
+    /// The common environments that are mentioned.
+    stages: BTreeSet<&'static str>,
+    /// The same file goes to several places.
+    pub is_repeated: bool,
+    pub is_disposable: bool,
+}
+
+impl Destination {
+    /// Where the workload runs. Without a sign of its environment, it is assumed to be in production.
+    pub(super) fn own(lookup: &Lookup<'_>, selected: &CandidateSource, file: &str) -> Self {
+        let (live, namespace) = (lookup.live, &lookup.workload.namespace);
+        let names = [
+            namespace,
+            file,
+            &lookup.workload.name,
+            &selected.pipeline.label(),
+            live.context.as_deref().unwrap_or_default(),
+        ];
+        let mut stages = names.iter().flat_map(|name| stages(name)).collect::<BTreeSet<_>>();
+        if stages.is_empty() {
+            stages.insert(PRODUCTION);
+        }
+        let is_helm = matches!(selected.resolved.leaf, Build::Helm(_));
+        // A flag does not change the namespace of a manifest that has one.
+        let is_pinned = !is_helm && selected.rendered.as_ref().and_then(json::namespace).is_some();
+        Self {
+            namespace: (!is_pinned).then(|| live.release_namespace().unwrap_or(namespace).to_owned()),
+            cluster: live.context.clone(),
+            release: live.release_name().map(str::to_owned),
+            stages,
+            ..Self::default()
+        }
+    }
+
+    /// `index`: the position of the path. `is_fixed`: the path stands for the same files in every environment.
+    pub(super) fn of(text: &Text, statement: &Statement, index: usize, is_fixed: bool) -> Self {
+        let mut own = statement.words.clone();
+        own[index].clear();
+        let mut destination = Self::default();
+        destination.read(&[own.clone()], is_fixed);
+        let (lines, headings) = (text.lines(), text.headings(statement.line));
+        for index in text.surroundings(statement.line).into_iter().filter(|index| *index != statement.line) {
+            // The value may be nested, as in `environment:` with `name: prod` below it.
+            let nested = lines.get(index + 1).and_then(|next| next.trim().strip_prefix("name:"));
+            let line = [&lines[index], nested.filter(|_| lines[index].ends_with(':')).unwrap_or_default()].concat();
+            let variants = text.expand(&line).iter().map(|line| words(line)).collect::<Vec<_>>();
+            let first = variants[0].iter().find(|word| *word != "-").map_or("", String::as_str);
+            // The flags of a neighboring command are not those of this one.
+            let is_setting = is_in(&[NAMESPACE_KEYS, CLUSTER_KEYS, KUBECONFIG_KEYS, ENVIRONMENT_KEYS], first);
+            if is_setting
+                || index < statement.line
+                    && ["use-context", "kubectx", "KUBECONFIG="].iter().any(|word| line.contains(word))
+            {
+                destination.read(&variants, is_fixed);
+            }
+            destination.is_repeated |= is_fixed && text.kind != Kind::Script && is_in(&[REPEAT_KEYS], first);
+        }
+        let is_name = |index: &usize| {
+            text.kind != Kind::Script && lines[*index].trim_start_matches([' ', '-']).starts_with("name:")
+        };
+        let names = text.surroundings(statement.line).into_iter().filter(is_name).collect::<Vec<_>>();
+        let titles =
+            headings.iter().chain(&names).map(|index| lines[*index].as_str()).filter(|line| !line.contains(" in "));
+        let titles = titles.collect::<Vec<_>>();
+        let label = [text.file.clone(), titles.join(" "), own.join(" ")].join(" ");
+        // What names the cluster says more than the name of the file or of a job.
+        let named = [&destination.namespace, &destination.cluster, &destination.environment];
+        let kubeconfig = destination.kubeconfig.as_deref().map(base_name);
+        destination.stages =
+            named.into_iter().flatten().map(String::as_str).chain(kubeconfig).flat_map(stages).collect();
+        if destination.stages.is_empty() {
+            let paths = arguments(&own).chain([text.file.as_str()]).flat_map(|path| path.split('/'));
+            destination.stages = paths.chain(titles).flat_map(stages_of_title).collect();
+        }
+        let has_one_purpose = !text.is_makefile() && destination.cluster.is_none() && destination.environment.is_none();
+        destination.is_disposable =
+            DISPOSABLE.iter().any(|sign| label.contains(sign) || has_one_purpose && text.text.contains(sign));
+        // Flux installs this release, so it is not the one that is being edited.
+        destination.is_repeated |= text.text.contains("kind: HelmRelease");
+        destination
+    }
+
+    /// Takes what is still unknown from a line. `variants`: its words for each value of its variables.
+    fn read(&mut self, variants: &[Vec<String>], is_path_fixed: bool) {
+        let fields = [
+            (&mut self.namespace, Some(NAMESPACE_KEYS)),
+            (&mut self.cluster, Some(CLUSTER_KEYS)),
+            (&mut self.kubeconfig, Some(KUBECONFIG_KEYS)),
+            (&mut self.environment, Some(ENVIRONMENT_KEYS)),
+            (&mut self.release, None),
+        ];
+        for (field, keys) in fields.into_iter().filter(|(field, _)| field.is_none()) {
+            let value = |words| keys.map_or_else(|| release_name(words), |keys| value_after(words, keys));
+            let mut values = variants.iter().filter_map(|words| value(words)).collect::<BTreeSet<_>>();
+            values.retain(|value| !value.contains(VARIABLE) || value.contains(PARAMETER));
+            self.is_repeated |=
+                is_path_fixed && (values.len() > 1 || values.iter().any(|value| value.contains(PARAMETER)));
+            let is_literal = |value: &&str| {
+                !value.contains([PARAMETER, ':'])
+                    && !value.starts_with("var.")
+                    && !value.starts_with("local.")
+                    && value.rsplit_once('.').is_none_or(|(_, field)| field != "name")
+            };
+            *field = values.pop_first().filter(|value| values.is_empty() && is_literal(value)).map(str::to_owned);
+        }
+    }
+
+    /// Whether this is not where the workload runs. The names of contexts differ between machines, so only the
+    /// environment that a name mentions counts.
+    pub(super) fn is_other_than(&self, own: &Self) -> bool {
+        let is_same_cluster = self.cluster.is_some() && self.cluster == own.cluster;
+        let is_other_cluster = !self.stages.is_empty() && self.stages.is_disjoint(&own.stages);
+        self.is_repeated
+            || differ(self.namespace.as_ref(), own.namespace.as_ref())
+            || differ(self.release.as_ref(), own.release.as_ref())
+            || is_other_cluster && !is_same_cluster
+    }
+
+    /// Whether two statements deploy to different places.
+    pub(super) fn differs_from(&self, other: &Self) -> bool {
+        let fields = |one: &Self| {
+            [&one.namespace, &one.cluster, &one.kubeconfig, &one.release, &one.environment].map(Clone::clone)
+        };
+        fields(self).iter().zip(&fields(other)).any(|(left, right)| differ(left.as_ref(), right.as_ref()))
+    }
+}
+
+/// Whether an unknown configuration says where the path in this statement goes.
+pub(super) fn has_destination(text: &Text, statement: &Statement) -> bool {
+    let names_target = |index: usize| {
+        let words = words(&text.lines()[index]);
+        words
+            .iter()
+            .take(2)
+            .any(|word| is_in(&["namespace namespace: cluster cluster: environment environment:", REPEAT_KEYS], word))
+    };
+    let is_stage = |index: &usize| stages(&text.lines()[*index]).next().is_some();
+    text.surroundings(statement.line).into_iter().any(names_target)
+        || text.mentions_deploying && text.headings(statement.line).iter().any(is_stage)
+}
+
+fn differ(left: Option<&String>, right: Option<&String>) -> bool {
+    left.zip(right).is_some_and(|(left, right)| left != right)
+}
+
+fn is_in(lists: &[&str], word: &str) -> bool {
+    lists.iter().flat_map(|list| list.split_whitespace()).any(|known| known == word)
+}
+
+/// The words of a command, without the chart values that it sets and the location of its kubeconfig.
+fn arguments(words: &[String]) -> impl Iterator<Item = &str> {
+    let mut is_value = false;
+    words.iter().map(String::as_str).filter(move |word| {
+        if word.starts_with('-') || *word == "|" {
+            is_value = word.starts_with("--set") || *word == "--kubeconfig";
+        }
+        !is_value && !word.starts_with("/dev/")
+    })
+}
+
+fn value_after<'a>(words: &'a [String], keys: &str) -> Option<&'a str> {
+    // A number follows the `-n` of xargs or head.
+    let is_value = |word: &str| !word.starts_with('-') && !word.is_empty() && word.parse::<u16>().is_err();
+    let pair = words.windows(2).find(|pair| is_in(&[keys], &pair[0]) && is_value(&pair[1]))?;
+    Some(&pair[1])
+}
+
+/// The first argument of `helm install` or `helm upgrade`.
+fn release_name(words: &[String]) -> Option<&str> {
+    const SWITCHES: &str =
+        "-i --install --wait --atomic --create-namespace --debug --force --cleanup-on-fail --reuse-values";
+    let start = words.iter().position(|word| base_name(word) == "helm")?;
+    let verb = start + words[start..].iter().position(|word| word == "install" || word == "upgrade")?;
+    // After any other flag, it is not clear which word is its value.
+    let first = words[verb + 1..].iter().find(|word| !is_in(&[SWITCHES], word))?;
+    Some(first.as_str()).filter(|name| !name.is_empty() && !name.starts_with(['-', '.']) && !name.contains('/'))
+}

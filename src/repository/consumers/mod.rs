@@ -1,0 +1,313 @@
+//! The tracked files that refer to an edited file, and that kapr does not render: scripts, Makefiles, CI workflows and
+//! the configuration of other deploy tools. They are only read as text, so each verdict is what the file appears to do.
+
+mod action;
+mod destination;
+mod helmfile;
+mod kind;
+mod listing;
+mod paths;
+mod stages;
+mod statement;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use self::action::{Action, action, helm_values};
+use self::destination::Destination;
+use self::kind::Kind;
+use self::paths::{Match, Reference};
+use self::statement::{Statement, Text};
+use super::discovery::catalog::Catalog;
+use super::discovery::distance::contradictions;
+use super::discovery::helmfile::DEFAULT_ENVIRONMENT;
+use super::discovery::select::{CandidateSource, Lookup};
+use super::files::{ancestors, base_name, folder};
+use super::json;
+use super::render::build::{Build, ChartSource, HelmBuild};
+use super::render::helm::user_values;
+
+/// What a consumer appears to do with the edited file, least serious first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Usage {
+    Reads,
+    /// It may be what deploys this workload, or it may deploy the file elsewhere.
+    MayDeploy,
+    DeploysElsewhere,
+    /// It replaces the file with a download. Unlike generated output, that has no source here.
+    Downloads,
+    Writes,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Consumer {
+    pub file: String,
+    pub line: usize,
+    pub usage: Usage,
+}
+
+impl fmt::Display for Consumer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {} of {}", self.line, self.file)
+    }
+}
+
+/// The files that may be consumers.
+#[derive(Debug, Default)]
+pub(crate) struct Consumers {
+    texts: Vec<Text>,
+}
+
+impl Consumers {
+    pub(crate) fn read(catalog: &Catalog) -> Self {
+        let text = |file: &str| kind::read(catalog, file).map(|(kind, text)| Text::new(file, kind, &text));
+        Self { texts: catalog.files.under("").filter_map(text).collect() }
+    }
+
+    /// The scripts, Makefiles and CI workflows, each with its text.
+    pub(crate) fn scripts(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.texts.iter().filter(|text| text.kind == Kind::Script).map(|text| (text.file.as_str(), text.text.as_str()))
+    }
+
+    /// Whether a script deploys a helmfile without naming an environment.
+    pub(crate) fn deploys_default_environment(&self, root: &str) -> bool {
+        let scripts = self.texts.iter().filter(|text| text.kind == Kind::Script);
+        scripts.flat_map(|text| helmfile::commands(text, root)).any(|command| command.environment.is_none())
+    }
+
+    /// The consumers of `file`, each with its most serious use. `differs` tells whether the edit changes the output of
+    /// a build; `None` if that cannot be rendered.
+    pub(crate) fn of(
+        &self,
+        lookup: &Lookup<'_>,
+        selected: &CandidateSource,
+        file: &str,
+        differs: &dyn Fn(&Build) -> Option<bool>,
+    ) -> Vec<Consumer> {
+        let edited = EditedFile::new(lookup, selected, file, differs);
+        let names = edited.names();
+        let mut uses = Vec::new();
+        for text in self.texts.iter().filter(|text| text.file != file && !edited.own_inputs.contains(&text.file)) {
+            for statement in text.statements(&names) {
+                uses.extend(edited.usage(text, &statement).map(|(usage, destination)| {
+                    (Consumer { file: text.file.clone(), line: statement.line + 1, usage }, destination)
+                }));
+            }
+        }
+        for text in self.texts.iter().filter(|text| text.kind == Kind::Script) {
+            uses.extend(edited.helmfile_deployments(text));
+        }
+        // Of two commands that deploy the file to different places, at most one is for this environment.
+        let destinations = uses.iter().filter_map(|(_, destination)| destination.clone()).collect::<Vec<_>>();
+        let is_conflicting = |one: &Destination| destinations.iter().any(|other| one.differs_from(other));
+        if uses.iter().all(|(consumer, _)| consumer.usage != Usage::DeploysElsewhere)
+            && let Some((consumer, _)) = uses.iter_mut().rfind(|(_, place)| place.as_ref().is_some_and(is_conflicting))
+        {
+            consumer.usage = Usage::DeploysElsewhere;
+        }
+        let mut by_file = BTreeMap::<String, Consumer>::new();
+        for (consumer, _) in uses {
+            if by_file.get(&consumer.file).is_none_or(|known| known.usage < consumer.usage) {
+                by_file.insert(consumer.file.clone(), consumer);
+            }
+        }
+        by_file.into_values().collect()
+    }
+}
+
+/// A path through which a command reads the edited file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Route {
+    File,
+    Chart,
+    /// Holds the kustomization file.
+    Kustomization(String),
+    Directory,
+    /// A directory further up, which counts only for a command that descends into it.
+    Ancestor,
+}
+
+struct EditedFile<'a> {
+    lookup: &'a Lookup<'a>,
+    selected: &'a CandidateSource,
+    differs: &'a dyn Fn(&Build) -> Option<bool>,
+    routes: Vec<(String, Route)>,
+    /// The files that this workload is rendered from.
+    own_inputs: BTreeSet<String>,
+    own_destination: Destination,
+}
+
+impl<'a> EditedFile<'a> {
+    fn new(
+        lookup: &'a Lookup<'a>,
+        selected: &'a CandidateSource,
+        file: &str,
+        differs: &'a dyn Fn(&Build) -> Option<bool>,
+    ) -> Self {
+        let (catalog, files) = (lookup.catalog, lookup.snapshot.files);
+        let mut routes = vec![(file.to_owned(), Route::File)];
+        routes.extend(files.links_to(file).into_iter().map(|link| (link.to_owned(), Route::File)));
+        let own_kustomization = files.kustomization(folder(file)).filter(|kustomization| kustomization == file);
+        for reader in catalog.readers(file).map(str::to_owned).chain(own_kustomization) {
+            routes.push((folder(&reader).to_owned(), Route::Kustomization(reader)));
+        }
+        if files.is_default_values(file) || files.is_chart_template(file) {
+            let charts = ancestors(file).chain([""]).filter(|directory| files.is_chart(directory));
+            routes.extend(charts.map(|chart| (chart.to_owned(), Route::Chart)));
+        } else if routes.iter().all(|(path, _)| path != folder(file)) && !files.is_chart(folder(file)) {
+            routes.push((folder(file).to_owned(), Route::Directory));
+        }
+        routes.extend(ancestors(file).skip(1).map(|directory| (directory.to_owned(), Route::Ancestor)));
+        let inputs = selected.resolved.builds().flat_map(|build| catalog.inputs(build).ordered.clone());
+        // A chart's directory may also hold the scripts that deploy it.
+        let is_modelled = |input: &String| {
+            base_name(input) == "Chart.yaml"
+                || files.chart_of(input).is_none()
+                || catalog.helmfiles.inputs.contains(input)
+        };
+        let (own_inputs, own_destination) =
+            (inputs.filter(is_modelled).collect(), Destination::own(lookup, selected, file));
+        Self { lookup, selected, differs, routes, own_inputs, own_destination }
+    }
+
+    /// Words of which a line without variables or globs must contain one to refer to the file.
+    fn names(&self) -> BTreeSet<&str> {
+        self.routes.iter().map(|(path, _)| base_name(path)).filter(|name| !name.is_empty()).collect()
+    }
+
+    /// The most serious use of the file in a statement, and where it deploys the file.
+    fn usage(&self, text: &Text, statement: &Statement) -> Option<(Usage, Option<Destination>)> {
+        let mut uses = Vec::new();
+        for index in 0..statement.words.len() {
+            let Some(reference) = Reference::at(text, statement, index) else { continue };
+            for (path, route) in &self.routes {
+                let Some(certainty) = reference.matches(path, *route == Route::File) else { continue };
+                let usage = match action(text, statement, index, *route == Route::Ancestor) {
+                    Action::Checks => continue,
+                    Action::Deploys => {
+                        let is_in_checkout = reference.is_in_checkout(path, self.lookup.snapshot.files);
+                        let certainty = if is_in_checkout { Match::Certain } else { certainty };
+                        uses.extend(self.deployment(text, statement, &reference, route, certainty));
+                        continue;
+                    }
+                    _ if *route == Route::Ancestor || certainty == Match::Possible && *route != Route::File => continue,
+                    Action::Writes if certainty == Match::Certain => Usage::Writes,
+                    Action::Downloads if certainty == Match::Certain => Usage::Downloads,
+                    // A script that renders another overlay is accounted for if the overlay does not change.
+                    _ if matches!(route, Route::Kustomization(file) if self.other_overlay(file) == Some(false)) => {
+                        continue;
+                    }
+                    Action::Reads if text.mentions_deploying => Usage::MayDeploy,
+                    _ => Usage::Reads,
+                };
+                uses.push((usage, None));
+            }
+        }
+        uses.into_iter().max_by_key(|(usage, _)| *usage)
+    }
+
+    /// The commands that send this workload's Helmfile environment to a cluster or namespace of their choice.
+    fn helmfile_deployments(&self, text: &Text) -> Vec<(Consumer, Option<Destination>)> {
+        let Some(own) = self.selected.resolved.leaf.helmfile().map(|id| &id.environment) else { return Vec::new() };
+        let deployment = |command: helmfile::Command| {
+            let statement = &command.statement;
+            let has_own_name = command.environment.as_deref().unwrap_or(DEFAULT_ENVIRONMENT) == own.name;
+            if !command.has_target || !has_own_name && !command.has_variable_environment() {
+                return None;
+            }
+            let consumer = |usage| Consumer { file: text.file.clone(), line: statement.line + 1, usage };
+            // A variable that chooses the values may choose the target with them.
+            let has_own_values = has_own_name && own.variable.as_ref().is_none_or(|own| statement.words.contains(own));
+            let destination = Destination::of(text, statement, command.index, true);
+            if !has_own_values || destination.is_disposable {
+                return Some((consumer(Usage::MayDeploy), None));
+            }
+            // The name of a declared environment already says that the command is for this one.
+            let is_elsewhere = destination.is_repeated
+                || command.environment.is_none() && destination.is_other_than(&self.own_destination);
+            Some((consumer(if is_elsewhere { Usage::DeploysElsewhere } else { Usage::MayDeploy }), Some(destination)))
+        };
+        helmfile::commands(text, &own.root).into_iter().filter_map(deployment).collect()
+    }
+
+    /// Whether the output of a kustomization changes; `None` if it is this workload's, or cannot be rendered.
+    fn other_overlay(&self, kustomization: &str) -> Option<bool> {
+        let is_own = |build: &Build| matches!(build, Build::Manifests(own) if own.entries.iter().any(|entry| entry == kustomization));
+        if self.selected.resolved.builds().any(is_own) { None } else { (self.differs)(&Build::of_file(kustomization)) }
+    }
+
+    fn deployment(
+        &self,
+        text: &Text,
+        statement: &Statement,
+        reference: &Reference,
+        route: &Route,
+        certainty: Match,
+    ) -> Option<(Usage, Option<Destination>)> {
+        let destination = Destination::of(text, statement, reference.index, reference.is_fixed);
+        let other_build = match route {
+            Route::Kustomization(file) => self.other_overlay(file),
+            Route::File | Route::Chart => self.other_release(text, statement, reference, route),
+            Route::Directory | Route::Ancestor => None,
+        };
+        if other_build == Some(false) {
+            return None;
+        }
+        if certainty == Match::Possible || destination.is_disposable {
+            return Some((Usage::MayDeploy, None));
+        }
+        let is_elsewhere =
+            other_build == Some(true) && reference.is_fixed || destination.is_other_than(&self.own_destination);
+        Some((if is_elsewhere { Usage::DeploysElsewhere } else { Usage::MayDeploy }, Some(destination)))
+    }
+
+    /// For a helm command with values files that this release does not have: whether its output changes.
+    fn other_release(&self, text: &Text, statement: &Statement, reference: &Reference, route: &Route) -> Option<bool> {
+        let Build::Helm(own) = &self.selected.resolved.leaf else { return None };
+        let (snapshot, file) = (self.lookup.snapshot, &self.routes[0].0);
+        // One list of values files for each file that a variable in a path may stand for.
+        let mut variants = vec![Vec::<String>::new()];
+        for index in helm_values(statement) {
+            let mut found = Reference::at(text, statement, index)?.files(snapshot.files);
+            if index == reference.index {
+                found = vec![file.clone()];
+            }
+            let extend = |layers: &Vec<String>| {
+                found.iter().map(|file| [&layers[..], std::slice::from_ref(file)].concat()).collect::<Vec<_>>()
+            };
+            if !found.is_empty() && variants.len() * found.len() <= MAX_VARIANTS {
+                variants = variants.iter().flat_map(extend).collect();
+            }
+        }
+        let count = variants.len();
+        let build = |files| HelmBuild {
+            chart: own.chart.clone(),
+            release_name: own.release_name.clone(),
+            namespace: own.namespace.clone(),
+            files,
+            ..HelmBuild::default()
+        };
+        let is_other = |other: &HelmBuild| {
+            let above = other.files.iter().rev().take_while(|layer| *route == Route::Chart || *layer != file);
+            let mut unknown = above.filter(|layer| !self.own_inputs.contains(*layer) && !own.files.contains(layer));
+            unknown.any(|layer| {
+                let values = user_values(snapshot, &build(vec![layer.clone()]));
+                let installed = self.lookup.installed_values();
+                installed.is_none_or(|installed| {
+                    contradictions(&values, installed.config) > 0
+                        || json::leaves(&values).keys().any(|path| json::get(installed.config, path).is_null())
+                })
+            })
+        };
+        let others = variants.into_iter().map(build).filter(is_other).collect::<Vec<_>>();
+        let changes = |other: &HelmBuild| {
+            let is_rendered = matches!(other.chart, ChartSource::Local(_));
+            let rendered = is_rendered.then(|| (self.differs)(&Build::Helm(other.clone()))).flatten();
+            rendered.unwrap_or(true)
+        };
+        if others.iter().any(changes) { Some(true) } else { (others.len() == count).then_some(false) }
+    }
+}
+
+/// The most combinations of values files that are compared for one command.
+const MAX_VARIANTS: usize = 16;

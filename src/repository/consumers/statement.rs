@@ -1,0 +1,416 @@
+//! The lines of a script or configuration as words, with the variables that the file defines replaced by their values.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::kind::Kind;
+use super::listing;
+use crate::repository::files::{base_name, folder, join};
+
+/// Stands for a variable with an unknown value.
+pub(super) const VARIABLE: char = '\u{1}';
+
+/// Stands for a variable by which the caller appears to choose the environment.
+pub(super) const PARAMETER: char = '\u{2}';
+
+/// The most combinations of values for one line.
+const MAX_EXPANSIONS: usize = 32;
+
+/// The most values that are kept for one variable.
+const MAX_VALUES: usize = 256;
+
+/// The most variables that are replaced in one line, including those in the values of others.
+const MAX_REPLACEMENTS: usize = 24;
+
+/// A longer line is minified code or data. Only its pieces that name a path are read, and its variables are not.
+const MAX_LINE_BYTES: usize = 8192;
+
+/// The most words in a piece of such a line.
+const PIECE_WORDS: usize = 64;
+
+/// A longer value of a variable is neither a path nor a command.
+const MAX_VALUE_BYTES: usize = 1024;
+
+#[derive(Debug)]
+#[expect(clippy::struct_field_names, reason = "the other fields describe this text")]
+pub(super) struct Text {
+    pub file: String,
+    pub kind: Kind,
+    pub text: String,
+    /// The file has a deploy command, or is named after one.
+    pub mentions_deploying: bool,
+    parsed: OnceCell<Parsed>,
+}
+
+#[derive(Debug, Default)]
+struct Parsed {
+    /// A continued line is joined to its first one, and leaves an empty line. So does a comment.
+    lines: Vec<String>,
+    variables: BTreeMap<String, Vec<String>>,
+    /// The directories that relative paths may start from.
+    directories: BTreeSet<String>,
+}
+
+/// One command, for one value of each variable.
+pub(super) struct Statement {
+    /// Starts at 0.
+    pub line: usize,
+    pub words: Vec<String>,
+    /// The words that are the same for all values of the variables.
+    pub fixed_words: Rc<BTreeSet<String>>,
+    /// The position of the word `helm`.
+    pub helm: Option<usize>,
+    /// The position of the word `find`.
+    pub find: Option<usize>,
+}
+
+impl Statement {
+    pub(super) fn new(line: usize, words: Vec<String>, fixed_words: Rc<BTreeSet<String>>) -> Self {
+        let helm = words.iter().position(|word| word == "helm");
+        let find = words.iter().position(|word| word == "find");
+        Self { line, words, fixed_words, helm, find }
+    }
+}
+
+impl Text {
+    pub(super) fn new(file: &str, kind: Kind, text: &str) -> Self {
+        let mentions_deploying = kind == Kind::DeployTool
+            || ["deploy", "release", "cluster"].iter().any(|word| base_name(file).contains(word))
+            || kind != Kind::Manifest
+                && ["kubectl", "helm ", "kustomize", "kubernetes", "deploy ", "cluster", "namespace"]
+                    .iter()
+                    .any(|word| text.contains(word));
+        Self { file: file.to_owned(), kind, text: text.to_owned(), mentions_deploying, parsed: OnceCell::new() }
+    }
+
+    pub(super) fn lines(&self) -> &[String] {
+        &self.parsed().lines
+    }
+
+    pub(super) fn directories(&self) -> &BTreeSet<String> {
+        &self.parsed().directories
+    }
+
+    pub(super) fn is_makefile(&self) -> bool {
+        let name = base_name(&self.file).to_lowercase();
+        name.contains("makefile") || name.rsplit('.').next() == Some("mk")
+    }
+
+    /// Whether variables are written without a `$`.
+    fn is_program(&self) -> bool {
+        let interpreter = self.text.lines().next().filter(|line| line.starts_with("#!")).unwrap_or_default();
+        matches!(self.file.rsplit('.').next(), Some("py" | "rb" | "js" | "mjs" | "cjs" | "ts" | "go"))
+            || ["python", "node", "ruby"].iter().any(|name| interpreter.contains(name))
+    }
+
+    /// The statements that may refer to a path with one of the `names`.
+    pub(super) fn statements(&self, names: &BTreeSet<&str>) -> Vec<Statement> {
+        let has_name = |text: &str| names.iter().any(|name| text.contains(name));
+        let is_active = matches!(self.kind, Kind::Script | Kind::DeployTool);
+        if !is_active && !has_name(&self.text) {
+            return Vec::new();
+        }
+        let is_program = self.is_program();
+        let is_separator = |word: &String| ["&&", "||", ";"].contains(&word.as_str());
+        let may_refer =
+            |line: &String| has_name(line) || is_active && (is_program || line.contains(['$', '{', '*', '.']));
+        let mut statements = Vec::new();
+        for (line, text) in self.lines().iter().enumerate().filter(|(_, text)| may_refer(text)) {
+            if text.len() > MAX_LINE_BYTES {
+                let all = words(text);
+                let pieces = all.split(is_separator).flat_map(|command| command.chunks(PIECE_WORDS));
+                for piece in pieces.filter(|piece| piece.iter().any(|word| has_name(word))) {
+                    statements.push(Statement::new(line, piece.to_vec(), Rc::new(piece.iter().cloned().collect())));
+                }
+                continue;
+            }
+            let all = self.expand(text).iter().map(|text| words(text)).collect::<Vec<_>>();
+            let sets = all.iter().map(|words| words.iter().collect::<BTreeSet<_>>());
+            let fixed_words = sets.reduce(|left, right| &left & &right).unwrap_or_default();
+            let fixed_words = Rc::new(fixed_words.into_iter().cloned().collect::<BTreeSet<_>>());
+            let mut seen = BTreeSet::new();
+            let commands = all.iter().flat_map(|words| words.split(is_separator)).filter(|words| seen.insert(*words));
+            statements.extend(commands.map(|words| Statement::new(line, words.to_vec(), fixed_words.clone())));
+        }
+        // Fleet deploys the directory of its file.
+        if base_name(&self.file).starts_with("fleet.y") {
+            let words = ["path:", "./"].map(str::to_owned);
+            statements.push(Statement::new(0, words.to_vec(), Rc::new(words.into())));
+        }
+        statements
+    }
+
+    /// The line once for each combination of the values of its variables.
+    pub(super) fn expand(&self, line: &str) -> Vec<String> {
+        expand(line, &self.parsed().variables, self.is_program())
+    }
+
+    /// The lines that contain a line, by their indentation, innermost first. A `[section]` contains the lines below it.
+    pub(super) fn headings(&self, line: usize) -> Vec<usize> {
+        let (lines, mut headings) = (self.lines(), Vec::new());
+        let mut depth = lines.get(line).map_or(0, |line| indent(line));
+        for (index, text) in lines[..line].iter().enumerate().rev().filter(|(_, text)| !text.trim().is_empty()) {
+            let is_section = text.starts_with('[') && self.kind != Kind::Script;
+            if indent(text) < depth || is_section {
+                headings.push(index);
+                depth = indent(text);
+            }
+            if is_section {
+                break;
+            }
+        }
+        headings
+    }
+
+    /// The line, its headings, and the other fields of the maps that those are in, innermost first.
+    pub(super) fn surroundings(&self, line: usize) -> Vec<usize> {
+        let (lines, mut found) = (self.lines(), Vec::new());
+        let starts_item = |index: usize| lines[index].trim_start().starts_with("- ") || lines[index].starts_with('[');
+        for own in [line].into_iter().chain(self.headings(line)).filter(|own| *own < lines.len()) {
+            let depth = indent(&lines[own]);
+            let is_inside = |index: &usize| lines[*index].trim().is_empty() || indent(&lines[*index]) >= depth;
+            let is_field = |index: &usize| !lines[*index].trim().is_empty() && indent(&lines[*index]) == depth;
+            for index in (0..=own).rev().take_while(is_inside).filter(is_field) {
+                found.push(index);
+                if starts_item(index) {
+                    break;
+                }
+            }
+            found.extend(
+                (own + 1..lines.len()).take_while(is_inside).filter(is_field).take_while(|index| !starts_item(*index)),
+            );
+        }
+        found
+    }
+
+    fn parsed(&self) -> &Parsed {
+        self.parsed.get_or_init(|| {
+            let mut parsed = Parsed { lines: logical_lines(&self.text, self.is_makefile()), ..Parsed::default() };
+            for index in (0..parsed.lines.len()).filter(|index| parsed.lines[*index].len() <= MAX_LINE_BYTES) {
+                if let Some((name, values)) = definition(&parsed.lines[index..], self.is_makefile()) {
+                    let known = parsed.variables.entry(name).or_default();
+                    let is_new = |value: &String| value.len() <= MAX_VALUE_BYTES && !known.contains(value);
+                    known.extend(values.into_iter().filter(is_new).collect::<Vec<_>>());
+                    known.truncate(MAX_VALUES);
+                }
+            }
+            let starts = ["", folder(&self.file)];
+            parsed.directories.extend(starts.map(str::to_owned));
+            let changes_directory =
+                |line: &&String| line.contains("cd ") || line.contains("dir") || line.contains("pushd");
+            for line in
+                parsed.lines.iter().filter(changes_directory).flat_map(|line| expand(line, &parsed.variables, false))
+            {
+                let words = words(&line);
+                let targets =
+                    words.windows(2).filter(|pair| ["cd", "pushd", "working-directory:", "dir:"].contains(&&*pair[0]));
+                let paths = targets.map(|pair| pair[1].trim_start_matches([VARIABLE, '/']));
+                parsed.directories.extend(paths.flat_map(|path| starts.map(|start| join(start, path))).flatten());
+            }
+            parsed
+        })
+    }
+}
+
+/// The column of a line's content. The dash of a list item counts as indentation.
+fn indent(line: &str) -> usize {
+    let content = line.trim_start();
+    line.len() - content.strip_prefix("- ").unwrap_or(content).len()
+}
+
+fn logical_lines(text: &str, is_makefile: bool) -> Vec<String> {
+    let (mut lines, mut first, mut rule) = (Vec::<String>::new(), 0_usize, [""; 2]);
+    for line in text.lines() {
+        let content = line.trim_start().trim_start_matches('@');
+        let is_comment = content.starts_with('#') || content.starts_with("//");
+        let mut line = if is_comment { "" } else { line.split(" # ").next().unwrap_or_default().trim_end() }.to_owned();
+        if is_makefile && line.starts_with('\t') {
+            line =
+                line.replace("$@", rule[0]).replace("$<", rule[1]).replace("$$", "$").replace("$*", "$(ENVIRONMENT)");
+        } else if let Some((target, sources)) = content.split_once(':').filter(|_| is_makefile && !is_comment) {
+            rule = [target, sources.split_whitespace().next().unwrap_or_default()];
+        }
+        let is_flag =
+            content.starts_with('-') && !content.starts_with("- ") && !content.starts_with("---") && !is_makefile;
+        match lines.get_mut(first) {
+            Some(open)
+                if open.ends_with(['\\', '|', '(']) && !open.ends_with(": |") && !open.ends_with("- |") || is_flag =>
+            {
+                open.truncate(open.trim_end_matches('\\').len());
+                open.extend([" ", line.trim_start()]);
+                lines.push(String::new());
+            }
+            _ => {
+                first = lines.len();
+                lines.push(line);
+            }
+        }
+    }
+    lines
+}
+
+/// The words of a line, without quotes and brackets. Redirections and command separators are words of their own.
+pub(super) fn words(line: &str) -> Vec<String> {
+    // Programs build paths from parts.
+    let below_variable = format!(" {VARIABLE}/");
+    let mut line = line.replace("\" / \"", "/").replace("' / '", "/").replace(" / \"", &below_variable);
+    if line.contains("join(") || line.contains("Join(") {
+        line = line.replace("\", \"", "/").replace("', '", "/").replace(", \"", &below_variable);
+    }
+    let line = line.replace(['"', '\''], "").replace(">>", " append ").replace("=>", " ").replace("->", " ");
+    // With any other value, such as `none` or a variable, the command may deploy.
+    let line = ["client", "server", "true"]
+        .iter()
+        .fold(line, |line, mode| line.replace(&format!("--dry-run={mode}"), "--dry-run"));
+    let line = line.replace("--dry-run=", "--dry-run-mode=");
+    let line =
+        line.replace('>', " > ").replace(';', " ; ").replace("&&", " && ").replace("||", " ; ").replace('|', " | ");
+    let words = line.split(|next: char| next.is_whitespace() || "=,()[]{}`<".contains(next));
+    words.map(|word| word.trim_start_matches('@')).filter(|word| !word.is_empty()).map(str::to_owned).collect()
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && text.chars().all(|next| next.is_ascii_alphanumeric() || next == '_')
+}
+
+/// The variable that the first of `lines` assigns or loops over, and its values.
+fn definition(lines: &[String], is_makefile: bool) -> Option<(String, Vec<String>)> {
+    let line = lines[0].trim().trim_start_matches(['-', '@', ' ']);
+    let list = |text: &str| {
+        let items = text.split([' ', ',']).map(|item| item.trim_matches(['"', '\'', '[', ']', ':']));
+        let items = items.map(|item| if item.starts_with('$') { item } else { item.trim_matches(['(', ')']) });
+        items.filter(|item| !["", "\\", "do", "{"].contains(item)).map(str::to_owned).collect::<Vec<_>>()
+    };
+    if let Some((name, values)) = line.strip_prefix("for ").and_then(|rest| rest.split_once(" in ")) {
+        let values = values.split(';').next().unwrap_or_default();
+        let command = values.trim_matches([' ', '"']).strip_prefix("$(").or_else(|| values.strip_prefix('`'));
+        let values = match command.filter(|command| command.contains(' ') && !command.contains("$(")) {
+            Some(command) => listing::output(command, PARAMETER),
+            None => list(values),
+        };
+        return is_name(name).then(|| (name.to_owned(), values));
+    }
+    if let Some((command, rest)) = line.split_once("| while ") {
+        let name = rest.split(';').next()?.split(' ').rfind(|word| is_name(word))?;
+        return Some((name.to_owned(), listing::output(command, PARAMETER)));
+    }
+    let (left, value) = line.split_once(['=', ':'])?;
+    let is_yaml = line[left.len()..].starts_with(':') && !value.starts_with('=');
+    let (name, value) = (left.trim_end_matches([' ', '?']).rsplit(' ').next()?, value.trim_start_matches('=').trim());
+    let keywords = ["export", "local", "readonly", "const", "let", "var"];
+    if !is_name(name) || left.split_whitespace().count() > 1 && !keywords.iter().any(|word| left.starts_with(word)) {
+        return None;
+    }
+    let values = if is_yaml && is_makefile {
+        return None;
+    } else if left.ends_with('?') && is_parameter(name) {
+        vec![PARAMETER.to_string()]
+    } else if is_yaml && value.is_empty() {
+        let items =
+            lines[1..].iter().map_while(|item| item.trim().strip_prefix("- ").filter(|item| !item.contains(':')));
+        items.flat_map(list).collect()
+    } else if value.starts_with(['[', '(']) {
+        list(value)
+    } else {
+        vec![value.trim_end_matches(';').replace(['"', '\''], "")]
+    };
+    (!values.is_empty()).then(|| (name.to_owned(), values))
+}
+
+fn is_parameter(name: &str) -> bool {
+    let name = name.to_lowercase();
+    let mut parts = name.split(['_', '-']);
+    name.parse::<u8>().is_ok_and(|position| position > 0)
+        || parts.any(|part| ["env", "environment", "stage", "argv", "workspace"].contains(&part))
+}
+
+/// The first variable in a line: its range and its name.
+fn find_variable(line: &str, is_program: bool) -> Option<(Range<usize>, &str)> {
+    line.match_indices(['$', '{']).find_map(|(start, _)| {
+        let rest = &line[start..];
+        let brackets = [("${{", '{', '}'), ("{{", '{', '}'), ("${", '{', '}'), ("$(", '(', ')'), ("{", '{', '}')];
+        let Some((opening, open, close)) = brackets.into_iter().find(|(opening, ..)| rest.starts_with(opening)) else {
+            let name = rest[1..].split(|next: char| !next.is_ascii_alphanumeric() && next != '_').next()?;
+            return is_name(name).then(|| (start..start + 1 + name.len(), name));
+        };
+        let mut depth = 0;
+        let end = rest.find(|next| {
+            depth += i32::from(next == open) - i32::from(next == close);
+            next == close && depth == 0
+        })?;
+        let inner = rest.get(opening.len()..end)?.trim_matches([' ', '-', '}']);
+        let name = inner.split([' ', ':', '%', '#', '[', '|', '/']).next()?.rsplit('.').next()?;
+        // Braces alone are a variable only in a program's format string, and a command in `$(…)` is to be read.
+        let is_command = opening == "$(" && ["kubectl", "helm", "kustomize", "cat"].contains(&name) && inner != name;
+        let is_variable = opening != "{" || is_program && is_name(inner);
+        (is_variable && !is_command).then_some((start..start + end + 1, name))
+    })
+}
+
+fn expand(line: &str, variables: &BTreeMap<String, Vec<String>>, is_program: bool) -> Vec<String> {
+    let mut line = line.to_owned();
+    if line.len() > MAX_LINE_BYTES {
+        return vec![line];
+    } else if is_program {
+        line = with_marked_variables(&line, variables);
+    }
+    // Each pending line has the values that were chosen so far, so that a variable has one value throughout.
+    let (mut pending, mut done) = (vec![(line, BTreeMap::<String, String>::new(), 0)], Vec::new());
+    while let Some((line, chosen, count)) = pending.pop() {
+        let Some((range, name)) = find_variable(&line, is_program).filter(|_| count < MAX_REPLACEMENTS) else {
+            done.push(line);
+            continue;
+        };
+        let refers_to_itself = |value: &String| find_variable(value, false).is_some_and(|(_, inner)| inner == name);
+        let known = variables.get(name).into_iter().flatten().filter(|value| !refers_to_itself(value));
+        let mut values = known.cloned().collect::<Vec<_>>();
+        // The items of a loop over a variable that holds several words.
+        if values.len() == 1 && values[0].starts_with('$') && !chosen.contains_key(name) {
+            let inner = find_variable(&values[0], false).filter(|(range, _)| range.len() == values[0].len());
+            let inner = inner.and_then(|(_, inner)| variables.get(inner)).filter(|inner| inner.len() == 1);
+            if let Some(inner) = inner.filter(|inner| inner[0].split(' ').all(|word| is_name(&word.replace('-', "_"))))
+            {
+                values = inner[0].split(' ').map(str::to_owned).collect();
+            }
+        }
+        let tool = ["kubectl", "helm", "kustomize"].into_iter().find(|tool| name.eq_ignore_ascii_case(tool));
+        let default = line[range.clone()].split_once(":-").map(|(_, rest)| rest.trim_end_matches('}'));
+        let is_environment = || chosen.keys().any(|outer| is_parameter(outer));
+        if let Some(command) = line[range.clone()].strip_prefix("$(").filter(|_| ["ls", "find"].contains(&name)) {
+            values = listing::output(command, VARIABLE);
+        } else if let Some(value) = chosen.get(name).map(String::as_str).or(tool) {
+            values = vec![value.to_owned()];
+        } else if let Some(default) = default.filter(|_| name.parse::<u8>().is_ok() && !is_environment()) {
+            // An optional argument, as in `NS=${1:-shop}`, says where the script usually deploys.
+            values = vec![default.to_owned(), VARIABLE.to_string()];
+        } else if values.is_empty() {
+            values.push(if is_parameter(name) { PARAMETER } else { VARIABLE }.to_string());
+        }
+        let room = MAX_EXPANSIONS.saturating_sub(pending.len() + done.len()).max(1);
+        for value in values.into_iter().take(room).rev() {
+            let (expanded, mut chosen) = ([&line[..range.start], &value, &line[range.end..]].concat(), chosen.clone());
+            chosen.insert(name.to_owned(), value);
+            pending.push((expanded, chosen, count + 1));
+        }
+    }
+    done
+}
+
+/// Writes the variables that a line of a program uses outside strings as `${NAME}`.
+fn with_marked_variables(line: &str, variables: &BTreeMap<String, Vec<String>>) -> String {
+    let (mut marked, mut is_quoted) = (String::new(), false);
+    for piece in line.split_inclusive(|next: char| !next.is_ascii_alphanumeric() && next != '_') {
+        let name = piece.trim_end_matches(|next: char| !next.is_ascii_alphanumeric() && next != '_');
+        let (separator, is_field) = (&piece[name.len()..], marked.ends_with('.'));
+        if !is_quoted && !is_field && variables.contains_key(name) && !["\"", "'", "="].contains(&separator) {
+            // A method is a word of its own.
+            marked.extend(["${", name, "}", if separator == "." { " " } else { separator }]);
+        } else {
+            marked.push_str(piece);
+        }
+        is_quoted ^= ["\"", "'", "`"].contains(&separator);
+    }
+    marked
+}

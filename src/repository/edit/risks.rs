@@ -1,0 +1,170 @@
+//! The checks of an edit that renders correctly for this workload: whether it will last, and what else it reaches.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::generated::{ScriptOutputs, has_generated_header, marked_generator};
+use super::locations::EditLocation;
+use super::verify::{Affected, Verifier};
+use crate::core::model::resources::{ResourceKey, Resources};
+use crate::manifest::path::Shape;
+use crate::repository::consumers::{Consumer, Consumers, Usage};
+use crate::repository::discovery::select::Lookup;
+use crate::repository::error::PlacementError;
+use crate::repository::files::{Edits, Snapshot};
+use crate::repository::json::{self, JsonPath, differences};
+use crate::repository::render::build::Build;
+use crate::repository::render::helm::user_values;
+
+/// The doubts about an edit that do not refuse it. See the fields of `Placement`.
+#[derive(Clone, Default)]
+pub(super) struct Risks {
+    pub shared_with: BTreeSet<String>,
+    pub unverified: Option<String>,
+    pub unknown_consumers: BTreeSet<Consumer>,
+}
+
+impl Risks {
+    /// `--allow-shared` accepts a file that a script appears to write, but not one that is marked as generated.
+    pub(super) fn check_generated(
+        &mut self,
+        lookup: &Lookup<'_>,
+        script_outputs: &ScriptOutputs,
+        location: &EditLocation,
+    ) -> Result<(), PlacementError> {
+        let snapshot = lookup.snapshot;
+        for file in location.setup.keys().chain([&location.file]) {
+            let (script, tool) = (script_outputs.generator_of(snapshot, file), marked_generator(snapshot, file));
+            let is_marked = tool.is_some() || snapshot.text(file).is_some_and(|text| has_generated_header(&text));
+            if is_marked || script.is_some() && !lookup.options.allow_shared {
+                return Err(PlacementError::Generated { file: file.clone(), generator: script.or(tool) });
+            }
+            if let Some(script) = script {
+                self.unverified.get_or_insert_with(|| format!("{script} appears to overwrite {file}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares the values to be replaced with those of the installed release, whose other files and `--set` flags are
+    /// unknown. If they differ, a later layer may override the edit. That is an error, unless the user named the file
+    /// and no other file has the installed values. In that case, the edit is unverified.
+    pub(super) fn check_against_release(
+        &mut self,
+        verifier: &Verifier<'_>,
+        edits: &Edits,
+        location: &EditLocation,
+        values: &Resources,
+    ) -> Result<(), PlacementError> {
+        let Verifier { lookup, selected, .. } = verifier;
+        let (Some(installed), Build::Helm(helm)) = (lookup.installed_values(), &selected.resolved.leaf) else {
+            return Ok(());
+        };
+        let has_layers = !helm.files.is_empty() || helm.helmfile.is_some();
+        if !helm.uses_release_values || !selected.resolved.parents.is_empty() || !has_layers {
+            return Ok(());
+        }
+        let (in_git, file) = (user_values(lookup.snapshot, helm), &location.file);
+        let path_of = |(key, _)| {
+            let rest = if location.shape == Shape::Resources { json::key_path(key) } else { Vec::new() };
+            [location.path.clone(), rest].concat()
+        };
+        let mut paths = values.present().map(path_of).collect::<Vec<JsonPath>>();
+        // In a helmfile, the path of the edit need not be that of the Helm value.
+        if helm.helmfile.is_some()
+            && let Ok(edited) = selected.pipeline.resolve(lookup.catalog, Snapshot { edits, ..lookup.snapshot })
+            && let Build::Helm(edited) = edited.leaf
+        {
+            paths = differences(&in_git, &edited.values).into_iter().collect();
+        }
+        paths.retain(|path| {
+            let quantities = |values: &Value| ResourceKey::ALL.map(|key| json::quantity(key, json::get(values, path)));
+            let (left, right) = (quantities(&in_git), quantities(installed.config));
+            // The path need not tell whether it holds CPU or memory, so compare every reading that both have.
+            let mut readings = left.iter().zip(right).filter_map(|(left, right)| left.zip(right)).peekable();
+            if readings.peek().is_none() { left != right } else { readings.any(|(left, right)| left != right) }
+        });
+        let (unset, replaced) = paths.into_iter().partition::<Vec<_>, _>(|path| json::get(&in_git, path).is_null());
+        let reason = match installed.suppliers(&replaced).first().filter(|_| helm.helmfile.is_none()) {
+            _ if unset.is_empty() && replaced.is_empty() => return Ok(()),
+            Some(other) => format!("the installed release has the resources from {other}"),
+            None if lookup.options.values_file.is_some() => {
+                self.unverified
+                    .get_or_insert_with(|| format!("the resources of the installed release differ from {file}"));
+                return Ok(());
+            }
+            None => "the installed release has different requests or limits".to_owned(),
+        };
+        Err(PlacementError::Unconfirmed { workload: lookup.workload.clone(), origin: file.clone(), reason })
+    }
+
+    /// Refuses an edit that changes another environment or, with `--allow-shared`, records that environment. One that
+    /// cannot be rendered is assumed to change with its inputs.
+    pub(super) fn check_other_environments(
+        &mut self,
+        verifier: &Verifier<'_>,
+        consumers: &Consumers,
+        edits: &Edits,
+        edited: &BTreeSet<&str>,
+    ) -> Result<(), PlacementError> {
+        let id = verifier.selected.resolved.leaf.helmfile();
+        let own = verifier.lookup.catalog.helmfiles.releases.iter().find(|release| id.is_some_and(|id| release.is(id)));
+        if let Some((field, release)) = own.and_then(|release| release.unknown_target.zip(own)) {
+            let root = &release.environment.root;
+            self.unverified.get_or_insert_with(|| {
+                format!("a template function in {root} gives the release's {field}, so it may have several targets")
+            });
+        }
+        let mut affected = verifier.affected_environments(edits, edited);
+        affected.sort_by_key(|other| other.unrendered_reason.is_some());
+        for Affected { file, label, unrendered_reason, unused_default_of } in affected {
+            if unused_default_of.is_some_and(|root| !consumers.deploys_default_environment(&root)) {
+                self.unverified.get_or_insert_with(|| format!("{label} may change too, if that environment is in use"));
+                continue;
+            }
+            let other = match &unrendered_reason {
+                Some(reason) => format!("an input of {label}, which cannot be rendered: {reason}"),
+                None => label.clone(),
+            };
+            if !verifier.lookup.options.allow_shared {
+                if unrendered_reason.is_none() {
+                    // The refusal does not depend on any render that failed.
+                    verifier.lookup.catalog.renderer.take_transient_failure();
+                }
+                return Err(PlacementError::Shared { file, other });
+            }
+            self.unverified =
+                self.unverified.take().or(unrendered_reason.map(|_| format!("{label} cannot be rendered")));
+            self.shared_with.insert(other);
+        }
+        Ok(())
+    }
+
+    /// Refuses a file that something appears to write, or to deploy elsewhere, and records its other consumers.
+    pub(super) fn check_consumers(
+        &mut self,
+        verifier: &Verifier<'_>,
+        consumers: &Consumers,
+        edits: &Edits,
+        edited: &BTreeSet<&str>,
+    ) -> Result<(), PlacementError> {
+        let Verifier { lookup, selected, .. } = verifier;
+        let differs =
+            |build: &Build| verifier.build_differs(build, build, Snapshot { edits, ..lookup.snapshot }, edited).ok();
+        for file in edited {
+            let mut found = consumers.of(lookup, selected, file, &differs);
+            found.sort_by_key(|consumer| std::cmp::Reverse(consumer.usage));
+            for consumer in found {
+                if consumer.usage > Usage::MayDeploy && !lookup.options.allow_shared {
+                    return Err(PlacementError::Consumed { file: (*file).to_owned(), consumer });
+                }
+                if consumer.usage == Usage::DeploysElsewhere {
+                    self.shared_with.insert(format!("what {consumer} deploys"));
+                }
+                self.unknown_consumers.insert(consumer);
+            }
+        }
+        Ok(())
+    }
+}

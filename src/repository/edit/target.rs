@@ -1,0 +1,136 @@
+//! Where a container's resources are: in the rendered workload or, if the chart cannot be rendered, in its values.
+
+use serde_json::Value;
+
+use super::flat_keys::{self, FlatKeys};
+use super::locations::{in_values, path_below_layer};
+use super::probe::is_block;
+use crate::core::model::resources::{ResourceKey, Resources};
+use crate::manifest::path::{Segment, Shape, dotted, segments};
+use crate::repository::discovery::distance::prefer;
+use crate::repository::discovery::select::{CandidateSource, Lookup};
+use crate::repository::error::PlacementError;
+use crate::repository::json::{self, JsonPath, last_key, string};
+use crate::repository::render::build::Build;
+
+pub(crate) enum Target {
+    /// A map of `requests` and `limits`.
+    Block(JsonPath),
+    /// One key for each quantity. The `live` values stand in for those that have none.
+    Flat { keys: FlatKeys, live: Resources },
+}
+
+impl Target {
+    /// `object`: the rendered workload, or the values of an unrenderable chart.
+    pub(super) fn find(
+        lookup: &Lookup<'_>,
+        selected: &CandidateSource,
+        object: &Value,
+        container: &str,
+        incomplete_reason: Option<&str>,
+    ) -> Result<Self, PlacementError> {
+        let (origin, name) = (selected.pipeline.label(), container.to_owned());
+        if selected.rendered.is_some() {
+            return json::resources_path(object, container).map(Self::Block).ok_or_else(|| {
+                let present = json::containers(object).map(|(_, entry)| string(&entry["name"]).to_owned()).collect();
+                PlacementError::ContainerNotInSource {
+                    workload: lookup.workload.to_string(),
+                    container: name,
+                    origin,
+                    present,
+                }
+            });
+        }
+        let live = json::container_resources(&lookup.live.workload, container);
+        let flat = |keys| Self::Flat { keys, live: live.unwrap_or_default() };
+        if let Some(values_path) = lookup.options.values_paths.get(container) {
+            // A `--values-path` starts at the top of the file, which may be above the values.
+            let layers = in_values(lookup, &selected.resolved, &[], Shape::Resources);
+            let layers = layers.iter().filter(|layer| Some(layer.file.as_str()) == lookup.options.named_file());
+            let is_whole_layer = layers.clone().any(|layer| dotted(&layer.path) == *values_path);
+            let path = layers.filter_map(|layer| path_below_layer(&layer.path, values_path)).min_by_key(Vec::len);
+            let holds_block = |node: &Value| {
+                node.is_null() || is_block(node) || node.as_object().is_some_and(serde_json::Map::is_empty)
+            };
+            let target = path.or(is_whole_layer.then(Vec::new)).and_then(|path| {
+                let mut groups = flat_keys::groups(object).into_iter();
+                let group = groups.find(|(parent, keys)| *parent == path || keys.values().any(|key| *key == path));
+                let block = !path.is_empty() && holds_block(json::get(object, &path));
+                group.map(|(_, keys)| flat(keys)).or(block.then_some(Self::Block(path)))
+            });
+            let origin = format!("{values_path} of {origin}");
+            return target.ok_or(PlacementError::NoEffect { container: name, origin, is_hard_coded: false });
+        }
+        let conventional = segments(&if lookup.desired.len() == 1 {
+            "resources".to_owned()
+        } else {
+            format!("{container}.resources")
+        });
+        let is_conventional = lookup.options.values_file.is_some() && json::get(object, &conventional).is_object();
+        let mut blocks = Vec::new();
+        json::walk(object, &mut Vec::new(), &mut |path, value| {
+            blocks.extend(is_block(value).then(|| (path.to_vec(), Self::Block(path.to_vec()))));
+        });
+        let groups = || flat_keys::groups(object).into_iter().map(|(parent, keys)| (parent, flat(keys))).collect();
+        let release = if let Build::Helm(helm) = &selected.resolved.leaf { helm.release_name.as_str() } else { "" };
+        let matching = |candidates| only_match(lookup, release, object, container, candidates);
+        let target =
+            matching(blocks).or_else(|| matching(groups())).or(is_conventional.then_some(Self::Block(conventional)));
+        let reason = incomplete_reason.unwrap_or_default().to_owned();
+        target.ok_or(PlacementError::UnknownKey { container: name, reason })
+    }
+
+    pub(super) fn read(&self, object: &Value) -> Resources {
+        match self {
+            Self::Block(path) => json::resources(json::get(object, path)),
+            Self::Flat { keys, live } => live.overlaid(&flat_keys::read(object, keys)),
+        }
+    }
+
+    /// The request or limit at a path.
+    pub(super) fn key_at(&self, path: &[Segment]) -> Option<ResourceKey> {
+        ResourceKey::ALL.into_iter().find(|key| match self {
+            Self::Block(block) => path.strip_prefix(block.as_slice()) == Some(&json::key_path(*key)),
+            Self::Flat { keys, .. } => keys.get(key).is_some_and(|own| own == path),
+        })
+    }
+
+    /// The paths to write, and what each holds.
+    pub(super) fn keys(&self) -> Vec<(JsonPath, Shape)> {
+        match self {
+            Self::Block(path) => vec![(path.clone(), Shape::Resources)],
+            Self::Flat { keys, .. } => keys.iter().map(|(key, path)| (path.clone(), Shape::Quantity(*key))).collect(),
+        }
+    }
+}
+
+/// The one candidate whose quantities are the live or the desired ones. Its path must contain every part of the
+/// workload's name that is not in the release or chart name, because other workloads may read a more general one.
+fn only_match(
+    lookup: &Lookup<'_>,
+    release_name: &str,
+    values: &Value,
+    container: &str,
+    mut candidates: Vec<(JsonPath, Target)>,
+) -> Option<Target> {
+    let (live, desired) = (json::container_resources(&lookup.live.workload, container)?, &lookup.desired[container]);
+    let (name, chart) = (&lookup.workload.name, lookup.live.label("helm.sh/chart").unwrap_or_default());
+    let common = format!("{release_name}-{chart}");
+    let own_tokens = name.split('-').filter(|token| !common.split('-').any(|part| part == *token)).collect::<Vec<_>>();
+    candidates.retain(|(path, target)| {
+        let block = target.read(values);
+        let agrees = block.present().all(|(key, value)| [live.get(key), desired.get(key)].contains(&Some(value)));
+        // The suffix matches both `containers` and `initContainers`.
+        let is_other_container = path
+            .windows(2)
+            .any(|pair| last_key(&pair[..1]).ends_with("ontainers") && !["", container].contains(&last_key(pair)));
+        let is_specific = || own_tokens.iter().all(|token| dotted(path).to_lowercase().contains(token));
+        !block.is_empty() && agrees && !is_other_container && is_specific()
+    });
+    let has_key = |path: &JsonPath, is_match: &dyn Fn(&str) -> bool| {
+        path.iter().any(|segment| matches!(segment, Segment::Key(key) if is_match(key)))
+    };
+    prefer(&mut candidates, |(path, _)| has_key(path, &|key| name == key || name.ends_with(&format!("-{key}"))));
+    prefer(&mut candidates, |(path, _)| has_key(path, &|key| key == container));
+    candidates.pop().filter(|_| candidates.is_empty()).map(|(_, target)| target)
+}

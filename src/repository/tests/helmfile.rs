@@ -1,0 +1,244 @@
+//! Helmfile releases. Without helm, the chart cannot be rendered, and the key is matched by the live quantities.
+
+use rstest::rstest;
+
+use super::*;
+
+const TWO_ENVIRONMENTS: &str =
+    "environments:\n  test: {values: [env/test.yaml]}\n  prod: {values: [env/prod.yaml]}\n---\n";
+
+/// A helmfile with the release `web` in two environments, and a cluster in which `config` is installed.
+fn tree(values: &str, files: &[(&str, &str)], config: &str) -> WorkTree {
+    let helmfile =
+        format!("{TWO_ENVIRONMENTS}releases:\n- name: web\n  namespace: shop\n  chart: ./chart\n  values: {values}\n");
+    let environments =
+        [("helmfile.yaml.gotmpl", &*helmfile), ("env/test.yaml", "site: test\n"), ("env/prod.yaml", "site: prod\n")];
+    let mut tree = helm::installed(&environments, config).with(files);
+    tree.live.workload["spec"] = json_documents(WEB)[0]["spec"].clone();
+    tree
+}
+
+fn in_prod(rest: &str) -> String {
+    format!("site: prod\n{rest}")
+}
+
+const SITE: &str = "site: {{ .Values.site }}\n";
+
+#[rstest]
+#[case::environment_name("[web.yaml, 'web-{{ .Environment.Name }}.yaml']")]
+#[case::state_value("[web.yaml, 'web-{{ .Values.site }}.yaml']")]
+#[case::release_template("[web.yaml, '{{`{{ .Release.Name }}`}}-{{ .Environment.Name }}.yaml']")]
+fn the_layer_of_this_environment_is_edited(#[case] values: &str) {
+    let files = [("web.yaml", RESOURCES), ("web-test.yaml", "site: test\n"), ("web-prod.yaml", "site: prod\n")];
+    let placement = tree(values, &files, &in_prod(RESOURCES)).without_tools().edit(&["web-prod.yaml"]);
+    assert_eq!(placement.files["web-prod.yaml"], in_prod(&RESOURCES.replace("100m", "250m")));
+}
+
+#[test]
+fn an_unknown_part_of_a_path_stands_for_each_file() {
+    let helmfile =
+        "releases:\n- {name: web, chart: ./chart, values: [web.yaml, 'sites/{{ requiredEnv \"SITE\" }}.yaml']}\n";
+    let files = [
+        ("helmfile.yaml.gotmpl", helmfile),
+        ("web.yaml", RESOURCES),
+        ("sites/a.yaml", "site: test\n"),
+        ("sites/b.yaml", "site: prod\n"),
+    ];
+    tree("[]", &files, &in_prod(RESOURCES)).without_tools().edit(&["sites/b.yaml"]);
+}
+
+#[test]
+fn bases_templates_and_nested_helmfiles_are_read() {
+    let files = [
+        ("helmfile.yaml.gotmpl", "helmfiles: [apps/*.yaml]\n"),
+        ("apps/web.yaml", "bases: [../base.yaml]\n---\nreleases:\n- name: web\n  inherit: [{template: app}]\n"),
+        (
+            "base.yaml",
+            "environments: {test: {}, prod: {}}\ntemplates:\n  app:\n    chart: ../chart\n    values:\n    - ../{{ .Environment.Name }}/{{ .Release.Name }}.yaml\n",
+        ),
+        ("test/web.yaml", &format!("site: test\n{RESOURCES}")),
+        ("prod/web.yaml", &in_prod(RESOURCES)),
+    ];
+    let mut tree = tree("[]", &files, &in_prod(RESOURCES)).without_tools();
+    assert_eq!(tree.edit(&["prod/web.yaml"]).inputs.iter().filter(|file| file.ends_with("base.yaml")).count(), 1);
+}
+
+#[test]
+fn a_template_for_all_environments_is_shared() {
+    let mut tree =
+        tree("[web.gotmpl]", &[("web.gotmpl", &format!("{SITE}{RESOURCES}"))], &in_prod(RESOURCES)).without_tools();
+    assert_eq!(
+        tree.refusal(),
+        "editing web.gotmpl would also change release web in environment test (helmfile.yaml.gotmpl)"
+    );
+    let advice = tree.advice();
+    assert_eq!(advice.release_files, ["web.gotmpl", "helmfile.yaml.gotmpl"]);
+    tree.options = advice.choices.unwrap().remove(0);
+    assert_eq!(tree.edit(&["web.gotmpl"]).shared_with.len(), 1);
+}
+
+#[test]
+fn the_branch_of_this_environment_is_edited() {
+    let template = |cpu| {
+        format!(
+            "{SITE}{{{{ if eq .Environment.Name \"test\" }}}}\n{RESOURCES}{{{{ else }}}}\n{}{{{{ end }}}}\n",
+            RESOURCES.replace("100m", cpu)
+        )
+    };
+    let mut tree = tree("[web.gotmpl]", &[("web.gotmpl", &template("100m"))], &in_prod(RESOURCES)).without_tools();
+    assert_eq!(tree.edit(&["web.gotmpl"]).files["web.gotmpl"], template("250m"));
+}
+
+#[rstest]
+#[case::block("resources:\n  {{- toYaml .Values.web | nindent 2 }}\n", "web:\n  requests: {cpu: 100m}\n")]
+#[case::quantity("resources:\n  requests:\n    cpu: {{ .Values.cpu | quote }}\n", "cpu: 100m\n")]
+fn the_state_value_of_this_environment_is_edited(#[case] template: &str, #[case] state: &str) {
+    let files = [
+        ("web.gotmpl", &*format!("{SITE}{template}")),
+        ("env/prod.yaml", &in_prod(state)),
+        ("env/test.yaml", &format!("site: test\n{state}")),
+    ];
+    let placement = tree("[web.gotmpl]", &files, &in_prod(RESOURCES)).without_tools().edit(&["env/prod.yaml"]);
+    assert_eq!(placement.files["env/prod.yaml"], in_prod(&state.replace("100m", "250m")));
+}
+
+#[rstest]
+#[case::reference("cpu: {{ .Values.cpu }}\n")]
+#[case::function("cpu: {{ .Values.cpu | b64enc }}\n")]
+fn a_state_value_that_another_release_reads_is_shared(#[case] other: &str) {
+    let files = [
+        ("web.gotmpl", &*format!("{SITE}resources: {{requests: {{cpu: {{{{ .Values.cpu }}}} }} }}\n")),
+        ("env/prod.yaml", &in_prod("cpu: 100m\n")),
+        ("env/test.yaml", "site: test\ncpu: 1m\n"),
+        ("api.gotmpl", other),
+    ];
+    let values = "[web.gotmpl]\n- {name: api, chart: other/api, values: [api.gotmpl]}";
+    let refusal = tree(values, &files, &in_prod(RESOURCES)).without_tools().refusal();
+    assert!(
+        refusal.starts_with("editing env/prod.yaml") && refusal.contains("release api in environment prod"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn a_release_that_only_this_environment_installs_is_not_shared() {
+    let values = "[{resources: {requests: {cpu: 100m}}}]\n  installed: {{ eq .Environment.Name \"prod\" }}";
+    tree(values, &[], RESOURCES).without_tools().edit(&["helmfile.yaml.gotmpl"]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn environments_with_equal_values_need_a_flag() {
+    let files = [("test.yaml", "# Test\n"), ("prod.yaml", "# Production\n")];
+    let mut tree = tree("['{{ .Environment.Name }}.yaml']", &files, "");
+    assert!(tree.refusal().contains("matches several sources: release web in environment prod"));
+    let choices = tree.advice().choices.unwrap();
+    assert_eq!(
+        choices.iter().map(|choice| choice.values_file.as_deref().unwrap()).collect::<Vec<_>>(),
+        ["prod.yaml", "test.yaml"]
+    );
+    tree.options.allow_shared = true;
+    assert_eq!(tree.place().unwrap().files.keys().collect::<Vec<_>>(), ["chart/values.yaml"]);
+    tree.options = choices[0].clone();
+    let (prod, test) = ("helm template web chart -f prod.yaml", "helm template web chart -f test.yaml");
+    tree.assert_edit(&[CONFIG_FILE, "prod.yaml"], |tree| tree.render(prod), &[test]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn chart_defaults_are_shared_with_the_other_environments() {
+    let mut tree = tree("[{site: '{{ .Values.site }}'}]", &[], "site: prod\n");
+    let refusal = tree.refusal();
+    assert!(refusal.contains("would also change release web in environment test"), "{refusal}");
+    tree.options.values_file = Some("chart/values.yaml".to_owned());
+    assert!(tree.refusal().starts_with("editing chart/values.yaml would also change release web in environment test"));
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_value_from_a_function_is_not_verified() {
+    let files = [("prod.gotmpl", &*in_prod("key: {{ exec \"false\" (list) }}\n")), ("test.gotmpl", "site: test\n")];
+    let mut tree = tree("['{{ .Environment.Name }}.gotmpl']", &files, &in_prod("key: a\n"));
+    assert_eq!(
+        tree.edit(&["prod.gotmpl"]).unverified.unwrap(),
+        "the template actions in prod.gotmpl were not evaluated"
+    );
+}
+
+#[test]
+fn without_a_helmfile_a_conditional_block_does_not_hide_the_file() {
+    let template = format!("{}{{{{ if .Values.debug }}}}\ndebug: true\n{{{{ end }}}}\n", in_prod(RESOURCES));
+    let mut tree = tree("[]", &[("helmfile.yaml.gotmpl", ""), ("web.gotmpl", &template)], &in_prod(RESOURCES));
+    tree.names.retain(|file| !file.starts_with("env/"));
+    tree.without_tools().edit(&["web.gotmpl"]);
+}
+
+/// A helmfile with the release `web`, whose values in `web.yaml` are installed.
+fn single(header: &str, fields: &str, files: &[(&str, &str)]) -> WorkTree {
+    let helmfile = format!("{header}releases:\n- name: web\n  chart: ./chart\n  {fields}\n");
+    let values = in_prod(RESOURCES);
+    let mut tree = tree("[]", &[("helmfile.yaml.gotmpl", &helmfile), ("web.yaml", &values)], &values).with(files);
+    tree.names.retain(|file| !file.starts_with("env/"));
+    tree
+}
+
+const ONLY_PROD: &str = "environments: {prod: {}}\n---\n";
+
+#[test]
+fn an_undeclared_default_environment_with_its_own_file_is_kept_unchanged() {
+    let files = [("default.yaml", "site: other\n"), ("prod.yaml", "# Production\n")];
+    let fields = "values: [web.yaml, '{{ .Environment.Name }}.yaml']";
+    single(ONLY_PROD, fields, &files).without_tools().edit(&["prod.yaml"]);
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn an_undeclared_default_environment_is_shared_if_a_script_deploys_it() {
+    let tree = |script| single(ONLY_PROD, "values: [web.yaml]", &[("up.sh", script)]);
+    let reason = tree("helmfile -e prod apply\n").edit(&["web.yaml"]).unverified.unwrap();
+    assert!(reason.starts_with("release web in environment default"), "{reason}");
+    assert!(tree("helmfile apply\n").refusal().contains("would also change release web in environment default"));
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_default_environment_that_lacks_its_file_is_not_deployed() {
+    let fields = "values: [web.yaml, '{{ .Environment.Name }}.yaml']";
+    assert_eq!(single(ONLY_PROD, fields, &[("prod.yaml", "# Production\n")]).edit(&["web.yaml"]).unverified, None);
+}
+
+#[rstest]
+#[case::contexts("helmfile --kube-context eu apply\nhelmfile --kube-context us apply\n")]
+#[case::variable("NAMESPACE=other helmfile apply\nNAMESPACE=shop helmfile apply\n")]
+#[case::loop_("for site in a b; do\n  helmfile -f helmfile.yaml.gotmpl sync --kube-context $site\ndone\n")]
+#[case::argument("helmfile -n \"$1\" apply\n")]
+fn a_release_with_several_targets_is_refused(#[case] script: &str) {
+    let refusal = single("", "values: [web.yaml]", &[("up.sh", script)]).without_tools().refusal();
+    assert!(refusal.ends_with("of up.sh appears to deploy web.yaml to another environment"), "{refusal}");
+}
+
+#[rstest]
+#[case::plain("", "namespace: shop", "helmfile apply\n", None)]
+#[case::other_helmfile("", "namespace: shop", "helmfile -f db.yaml -n other apply\n", None)]
+#[case::context("", "namespace: shop", "helmfile --kube-context \"$CTX\" apply\n", Some("line 1 of up.sh"))]
+#[case::namespace("", "namespace: {{ requiredEnv \"NS\" }}", "", Some("the release's namespace"))]
+#[case::default_context("helmDefaults:\n  kubeContext: {{ env \"C\" }}\n", "", "", Some("the release's context"))]
+#[ignore = "needs helm"]
+fn a_release_with_an_unknown_target_is_not_verified(
+    #[case] header: &str,
+    #[case] field: &str,
+    #[case] script: &str,
+    #[case] want: Option<&str>,
+) {
+    let mut tree = single(header, &format!("values: [web.yaml]\n  {field}"), &[("up.sh", script)]);
+    let reason = tree.edit(&["web.yaml"]).unverified;
+    assert_eq!(reason.is_some(), want.is_some(), "{reason:?}");
+    assert!(reason.unwrap_or_default().contains(want.unwrap_or_default()));
+}
+
+#[test]
+fn a_whole_float_equals_the_integer_that_helm_stores() {
+    let files = [("prod.yaml", &*format!("ratio: 1.0\n{RESOURCES}")), ("test.yaml", "ratio: 0.5\n")];
+    let installed = format!("ratio: 1\n{RESOURCES}");
+    tree("['{{ .Environment.Name }}.yaml']", &files, &installed).without_tools().edit(&["prod.yaml"]);
+}
