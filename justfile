@@ -1,6 +1,6 @@
-# Run all CI checks.
-check:
-    .ci/run
+# Run the CI checks; with --full, also the other Kubernetes versions and the slow cluster tests.
+check *arguments:
+    .ci/run {{arguments}}
 
 test:
     cargo test

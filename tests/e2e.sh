@@ -2,7 +2,9 @@
 # Runs the end-to-end and contract tests on real clusters, and always removes the clusters. Requires root and the cluster
 # scripts in KAPR_KUBE_DIR (default: ../shared/kube). For a cluster of your own, use tests/e2e-context.sh.
 #
-#   tests/e2e.sh [PART…] [-- NEXTEST ARGUMENTS]
+#   tests/e2e.sh [--quick] [PART…] [-- NEXTEST ARGUMENTS]
+#
+# --quick runs the parts 1.38 and metrics, with the contract suite and the main tests of each feature.
 #
 # Each part has its own cluster. 1.38 needs the most CPU, so 1.37 and 1.34 start when it has ended. `alone` runs beside
 # all of them, because its tests mostly wait. `metrics` runs last, with nothing beside it: a starved node misses scrapes
@@ -19,15 +21,19 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 kube=${KAPR_KUBE_DIR:-$PWD/../shared/kube}
 export KAPR_KUBE_DIR=$kube CARGO_TERM_COLOR=never
 parts=()
+quick=false
 while [ $# -gt 0 ]; do
   case $1 in
     --) shift; break ;;
+    --quick) quick=true; shift ;;
     1.37 | 1.34 | 1.38 | alone | metrics) parts+=("$1"); shift ;;
     *) echo "tests/e2e.sh: no part $1 (1.37, 1.34, 1.38, alone, metrics)" >&2; exit 2 ;;
   esac
 done
 more=("$@")
-[ ${#parts[@]} -gt 0 ] || parts=(1.38 1.37 1.34 alone metrics)
+if [ ${#parts[@]} = 0 ]; then
+  if $quick; then parts=(1.38 metrics); else parts=(1.38 1.37 1.34 alone metrics); fi
+fi
 
 if [ ! -x "$kube/cluster" ] || [ "$(id -u)" != 0 ]; then
   echo "tests/e2e.sh: no cluster (needs root and $kube/cluster; KAPR_KUBE_DIR names another folder)" >&2
@@ -91,7 +97,7 @@ prometheus() {
 # tests THREADS FILTER: runs the ignored tests that match; no match is a failure. A test may be retried (.config/nextest.toml),
 # because the node can be starved for a moment. Retried tests are appended to the file that KAPR_E2E_RETRIED names.
 tests() {
-  cargo nextest run --test it --run-ignored only --no-fail-fast --no-tests "$no_tests" --test-threads "$1" -E "$2" "${more[@]}"
+  cargo nextest run --test it --run-ignored only --no-fail-fast --no-tests "$no_tests" --test-threads "$1" -E "($2) and ($scope)" "${more[@]}"
 }
 
 # Each test has its Kubernetes version in its name. These groups select by other requirements.
@@ -100,6 +106,16 @@ metrics='(test(/^e2e::analysis::/) or test(/^contract::prometheus/))'
 # These do not disturb each other. .config/nextest.toml still runs the capacity tests one at a time.
 overlapping='test(/^e2e::(capacity::|outage::a_prometheus_outage)/)'
 every_version='test(/^auth_and_rbac::/)'
+# The comparison with kubectl is also ignored, but needs no cluster.
+scope='not test(/^kubeconfigs::/)'
+if $quick; then
+  scope='test(/^(contract|auth_and_rbac)::/)
+    or test(/^e2e::(evict::budget|operator_owned|recommenders|rejections|respond|startup|usage)::/)
+    or test(/^e2e::rollout::(kinds|restarts|steps)::/)
+    or test(/^e2e::rollout::interruptions::(interrupted_and_resumed|killed_in_a_step_and_resumed)::case_1/)
+    or test(/^e2e::(adopt::a_template_is_adopted|persist::new_pods_get_the_values).*Deployment/)
+    or test(/^e2e::(permissions::rbac_yaml|preflight::a_quota|analysis::(a_lowered_limit|a_raised_limit))/)'
+fi
 
 # A filter of the caller need not match in every group, but must match somewhere.
 no_tests=fail

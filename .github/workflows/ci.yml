@@ -26,6 +26,16 @@ jobs:
     - run: cargo doc --locked --no-deps
       env: {RUSTDOCFLAGS: -D warnings}
 
+  minimum-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+    - uses: actions/checkout@v5
+    - run: |
+        version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+        rustup toolchain install "$version" --profile minimal
+        cargo "+$version" build --locked
+
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
@@ -36,6 +46,13 @@ jobs:
       with: {tool: cargo-nextest}
     - uses: helm/kind-action@v1
       with: {cluster_name: kapr, version: v0.33.0, kubectl_version: v1.37.0}
+    - uses: azure/setup-helm@v4
+      with: {version: v4.3.2}
+    - name: Test commit and connections with kubectl and helm
+      run: |
+        # The comparison of connections mounts a service account in a user namespace.
+        sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+        cargo nextest run --locked --lib --test it --run-ignored only --no-tests fail -E 'test(/^(repository|kubeconfigs)::/)'
     - name: Load the test images
       run: |
         for tag in 1 2; do

@@ -1,5 +1,5 @@
 # On a tag v1.2.3: builds the archives of krew-manifest.yaml, pushes the image for `job`, publishes the release, and opens
-# a pull request in krew-index. A new ghcr.io package is private: make it public after the first release.
+# a pull request in krew-index. The first release needs manual steps: see "Releasing" in CONTRIBUTING.md.
 name: release
 on:
   push:

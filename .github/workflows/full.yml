@@ -1,0 +1,33 @@
+# Runs `.ci/run --full` every night. Its cluster tests need root and the cluster scripts: set the repository variables
+# KAPR_FULL_RUNNER (the label of a runner that has them) and KAPR_KUBE_DIR. Without them, the run warns of what it skipped.
+name: full
+on:
+  schedule:
+  - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions: {contents: read}
+
+jobs:
+  full:
+    runs-on: ${{ vars.KAPR_FULL_RUNNER || 'ubuntu-24.04' }}
+    timeout-minutes: 120
+    steps:
+    - uses: actions/checkout@v5
+    # Pinned, because each release adds pedantic lints.
+    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup override set 1.95
+    - uses: taiki-e/install-action@v2
+      with: {tool: "cargo-nextest,cargo-deny"}
+    - uses: azure/setup-kubectl@v4
+      with: {version: v1.37.0}
+    - uses: azure/setup-helm@v4
+      with: {version: v4.3.2}
+    - if: runner.environment == 'github-hosted'
+      run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
+    - shell: bash
+      run: |
+        cargo fetch --locked
+        .ci/run --full | tee "$RUNNER_TEMP/ci.log"
+        tail -1 "$RUNNER_TEMP/ci.log" | sed -n 's/.*SKIPPED/::warning::skipped/p'
+      env:
+        KAPR_KUBE_DIR: ${{ vars.KAPR_KUBE_DIR }}
