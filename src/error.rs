@@ -16,7 +16,7 @@ use crate::core::outcome::Outcome;
 use crate::core::persist::PersistRefusal;
 use crate::core::preflight::error::{PreflightError, ValuesError};
 use crate::core::run::outcome::StopReason;
-use crate::core::status::command;
+use crate::core::suggestion::{Hint, Suggestion, command, hint};
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{EngineError, LeaseError, RunError};
 use crate::render::connection_flags::ConnectionFlags;
@@ -32,7 +32,7 @@ use crate::store::StoreError;
 pub struct CommandError {
     pub exit: Exit,
     pub error: anyhow::Error,
-    pub hints: Vec<String>,
+    pub hints: Vec<Hint>,
     /// Text to copy, printed last and unwrapped.
     pub block: Option<String>,
 }
@@ -57,7 +57,7 @@ impl CommandError {
     }
 
     #[must_use]
-    pub fn hint(mut self, hint: impl Into<String>) -> Self {
+    pub fn hint(mut self, hint: impl Into<Hint>) -> Self {
         self.hints.push(hint.into());
         self
     }
@@ -80,14 +80,14 @@ impl CommandError {
             }
             Declined::JobOverruled { run } => {
                 Self::refused(format!("this Job worked on run {run} of {workload}, which was since undone or replaced"))
-                    .hint(format!("to see why: {}", command("history", workload)))
+                    .hint(hint!["to see why: ", command("history", workload)])
                     .hint("to roll the values out again, create a Job with another --name")
             }
             Declined::UnconfirmedHolder(holder) => {
                 let message =
                     format!("{workload} is now locked by {}, which the prompt did not mention", format_holder(&holder));
                 Self::from_message(Exit::LeaseHeld, message)
-                    .hint(format!("to follow it: {}", command("status -w", workload)))
+                    .hint(hint!["to follow it: ", command("status -w", workload)])
                     .hint("to stop it and take over: rerun the command")
             }
         }
@@ -133,7 +133,7 @@ impl CommandError {
         }
         text.push('\n');
         for hint in &self.hints {
-            let _ = writeln!(text, "hint: {}", flags.add_to(&sanitize(hint)));
+            let _ = writeln!(text, "hint: {}", flags.show(hint.clone()));
         }
         // Wrapping would misalign a source snippet.
         if !has_snippet {
@@ -151,7 +151,9 @@ fn sanitize_lines(text: &str) -> String {
     text.split('\n').map(|line| sanitize(line)).collect::<Vec<_>>().join("\n")
 }
 
-const CHECK_HINT: &str = "`kubectl kapr check` lists the missing permissions and prints RBAC manifests that grant them";
+fn check_hint() -> Hint {
+    hint!["`", Suggestion::kapr("check"), "` lists the missing permissions and prints RBAC manifests that grant them"]
+}
 
 /// The hint for a write denied by admission.
 const ADMISSION_HINT: &str = "a run needs a ConfigMap and a Lease, both labelled app.kubernetes.io/managed-by=kubectl-kapr: allow these in the webhook, policy or quota";
@@ -159,7 +161,7 @@ const ADMISSION_HINT: &str = "a run needs a ConfigMap and a Lease, both labelled
 impl From<ClusterError> for CommandError {
     fn from(error: ClusterError) -> Self {
         match error {
-            ClusterError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(CHECK_HINT),
+            ClusterError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(check_hint()),
             ClusterError::Unknown { .. } => Self::new(Exit::Unexpected, error),
         }
     }
@@ -168,7 +170,7 @@ impl From<ClusterError> for CommandError {
 impl From<StoreError> for CommandError {
     fn from(error: StoreError) -> Self {
         match error {
-            StoreError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(CHECK_HINT),
+            StoreError::Forbidden { .. } => Self::new(Exit::Refused, error).hint(check_hint()),
             StoreError::Unreadable { .. } => Self::new(Exit::Unexpected, error)
                 .hint("use the version of kubectl-kapr that wrote it, or delete that ConfigMap to discard this workload's history"),
             StoreError::Denied { .. } => Self::new(Exit::Refused, error).hint(ADMISSION_HINT),
@@ -226,7 +228,7 @@ impl From<LeaseError> for CommandError {
     fn from(error: LeaseError) -> Self {
         match error {
             LeaseError::Held { ref workload, .. } => {
-                let follow = format!("to follow it: {}", command("status -w", workload));
+                let follow = hint!["to follow it: ", command("status -w", workload)];
                 Self::new(Exit::LeaseHeld, error).hint(follow).hint("to stop it and take over: rerun with --supersede")
             }
             LeaseError::Store(error) => error.into(),
@@ -242,19 +244,19 @@ impl From<RunError> for CommandError {
             RunError::Engine(error) => error.into(),
             RunError::ConcurrentWrite { workload } => {
                 Self::from_message(Exit::LeaseHeld, "another kapr process just modified the record")
-                    .hint(format!("to see the run's status: {}", command("status", &workload)))
+                    .hint(hint!["to see the run's status: ", command("status", &workload)])
             }
             RunError::LeaseExpired { workload } => {
                 Self::from_message(Exit::LeaseHeld, "the lease expired while the run was starting")
-                    .hint(format!("to see the run's status: {}", command("status", &workload)))
-                    .hint(format!("to continue it: {}", command("resume", &workload)))
+                    .hint(hint!["to see the run's status: ", command("status", &workload)])
+                    .hint(hint!["to continue it: ", command("resume", &workload)])
             }
             RunError::RelatedRunActive { workload, with, run, by } => {
                 let message = format!("{workload} shares its pods with {with}, whose run {run} by {by} is unfinished");
                 Self::from_message(Exit::LeaseHeld, message)
-                    .hint(format!("to follow it: {}", command("status -w", &with)))
-                    .hint(format!("to continue it: {}", command("resume", &with)))
-                    .hint(format!("to end it: {}", command("abort", &with)))
+                    .hint(hint!["to follow it: ", command("status -w", &with)])
+                    .hint(hint!["to continue it: ", command("resume", &with)])
+                    .hint(hint!["to end it: ", command("abort", &with)])
             }
             RunError::Stopped(reason) => {
                 let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "stopped" };

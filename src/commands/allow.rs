@@ -14,6 +14,7 @@ use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::revision::{Revision, SHORT_LENGTH};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::suggestion::{command, hint};
 use crate::error::{CommandError, CommandResult};
 use crate::render::status::history;
 
@@ -68,7 +69,7 @@ pub(crate) async fn allow(args: &AllowArgs, session: &Session) -> CommandResult 
         return Err(CommandError::usage(format!(
             "{prefix:?} is not a revision: specify at least its first 4 hex digits"
         ))
-        .hint(format!("kubectl kapr denied {reference} -n {}", reference.namespace)));
+        .hint(command("denied", &reference)));
     }
     let workload = session.workload(&reference).await?;
     let mut allowed = String::new();
@@ -97,8 +98,8 @@ async fn list_denied(session: &Session, reference: &WorkloadRef) -> CommandResul
         session.clock.now(),
     )))?;
     let example = Revision::try_from(revision.clone()).map(|revision| revision.to_string()).unwrap_or_default();
-    let hint = format!("\nto allow one: kubectl kapr allow {reference} {example} -n {}\n", reference.namespace);
-    write_stderr(&hint);
+    write_stderr("\n");
+    session.suggest(hint!["to allow one: ", command("allow", reference).operand(example)]);
     Ok(Exit::Usage)
 }
 

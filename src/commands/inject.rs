@@ -16,6 +16,7 @@ use crate::core::exit::Exit;
 use crate::core::model::resources::ContainerResources;
 use crate::core::preflight::recommender::RecommenderOptions;
 use crate::core::run::policy::PolicyPatch;
+use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::inject::{Injected, Injection, SkippedContainer, inject, is_function_input, workload_refs};
 use crate::source::{LoadedRecommendation, Origin, SourceError, document};
@@ -179,7 +180,12 @@ fn from_function_config(name: &str, text: &str, namespace: &str) -> CommandResul
         }
     }
     Err(CommandError::usage("no recommendation was given: name a file with --recommendation, or values with --set")
-        .hint("kustomize build . | kubectl kapr inject --recommendation web.yaml | kubectl apply -f -"))
+        .hint(hint![
+            "kustomize build . | ",
+            Suggestion::kapr("inject").with_flags(" --recommendation web.yaml"),
+            " | ",
+            Suggestion::kubectl("apply").with_flags(" -f -")
+        ]))
 }
 
 /// The summary for stderr.

@@ -21,6 +21,7 @@ use crate::core::persist::Persist;
 use crate::core::preflight::RunSpec;
 use crate::core::run::policy::Pause;
 use crate::core::startup::StartupMode;
+use crate::core::suggestion::Suggestion;
 use crate::error::{CommandError, CommandResult};
 use crate::manifest::export::Export;
 use crate::manifest::job::FleetJob;
@@ -74,7 +75,7 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let rollout = RolloutArgs { recommendation: args.recommendation.clone(), ..RolloutArgs::default() };
     let (targets, _) = rollout.resolve(&clusters).await?;
     let (mut specs, warnings) = fleet::pending_specs(targets, &clusters).await;
-    warn(&warnings);
+    session.warn(&warnings);
     if specs.is_empty() {
         return Err(CommandError::refused("no workload needs a change, so no Job is needed"));
     }
@@ -87,9 +88,10 @@ pub(crate) async fn run(args: &JobArgs, session: Session) -> CommandResult {
     let paused = specs.iter().filter(|spec| spec.policy.pause == Pause::Manual).count();
     let max_failed = args.max_failed.resolve(specs.len()).saturating_add(paused).min(specs.len());
     if paused > 0 {
+        let resume = session.connection_flags.show(Suggestion::kapr("resume"));
         write_stderr(&format!(
             "Note: with --pause manual the Job runs only the first step. It counts each paused workload (exit code 9) as \
-             a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `kubectl kapr resume`\n"
+             a failed index, so --max-failed is raised to {max_failed}. Approve the next steps with `{resume}`\n"
         ));
     }
     let name = args.name.clone().unwrap_or_else(|| {

@@ -124,7 +124,7 @@ impl Cli {
         match &contexts[..] {
             [] => flags,
             [only] => flags.with_context(Some(only.as_str())),
-            _ => flags.with_context(Some("CONTEXT")),
+            _ => flags.for_any_context(),
         }
     }
 
@@ -192,10 +192,10 @@ async fn parse_and_run(words: Vec<OsString>) -> u8 {
         Ok(cli) => cli,
         Err(error) => return print_usage(&help::suggestions::with_tip(error)),
     };
-    session::set_command_line_flags(cli.connection_flags());
+    let flags = cli.connection_flags();
     let streams_events = cli.streams_events();
     let exit = Box::pin(dispatch(cli)).await.unwrap_or_else(|error| {
-        session::write_stderr_verbatim(&error.render(session::stderr_columns(), &session::command_line_flags()));
+        session::write_stderr_verbatim(&error.render(session::stderr_columns(), &flags));
         if streams_events {
             let _ = session::print(&error.event(environment::current().now()));
         }

@@ -22,6 +22,7 @@ use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::{
     self, InstalledPolicy, Persist, PersistDecision, PersistRequest, PolicyRole, TemplateResources,
 };
+use crate::core::suggestion::command;
 use crate::engine;
 use crate::error::{CommandError, CommandResult};
 use crate::render::persist::{self as persist_view, PersistView, PolicyWithRole};
@@ -133,6 +134,7 @@ async fn status(args: &StatusArgs, session: &Session) -> CommandResult {
         Err(error) => return Err(error.into()),
     };
     let view = PersistView {
+        flags: &session.connection_flags,
         workload: &reference,
         record: &record,
         template: &template,
@@ -236,7 +238,7 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
     let is_keeping_values =
         policies.iter().any(|policy| matches!(policy.role, PolicyRole::Keeping | PolicyRole::PerhapsKeeping));
     if let Some(managed_by) = managed_by.filter(|_| is_keeping_values) {
-        write_stderr(&revert_warning(&reference, managed_by));
+        write_stderr(&revert_warning(session, &reference, managed_by));
     }
     let prompt = clear_prompt(&reference, &policies);
     if !policies.is_empty() && !confirm(prompt, args.yes)? {
@@ -261,13 +263,13 @@ async fn clear(args: &ClearArgs, session: &Session) -> CommandResult {
 }
 
 /// The warning that, without the policy, the next sync or upgrade reverts the values.
-fn revert_warning(reference: &WorkloadRef, managed_by: ManagedBy) -> String {
+fn revert_warning(session: &Session, reference: &WorkloadRef, managed_by: ManagedBy) -> String {
     let (next_sync, source) = (managed_by.next_sync(), managed_by.source());
     format!(
         "Warning: {reference} is managed by {managed_by}: without the policy, {next_sync} restores the values in \
          {source} and replaces all pods, unless {source} has these values by then\n  \
-         to avoid this, update {source} and deploy it first; to print the values: kubectl kapr export {reference} -n {}\n",
-        reference.namespace
+         to avoid this, update {source} and deploy it first; to print the values: {}\n",
+        session.connection_flags.show(command("export", reference))
     )
 }
 

@@ -166,7 +166,12 @@ async fn print_each(targets: &[Target<'_>]) -> CommandResult<PlanSummary> {
         if index > 0 && session.output.output.name() == "yaml" {
             print("---\n")?;
         }
-        let view = plan::PlanView { context: session.connection.context.as_deref(), spec, preflight: &report };
+        let view = plan::PlanView {
+            context: session.connection.context.as_deref(),
+            spec,
+            preflight: &report,
+            flags: &session.connection_flags,
+        };
         show(session, || plan::json(&view), |wide, columns| plan::table(&view, wide, columns))?;
     }
     Ok(summary)

@@ -18,6 +18,7 @@ use crate::core::exit::Exit;
 use crate::core::journal::Record;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::report::{LiveWorkload, Report, ReportInputs, ReportScope, RunReport};
+use crate::core::suggestion::{command, hint};
 use crate::engine::final_check;
 use crate::error::{CommandError, CommandResult};
 use crate::render::report;
@@ -95,7 +96,7 @@ fn no_run_error(reference: &WorkloadRef, run: Option<u32>, recorded_runs: &[u32]
             ))
         }
         _ => CommandError::refused(format!("no run of {reference} in namespace {namespace:?} is recorded"))
-            .hint(format!("`kubectl kapr rollout {reference} -n {namespace}` starts one")),
+            .hint(hint!["`", command("rollout --set requests.cpu=VALUE", reference), "` starts one"]),
     }
 }
 

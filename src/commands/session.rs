@@ -21,6 +21,7 @@ use crate::cluster::discovery::{ServerVersion, server_version};
 use crate::core::exit::Exit;
 use crate::core::journal::{Entry, Record};
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
+use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::engine::preflight::PreflightRunner;
 use crate::engine::{AppendResult, InFlightByNode, Journal, ProcessIdentity};
 use crate::error::{CommandError, CommandResult};
@@ -90,8 +91,11 @@ impl Session {
         };
         let connection = Connection::open(kube.connect_options(), environment::for_connections(), invocation).await?;
         let version = server_version(&connection.read).await.map_err(|failure| {
-            CommandError::from(failure)
-                .hint("run `kubectl cluster-info` to check whether kubectl can reach this server")
+            CommandError::from(failure).hint(hint![
+                "run `",
+                Suggestion::kubectl("cluster-info"),
+                "` to check whether kubectl can reach this server"
+            ])
         })?;
         let clock =
             CorrectedClock { local: environment.clone(), correction: connection.clock_skew().unwrap_or_default() };
@@ -217,6 +221,11 @@ impl Session {
         warn(&warnings.iter().map(|warning| self.connection_flags.add_to(warning)).collect::<Vec<_>>());
     }
 
+    /// Prints a line that suggests a command for this cluster.
+    pub(crate) fn suggest(&self, hint: Hint) {
+        write_stderr(&(self.connection_flags.show(hint) + "\n"));
+    }
+
     /// The output mode, from the flags and the environment.
     pub fn mode(&self) -> Mode {
         Self::mode_of(&self.output)
@@ -300,14 +309,13 @@ impl Clock for ServerClock {
     }
 }
 
-/// Must be called before any output. Only the first call has an effect.
-pub(crate) fn set_command_line_flags(flags: ConnectionFlags) {
-    Scope::current().flags.get_or_init(|| flags);
-}
-
-/// The flags that messages, prompts and errors add to the commands that they suggest.
-pub(crate) fn command_line_flags() -> ConnectionFlags {
-    Scope::current().flags.get().cloned().unwrap_or_default()
+/// The flags for a suggestion that concerns any of these clusters. With several, the context is a placeholder.
+pub(crate) fn shared_flags(sessions: &[Session]) -> ConnectionFlags {
+    match sessions {
+        [] => ConnectionFlags::default(),
+        [only] => only.connection_flags.clone(),
+        [first, ..] => first.connection_flags.for_any_context(),
+    }
 }
 
 /// Writes preformatted text to stderr, ignoring errors.
@@ -328,9 +336,9 @@ pub(crate) fn inform(notices: &[String]) {
     }
 }
 
-/// Writes a message to stderr, word-wrapped if it is a terminal. Suggested commands get the connection flags.
+/// Writes a message to stderr, word-wrapped if it is a terminal.
 pub(crate) fn write_stderr(text: &str) {
-    write_stderr_verbatim(&wrap_paragraphs(&command_line_flags().add_to(text), stderr_columns()));
+    write_stderr_verbatim(&wrap_paragraphs(text, stderr_columns()));
 }
 
 fn stderr_size() -> Option<(u16, u16)> {
@@ -344,7 +352,7 @@ pub(crate) fn stderr_columns() -> usize {
 
 /// Like `write_stderr`, for stdout.
 pub(crate) fn print_wrapped(text: &str) -> CommandResult<()> {
-    print(&wrap_paragraphs(&command_line_flags().add_to(text), stdout_columns()))
+    print(&wrap_paragraphs(text, stdout_columns()))
 }
 
 /// Writes to stdout verbatim. A closed pipe is not an error.

@@ -13,7 +13,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::core::persist::values::{RunValues, drop_injected, values_to_keep};
 use crate::core::persist::with_earlier_values;
-use crate::core::status::command;
+use crate::core::suggestion::command;
 use crate::error::{CommandError, CommandResult};
 
 /// The values as a recommendation, and the run that validated them. Refuses them if the live template has changed since.

@@ -37,6 +37,7 @@ pub mod rollout;
 pub mod run;
 pub mod startup;
 pub mod status;
+pub mod suggestion;
 #[cfg(test)]
 pub(crate) mod testing;
 pub(crate) mod time;

@@ -16,7 +16,7 @@ use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::{Event, Level};
 use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult};
 use crate::core::run::wait_reason::WaitReason;
-use crate::core::status::command;
+use crate::core::suggestion::{Suggestion, command};
 
 /// The reporter of one workload. Results go to stdout, everything else to stderr.
 pub(crate) struct AdoptReporter {
@@ -41,8 +41,8 @@ impl AdoptReporter {
         self.stderr.write(&text::wrap_paragraphs(&self.flags.add_to(&line), self.columns));
     }
 
-    fn suggest(&mut self, command: &str) {
-        let command = self.flags.add_to(&text::sanitize(command));
+    fn suggest(&mut self, command: Suggestion) {
+        let command = self.flags.show(command);
         self.stderr.write(&format!("    {command}\n"));
     }
 }
@@ -58,7 +58,7 @@ impl Reporter for AdoptReporter {
                 self.log(&format!("held{until}: no pod is replaced while its manifest is applied"));
             }
             Event::Result(result) => {
-                self.stdout.write(&format!("{} {}\n", self.workload, result_line(result)));
+                self.stdout.write(&format!("{} {}\n", self.workload, self.flags.add_to(&result_line(result))));
                 if let Some(cause) = wording::cause(result) {
                     self.log(&cause);
                 }
@@ -75,7 +75,7 @@ impl Reporter for AdoptReporter {
                 if matches!(result.conclusion, Conclusion::Stopped(_)) {
                     self.log("the template may already have the values. To finish or undo the adoption:");
                     for verb in ["resume", "rollback"] {
-                        self.suggest(&command(verb, &result.workload));
+                        self.suggest(command(verb, &result.workload));
                     }
                 }
                 // `result.next` includes `commit` only if the values did not come from a manifest.
@@ -83,7 +83,7 @@ impl Reporter for AdoptReporter {
                     self.log(
                         "applying a manifest with the old values would replace the pods. If git does not have the new values yet:",
                     );
-                    self.suggest(&commit.to_string());
+                    self.suggest(commit.clone());
                 }
             }
             _ => {}

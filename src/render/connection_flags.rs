@@ -1,59 +1,40 @@
 //! The connection flags that suggested commands repeat, so that they reach the same cluster as the same user when
 //! pasted.
 //!
-//! Messages are built and stored without these flags. They are added when text is written for a person, and never to
-//! data such as JSON, manifests or diffs. Commands are recognized by their text, so one in the `--reason` that `status`
-//! shows gets the flags too.
+//! They are added when text is written for a person, and never to data such as JSON, manifests or diffs. Hints and
+//! results have typed commands. The warnings, notices and reasons of `core` are strings, as in records and events, so
+//! commands in them are recognized by their text.
 
 use super::term::text::{sanitize, shell_quote};
+use crate::core::suggestion::{Hint, Program};
 
 const CONTEXT: &str = "--context";
 
 /// The only boolean flag. Its value must follow an equals sign.
 pub(crate) const INSECURE_SKIP_TLS_VERIFY: &str = "--insecure-skip-tls-verify";
 
-/// The prefixes of the commands that messages suggest. The flags are inserted after the prefix, because kubectl accepts
-/// no flag before the name of a plugin.
-///
-/// Deploy commands match only as the argument of `adopt`, because messages also quote the user's own deploy command.
-/// `argocd` is absent, because it connects to the Argo CD server and not to the cluster.
-const COMMANDS: [(&str, FlagSyntax); 12] = [
-    ("kubectl kapr", FlagSyntax::Kubectl),
-    ("kubectl argo rollouts", FlagSyntax::Kubectl),
-    ("kubectl cluster-info", FlagSyntax::Kubectl),
-    ("kubectl delete", FlagSyntax::Kubectl),
-    ("kubectl describe", FlagSyntax::Kubectl),
-    ("kubectl get", FlagSyntax::Kubectl),
-    ("kubectl patch", FlagSyntax::Kubectl),
-    ("kubectl rollout", FlagSyntax::Kubectl),
-    ("kubectl set resources", FlagSyntax::Kubectl),
-    (" | kubectl apply", FlagSyntax::Kubectl),
-    (" -- flux reconcile", FlagSyntax::Kubectl),
-    (" -- helm upgrade", FlagSyntax::Helm),
+/// The commands in the messages of `core`, up to the place of the flags.
+const COMMANDS: [(&str, Program); 5] = [
+    ("kubectl kapr", Program::Kapr),
+    ("kubectl argo rollouts", Program::ArgoRollouts),
+    ("kubectl delete", Program::Kubectl),
+    ("kubectl rollout", Program::Kubectl),
+    ("kubectl set resources", Program::Kubectl),
 ];
 
-/// How a program names its connection flags.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum FlagSyntax {
-    Kubectl,
-    Helm,
-}
-
-impl FlagSyntax {
-    /// Translates the name of a kubectl flag. A flag that Helm lacks, such as `--cluster`, keeps its name, so that Helm
-    /// rejects the command instead of deploying to another cluster.
-    fn name(self, flag: &'static str) -> &'static str {
-        match (self, flag) {
-            (Self::Helm, CONTEXT) => "--kube-context",
-            (Self::Helm, "--server") => "--kube-apiserver",
-            (Self::Helm, "--token") => "--kube-token",
-            (Self::Helm, "--as") => "--kube-as-user",
-            (Self::Helm, "--as-group") => "--kube-as-group",
-            (Self::Helm, "--certificate-authority") => "--kube-ca-file",
-            (Self::Helm, "--tls-server-name") => "--kube-tls-server-name",
-            (Self::Helm, INSECURE_SKIP_TLS_VERIFY) => "--kube-insecure-skip-tls-verify",
-            _ => flag,
-        }
+/// Translates the name of a kubectl flag. A flag that Helm lacks, such as `--cluster`, keeps its name, so that Helm
+/// rejects the command instead of deploying to another cluster.
+fn flag_name(program: Program, flag: &'static str) -> &'static str {
+    match (program, flag) {
+        (Program::Helm, CONTEXT) => "--kube-context",
+        (Program::Helm, "--server") => "--kube-apiserver",
+        (Program::Helm, "--token") => "--kube-token",
+        (Program::Helm, "--as") => "--kube-as-user",
+        (Program::Helm, "--as-group") => "--kube-as-group",
+        (Program::Helm, "--certificate-authority") => "--kube-ca-file",
+        (Program::Helm, "--tls-server-name") => "--kube-tls-server-name",
+        (Program::Helm, INSECURE_SKIP_TLS_VERIFY) => "--kube-insecure-skip-tls-verify",
+        _ => flag,
     }
 }
 
@@ -75,6 +56,11 @@ impl ConnectionFlags {
         Self::new(context.map(str::to_owned), self.others.clone())
     }
 
+    /// The same flags with a placeholder for the context.
+    pub(crate) fn for_any_context(&self) -> Self {
+        self.with_context(Some("CONTEXT"))
+    }
+
     /// The flags for a fleet member whose context is `context`. `--context` is included only if the user named a
     /// context on the command line.
     pub(crate) fn for_member(&self, context: Option<&str>) -> Self {
@@ -82,27 +68,36 @@ impl ConnectionFlags {
     }
 
     /// The flags as shell words, each with a leading space.
-    pub(crate) fn arguments(&self, syntax: FlagSyntax) -> String {
+    fn arguments(&self, program: Program) -> String {
+        // `argocd` connects to the Argo CD server, and not to the cluster.
+        if program == Program::ArgoCd {
+            return String::new();
+        }
         let context = self.context.iter().map(|context| (CONTEXT, context));
         let flags = context.chain(self.others.iter().map(|(flag, value)| (*flag, value)));
         let arguments = flags.map(|(flag, value)| {
             let separator = if flag == INSECURE_SKIP_TLS_VERIFY { '=' } else { ' ' };
-            format!(" {}{separator}{}", syntax.name(flag), sanitize(&shell_quote(value)))
+            format!(" {}{separator}{}", flag_name(program, flag), sanitize(&shell_quote(value)))
         });
         arguments.collect::<Vec<_>>().concat()
     }
 
-    /// Adds the flags to the commands that `text` suggests. A command that already has these flags or a context is
-    /// unchanged. In a fleet, the member's flags are added first, so its context takes precedence over the fleet's.
+    /// The sanitized text of a hint or a suggestion, with these flags.
+    pub(crate) fn show(&self, hint: impl Into<Hint>) -> String {
+        sanitize(&hint.into().format(&|program| self.arguments(program))).into_owned()
+    }
+
+    /// Adds the flags to the commands in a message of `core`. A command that already has these flags or a context is
+    /// unchanged.
     pub(crate) fn add_to(&self, text: &str) -> String {
         let mut insertions = Vec::new();
-        for (command, syntax) in COMMANDS {
+        for (command, program) in COMMANDS {
             for (start, _) in text.match_indices(command) {
-                let (end, arguments) = (start + command.len(), self.arguments(syntax));
+                let (end, arguments) = (start + command.len(), self.arguments(program));
                 let rest = &text[end..];
                 let is_longer_word = rest.starts_with(char::is_alphanumeric);
                 let has_flags =
-                    rest.starts_with(&arguments) || rest.starts_with(&format!(" {} ", syntax.name(CONTEXT)));
+                    rest.starts_with(&arguments) || rest.starts_with(&format!(" {} ", flag_name(program, CONTEXT)));
                 let needs_no_cluster = rest.starts_with(" completion");
                 if !is_longer_word && !has_flags && !needs_no_cluster {
                     insertions.push((end, arguments));
@@ -124,6 +119,8 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::model::managed_by::ManagedBy;
+    use crate::core::suggestion::{Suggestion, hint};
 
     fn flags(context: Option<&str>, others: &[(&'static str, &str)]) -> ConnectionFlags {
         let others = others.iter().map(|(flag, value)| (*flag, (*value).to_owned()));
@@ -131,36 +128,50 @@ mod tests {
     }
 
     #[rstest]
-    #[case("`kubectl kapr abort`, kubectl get pods", "`kubectl kapr --context a abort`, kubectl get --context a pods")]
+    #[case(
+        "`kubectl kapr abort`, kubectl delete pods",
+        "`kubectl kapr --context a abort`, kubectl delete --context a pods"
+    )]
     #[case("kubectl argo rollouts promote", "kubectl argo rollouts --context a promote")]
-    #[case("`kubectl cluster-info`", "`kubectl cluster-info --context a`")]
     #[case("kubectl delete --context b pod", "kubectl delete --context b pod")]
     #[case("kubectl kapr completion install", "kubectl kapr completion install")]
-    #[case("kubectl gets what kubectl can", "kubectl gets what kubectl can")]
-    #[case("adopt -- helm upgrade RELEASE", "adopt -- helm upgrade --kube-context a RELEASE")]
-    #[case("adopt -- flux reconcile kustomization", "adopt -- flux reconcile --context a kustomization")]
-    #[case("cat a | kubectl apply -f -", "cat a | kubectl apply --context a -f -")]
-    #[case("adopt -- argocd app sync", "adopt -- argocd app sync")]
+    #[case("kubectl deletes what kubectl can", "kubectl deletes what kubectl can")]
     #[case("`helm upgrade web` failed", "`helm upgrade web` failed")]
     fn suggested_commands_get_the_context(#[case] text: &str, #[case] want: &str) {
         assert_eq!(flags(Some("a"), &[]).add_to(text), want);
         assert_eq!(ConnectionFlags::default().add_to(text), text);
     }
 
+    #[rstest]
+    #[case(ManagedBy::Helm, "helm upgrade --kube-context a RELEASE CHART")]
+    #[case(ManagedBy::Flux, "flux reconcile --context a kustomization NAME --with-source")]
+    #[case(ManagedBy::ArgoCd, "argocd app sync NAME")]
+    fn each_program_gets_its_own_flags(#[case] tool: ManagedBy, #[case] want: &str) {
+        let adopt = Suggestion::kapr("adopt").in_namespace("shop").deploying_with(Some(tool));
+        assert_eq!(flags(Some("a"), &[]).show(adopt), format!("kubectl kapr --context a adopt -n shop -- {want}"));
+    }
+
+    #[test]
+    fn only_the_commands_of_a_hint_get_flags() {
+        let hint = hint!["`kubectl kapr abort` failed: ", Suggestion::kubectl("top").operand("pod")];
+        assert_eq!(serde_json::json!(hint), "`kubectl kapr abort` failed: kubectl top pod");
+        assert_eq!(flags(Some("a"), &[]).show(hint), "`kubectl kapr abort` failed: kubectl top --context a pod");
+    }
+
     #[test]
     fn flags_are_quoted_translated_and_added_once() {
         let flags = flags(None, &[("--kubeconfig", "a b"), ("--as", "eve"), (INSECURE_SKIP_TLS_VERIFY, "true")]);
         let want = "kubectl kapr --kubeconfig 'a b' --as eve --insecure-skip-tls-verify=true adopt -- \
-                    helm upgrade --kubeconfig 'a b' --kube-as-user eve --kube-insecure-skip-tls-verify=true web";
-        assert_eq!(flags.add_to("kubectl kapr adopt -- helm upgrade web"), want);
+                    helm upgrade --kubeconfig 'a b' --kube-as-user eve --kube-insecure-skip-tls-verify=true RELEASE CHART";
+        assert_eq!(flags.show(Suggestion::kapr("adopt").deploying_with(Some(ManagedBy::Helm))), want);
         assert_eq!(flags.add_to(want), want);
     }
 
     #[rstest]
-    #[case::named(Some("CONTEXT"), "kubectl get --context eu --as eve pods")]
-    #[case::current(None, "kubectl get --as eve pods")]
+    #[case::named(Some("CONTEXT"), "kubectl delete --context eu --as eve pods")]
+    #[case::current(None, "kubectl delete --as eve pods")]
     fn a_fleet_member_has_its_own_context(#[case] context: Option<&str>, #[case] want: &str) {
         let fleet = flags(context, &[("--as", "eve")]);
-        assert_eq!(fleet.add_to(&fleet.for_member(Some("eu")).add_to("kubectl get pods")), want);
+        assert_eq!(fleet.add_to(&fleet.for_member(Some("eu")).add_to("kubectl delete pods")), want);
     }
 }

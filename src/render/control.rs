@@ -7,7 +7,7 @@ use crate::core::control::{ControlAction, ControlError, resized_pods};
 use crate::core::fleet::approval::Incomplete;
 use crate::core::journal::Run;
 use crate::core::model::workload::{WorkloadRef, WorkloadView};
-use crate::core::status::command;
+use crate::core::suggestion::{Hint, command, hint};
 
 const fn label_of(action: ControlAction) -> &'static str {
     match action {
@@ -84,10 +84,10 @@ pub(crate) fn incomplete(incomplete: Incomplete) -> String {
 }
 
 /// The error message and its hints.
-pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<String>) {
+pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &WorkloadRef) -> (String, Vec<Hint>) {
     let verb = label_of(action).to_lowercase();
-    let history = || vec![command("history", workload)];
-    let retry = || vec![command("status", workload), "to continue anyway, run the command again".to_owned()];
+    let history = || vec![command("history", workload).into()];
+    let retry = || vec![command("status", workload).into(), "to continue anyway, run the command again".into()];
     match error {
         ControlError::NoRun => (format!("{workload} has no run to {verb}"), Vec::new()),
         ControlError::Ended { run } => {
@@ -98,7 +98,7 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         }
         ControlError::Persisted { run } => (
             format!("the template of {workload} already has the values of run {run}"),
-            vec![format!("{}, then apply a manifest with other values", command("persist clear", workload))],
+            vec![hint![command("persist clear", workload), ", then apply a manifest with other values"]],
         ),
         ControlError::NotAnalyzing { run } => {
             (format!("run {run} of {workload} has no analysis in progress to skip"), Vec::new())
@@ -111,7 +111,7 @@ pub(crate) fn error(error: &ControlError, action: ControlAction, workload: &Work
         }
         ControlError::WouldPreempt { message } => (
             message.clone(),
-            vec!["free capacity on the node, or pass --allow-preemption to preempt lower-priority pods".to_owned()],
+            vec!["free capacity on the node, or pass --allow-preemption to preempt lower-priority pods".into()],
         ),
     }
 }

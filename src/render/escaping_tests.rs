@@ -311,7 +311,8 @@ fn pages(
     status.workload.name = payload.into();
     status.workload.namespace = payload.into();
     status.gone = Some(payload.into());
-    let view = workload::StatusView { context: Some(payload), status: &status, now };
+    let view =
+        workload::StatusView { context: Some(payload), status: &status, now, flags: &ConnectionFlags::default() };
     let entries = history_entries(&record, &holder, now);
     let mut reference = record_fixtures::reference();
     reference.name = payload.into();
@@ -328,7 +329,8 @@ fn pages(
         [no_capacity, refused].map(|response| DryRunResult { pod: payload.into(), pods: vec![0, 1], response }).into();
     let denial = record.compacted.denied.values().next().cloned();
     report.record.compacted.denied.extend(denial.map(|denial| (spec.revision().to_string(), denial)));
-    let planned = plan::PlanView { context: Some(payload), spec: &spec, preflight: &report };
+    let planned =
+        plan::PlanView { context: Some(payload), spec: &spec, preflight: &report, flags: &ConnectionFlags::default() };
     let listed = [Ok(record.clone()), Err(payload.to_owned())].map(|record| list::StatusRow {
         context: Some(payload.to_owned()),
         workload: reference.clone(),

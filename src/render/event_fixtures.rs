@@ -18,7 +18,7 @@ use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event, IneligiblePod, Level, PodEvent, PodState, Started};
 use crate::core::run::outcome::{Conclusion, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
-use crate::core::status::Suggestion;
+use crate::core::suggestion::Suggestion;
 
 /// Builds a sequence of timestamped events.
 pub(crate) struct EventScript {
@@ -382,5 +382,5 @@ pub(crate) fn replay_events(script: &EventScript, reporter: &mut dyn Reporter) {
 pub(crate) fn suggestion(line: &str) -> Suggestion {
     let line = line.strip_prefix("kubectl kapr ").unwrap();
     let (verb, rest) = line.split_at(line.find(" deployment/").unwrap_or(line.len()));
-    Suggestion { verb: verb.to_owned(), workloads: Vec::new(), operand: None, flags: rest.to_owned() }
+    Suggestion::kapr(verb).with_flags(rest)
 }

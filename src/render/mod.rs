@@ -77,7 +77,8 @@ pub struct Streams {
 /// The reporter of a run.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter> {
     let view = RunViewModel::new(streams.watching, streams.flags.clone());
-    select_reporter(mode, streams, view, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout))
+    let flags = streams.flags.clone();
+    select_reporter(mode, streams, view, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout, flags))
 }
 
 /// Combines the progress output and the result output that `mode` selects.
@@ -98,7 +99,7 @@ where
 {
     let (stdout, stderr) = (Sink::new(streams.stdout), Sink::new(streams.stderr));
     let output: Box<dyn Reporter<E>> = match mode.output {
-        OutputFlag::Text => Box::new(summary(stdout.with_flags(&streams.flags))),
+        OutputFlag::Text => Box::new(summary(stdout)),
         OutputFlag::Json => Box::new(json(stdout)),
     };
     let progress: Box<dyn Reporter<E>> = match mode.progress {
@@ -169,7 +170,10 @@ mod tests {
     #[case("rolled_back", &event_fixtures::rolled_back())]
     fn summary(#[case] name: &str, #[case] script: &EventScript) {
         let buffer = SharedBuffer::default();
-        event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        event_fixtures::replay_events(
+            script,
+            &mut Summary::new(Sink::new(Box::new(buffer.clone())), false, ConnectionFlags::default()),
+        );
         insta::assert_snapshot!(format!("summary_{name}"), buffer.text());
     }
 
@@ -181,7 +185,10 @@ mod tests {
     #[case::many("many", &event_fixtures::large_run_validated(500))]
     fn wrapped_summary(#[case] name: &str, #[case] script: &EventScript, #[values(80, 140)] columns: usize) {
         let buffer = SharedBuffer::default();
-        event_fixtures::replay_events(script, &mut Summary::new(Sink::new(Box::new(buffer.clone())), false));
+        event_fixtures::replay_events(
+            script,
+            &mut Summary::new(Sink::new(Box::new(buffer.clone())), false, ConnectionFlags::default()),
+        );
         let text = term::text::wrap_hanging_lines(&buffer.text(), columns);
         let prose = text.lines().filter(|line| !line.contains("  kubectl "));
         let too_wide = prose.filter(|line| term::text::width(line) > columns);

@@ -11,6 +11,8 @@ use crate::core::journal::{Record, Stage, Validated, outcome_name};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::{InstalledPolicy, PolicyRole, PolicyType, TemplateResources};
+use crate::core::suggestion::command;
+use crate::render::connection_flags::ConnectionFlags;
 
 /// An installed policy and its role.
 pub(crate) struct PolicyWithRole {
@@ -38,11 +40,12 @@ pub(crate) struct PersistView<'a> {
     /// there is none or the dry run failed.
     pub pending_revision: Option<String>,
     pub now: Timestamp,
+    pub flags: &'a ConnectionFlags,
 }
 
 /// The detail page, wrapped to `columns`.
 pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
-    let mut page = Page::new(columns);
+    let mut page = Page::new(columns).with_flags(view.flags);
     page.field("namespace", &text::sanitize(&view.workload.namespace));
     page.field("workload", &text::sanitize(&view.workload.to_string()));
     page.field("state", &state(view));
@@ -67,9 +70,8 @@ pub(crate) fn detail(view: &PersistView<'_>, columns: usize) -> String {
         page.field("policies", "none");
     }
     page.gap();
-    let arguments = text::sanitize(&format!("{} -n {}", view.workload, view.workload.namespace)).into_owned();
     if !view.policies.is_empty() {
-        page.field("next", &format!("kubectl kapr persist clear {arguments}"));
+        page.hints("next", [command("persist clear", view.workload)]);
     }
     page.into_text()
 }

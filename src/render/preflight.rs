@@ -16,7 +16,7 @@ use crate::core::preflight::error::{AdoptionError, EvictionFallbackError, Prefli
 use crate::core::preflight::runtime;
 use crate::core::preflight::{MissingPermissions, PermissionPurpose};
 use crate::core::startup::trial_blocker::TrialBlocker;
-use crate::core::status::command;
+use crate::core::suggestion::{Hint, Suggestion, command, hint};
 
 /// The maximum number of ineligibility reasons, or of Prometheus candidates, listed in the hints of one error.
 const MAX_LISTED: usize = 5;
@@ -89,50 +89,51 @@ const OMIT_EVICT: &str = "omit --on-infeasible=evict and --on-deferred=evict";
 const OMIT_HISTORY: &str = "omit --require-history (requireHistory in a file)";
 const OMIT_PERSIST: &str = "omit --persist to validate the values without persisting them";
 const OMIT_ADOPT: &str = "omit --persist=adopt to validate the values without persisting them";
-const ADD_ADOPT: &str = "add --persist=adopt, or run `kubectl kapr adopt --verify-startup=replace` after the rollout";
 const USE_REPLACE: &str =
     "--verify-startup=replace evicts one pod instead; use it with `adopt` or `rollout --persist=adopt`";
 
 /// The suggested next steps for an error.
-pub(crate) fn hints(error: &PreflightError) -> Vec<String> {
+pub(crate) fn hints(error: &PreflightError) -> Vec<Hint> {
     use PreflightError as E;
-    let single = |hint: &str| vec![hint.to_owned()];
+    let single = |hint: &str| vec![hint.into()];
     match error {
-        E::NamespaceNotFound(_) => single("name another one with -n; `kubectl get namespaces` lists them"),
+        E::NamespaceNotFound(_) => {
+            vec![hint!["name another one with -n; `", Suggestion::kubectl("get").operand("namespaces"), "` lists them"]]
+        }
         E::WorkloadNotFound(workload) => {
-            vec![format!("kubectl get {} -n {}", workload.kind.plural(), workload.namespace)]
+            vec![Suggestion::list(workload.kind.plural(), &workload.namespace).into()]
         }
         E::MissingPermissions(missing) => permission_hints(missing),
-        E::ResizeForbidden(_) => single("`kubectl kapr check` lists the missing permissions"),
+        E::ResizeForbidden(_) => vec![hint!["`", Suggestion::kapr("check"), "` lists the missing permissions"]],
         E::Denied { workload, revision, denial } => denial_hints(workload, revision, denial),
         E::NoEligiblePods { reasons, .. } if reasons.len() > 1 => {
-            reasons.iter().take(MAX_LISTED).map(describe_reason).collect()
+            reasons.iter().take(MAX_LISTED).map(describe_reason).map(Hint::from).collect()
         }
         E::Irreversible(_) => single("this change cannot be rolled back; pass --allow-one-way to continue"),
         E::DryRunRejected { workload, target, .. } => {
-            let plan = command("plan", workload) + &format_set_flags(target);
-            vec![format!("nothing was changed; for the result of every pod: {plan}")]
+            let plan = command("plan", workload).with_flags(&format_set_flags(target));
+            vec![hint!["nothing was changed; for the result of every pod: ", plan]]
         }
         E::QuotaExceeded { .. } => single("lower the values, select fewer pods with --steps, or raise the quota"),
         E::WouldPreempt { .. } => single("lower the request, free capacity on the node, or pass --allow-preemption"),
-        E::HeapExceedsLimit { check, .. } => heap_hint(check).into_iter().collect(),
+        E::HeapExceedsLimit { check, .. } => heap_hint(check).into_iter().map(Hint::from).collect(),
         E::HistoryRisk { exceeds_memory_limit: true, .. } => {
-            vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary")]
+            vec![format!("choose a higher limit, or {OMIT_HISTORY} to test it on a canary").into()]
         }
         E::HistoryRisk { .. } => {
-            vec![format!("choose a period with complete data, or {OMIT_HISTORY} to test the values on a canary")]
+            vec![format!("choose a period with complete data, or {OMIT_HISTORY} to test the values on a canary").into()]
         }
         E::PrometheusNotConfigured { candidates, .. } => prometheus_hints(candidates),
         E::AnalysisUnusable(_) => single("nothing was changed"),
         E::PersistUnsupported { workload, .. } => {
-            vec![OMIT_PERSIST.to_owned(), format!("then put them into your manifest: {}", command("export", workload))]
+            vec![OMIT_PERSIST.into(), hint!["then put them into your manifest: ", command("export", workload)]]
         }
         E::NewPodsRejected { .. } => single("without --persist only the running pods get the values"),
         E::NotAdoptable(inner) => [single(OMIT_ADOPT), hints(inner)].concat(),
         E::LastStepIncomplete { .. } => single("end --steps with 100%"),
         E::UnhealthyPods { workload, can_roll_back, .. } => unhealthy_hints(workload, *can_roll_back),
         E::ArgoUpdateInProgress(workload) => {
-            vec![format!("let it finish, or undo it, first: {}", argo::get_rollout_command(workload))]
+            vec![hint!["let it finish, or undo it, first: ", argo::get_rollout_command(workload)]]
         }
         E::ArgoPersistUnsupported { .. } => {
             single("--persist=adopt puts the values into its template, and no pod is replaced")
@@ -167,11 +168,11 @@ fn eviction_fallback_message(error: &EvictionFallbackError) -> String {
     }
 }
 
-fn eviction_fallback_hints(error: &EvictionFallbackError) -> Vec<String> {
+fn eviction_fallback_hints(error: &EvictionFallbackError) -> Vec<Hint> {
     use EvictionFallbackError as E;
     match error {
-        E::EvictsDaemonSetPod(_) | E::EvictsJobPod(_) => vec![OMIT_EVICT.to_owned()],
-        E::TemplateLacksValues(_) => vec![format!("put the values into the template first, or {OMIT_EVICT}")],
+        E::EvictsDaemonSetPod(_) | E::EvictsJobPod(_) => vec![OMIT_EVICT.into()],
+        E::TemplateLacksValues(_) => vec![format!("put the values into the template first, or {OMIT_EVICT}").into()],
         E::TemplateNotRolledOut(workload) => {
             let (_, hint) = rollout_blocker(workload);
             vec![hint]
@@ -193,20 +194,23 @@ fn startup_check_message(error: &StartupCheckError) -> String {
     }
 }
 
-fn startup_check_hints(error: &StartupCheckError) -> Vec<String> {
+fn startup_check_hints(error: &StartupCheckError) -> Vec<Hint> {
     use StartupCheckError as E;
     match error {
         E::TrialPodUnsafe {
             reason: TrialBlocker::InjectedContainer(_) | TrialBlocker::Job | TrialBlocker::ReplicaSet,
             ..
-        } => vec!["omit --verify-startup".to_owned()],
-        E::TrialPodUnsafe { .. } => vec![USE_REPLACE.to_owned()],
+        } => vec!["omit --verify-startup".into()],
+        E::TrialPodUnsafe { .. } => vec![USE_REPLACE.into()],
         E::StartupCheckNotRecorded { workload, .. } => {
-            vec![format!("end it with `{}`, then run this command again", command("rollback", workload))]
+            vec![hint!["end it with `", command("rollback", workload), "`, then run this command again"]]
         }
-        E::ReplaceRequiresAdopt => vec![ADD_ADOPT.to_owned()],
+        E::ReplaceRequiresAdopt => {
+            let adopt = Suggestion::kapr("adopt").with_flags(" --verify-startup=replace");
+            vec![hint!["add --persist=adopt, or run `", adopt, "` after the rollout"]]
+        }
         E::ReplaceBlocked { workload, budget } => {
-            vec![format!("scale up or relax the budget: kubectl get pdb {budget} -n {}", workload.namespace)]
+            vec![hint!["scale up or relax the budget: ", Suggestion::list("pdb", &workload.namespace).operand(budget)]]
         }
     }
 }
@@ -238,34 +242,36 @@ fn adoption_message(error: &AdoptionError) -> String {
     }
 }
 
-fn adoption_hints(error: &AdoptionError) -> Vec<String> {
+fn adoption_hints(error: &AdoptionError) -> Vec<Hint> {
     use AdoptionError as E;
     match error {
-        E::NoValidatedRun(workload) => vec![format!("{} --set requests.cpu=VALUE", command("rollout", workload))],
-        E::RunUnfinished { workload, .. } => vec![command("status", workload), command("resume", workload)],
-        E::RunNotValidated { workload, .. } => vec![command("history", workload)],
+        E::NoValidatedRun(workload) => vec![command("rollout --set requests.cpu=VALUE", workload).into()],
+        E::RunUnfinished { workload, .. } => {
+            vec![command("status", workload).into(), command("resume", workload).into()]
+        }
+        E::RunNotValidated { workload, .. } => vec![command("history", workload).into()],
         E::RestoredValuesNotValidated { workload, values, .. } => {
-            vec![format!("to validate and keep them: {}", rollout_and_adopt(workload, values))]
+            vec![hint!["to validate and keep them: ", rollout_and_adopt(workload, values)]]
         }
         E::PodsLackValues { workload, values, .. } => {
-            vec![format!("to resize the pods and then adopt: {}", rollout_and_adopt(workload, values))]
+            vec![hint!["to resize the pods and then adopt: ", rollout_and_adopt(workload, values)]]
         }
         E::ManagedByTool { workload, managed_by } => {
             let (commit, adopt) = (command("commit", workload), command("adopt", workload));
             vec![
-                format!("put the validated values into {} first: {commit}", managed_by.source()),
-                format!("then apply them without replacing pods: {adopt} -- {}", managed_by.command()),
+                hint!["put the validated values into ", managed_by.source(), " first: ", commit],
+                hint!["then apply them without replacing pods: ", adopt.deploying_with(Some(*managed_by))],
             ]
         }
         E::ManifestSetsHoldField { .. } => {
-            vec!["remove that field from the manifest first; removing it does not replace any pods".to_owned()]
+            vec!["remove that field from the manifest first; removing it does not replace any pods".into()]
         }
         E::AdoptionRefused { .. } => Vec::new(),
     }
 }
 
-fn rollout_and_adopt(workload: &WorkloadRef, values: &ContainerResources) -> String {
-    format!("{}{} --persist=adopt", command("rollout", workload), format_set_flags(values))
+fn rollout_and_adopt(workload: &WorkloadRef, values: &ContainerResources) -> Suggestion {
+    command("rollout", workload).with_flags(&format_set_flags(values)).with_flags(" --persist=adopt")
 }
 
 /// A manifest to print verbatim after the hints.
@@ -289,25 +295,29 @@ fn missing_permissions(missing: &MissingPermissions) -> String {
     }
 }
 
-fn permission_hints(missing: &MissingPermissions) -> Vec<String> {
+fn permission_hints(missing: &MissingPermissions) -> Vec<Hint> {
     let PermissionPurpose::Persist { workload, .. } = &missing.needed_for else {
-        return vec!["an administrator can grant it with:".to_owned()];
+        return vec!["an administrator can grant it with:".into()];
     };
     let policy = command("persist policy", workload);
     vec![
-        format!("validate without --persist; then `{policy}` prints the YAML that an administrator can apply"),
-        "or an administrator can grant the permissions with:".to_owned(),
+        hint!["validate without --persist; then `", policy, "` prints the YAML that an administrator can apply"],
+        "or an administrator can grant the permissions with:".into(),
     ]
 }
 
-fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) -> Vec<String> {
-    let history = format!("{} --run {}", command("history", workload), denial.run);
+fn denial_hints(workload: &WorkloadRef, revision: &Revision, denial: &Denial) -> Vec<Hint> {
+    let history = command("history", workload).with_flags(&format!(" --run {}", denial.run)).into();
     if denial.cause.is_static_policy() {
         // Retrying cannot help: only new pods can get the values.
         let advice = "such pods cannot be resized in place: put the values into the template, which replaces the pods";
-        return vec![history, advice.to_owned(), command("export", workload) + &format_set_flags(&denial.target)];
+        return vec![
+            history,
+            advice.into(),
+            command("export", workload).with_flags(&format_set_flags(&denial.target)).into(),
+        ];
     }
-    vec![history, format!("to try it again: kubectl kapr allow {workload} {revision} -n {}", workload.namespace)]
+    vec![history, hint!["to try it again: ", command("allow", workload).operand(revision)]]
 }
 
 fn no_eligible_pods(workload: &WorkloadRef, reasons: &[(Box<str>, usize, IneligibleReason)]) -> String {
@@ -342,35 +352,36 @@ fn heap_hint(check: &runtime::HeapCheck) -> Option<String> {
     Some(format!("set the limit to {limit} or more, or lower the runtime's setting first, which needs a restart"))
 }
 
-fn prometheus_hints(candidates: &[String]) -> Vec<String> {
-    let flags = "pass --prometheus-url URL or --prometheus-service NAMESPACE/NAME:PORT".to_owned();
-    let candidates = candidates.iter().take(MAX_LISTED).map(|candidate| format!("candidate: {candidate}"));
+fn prometheus_hints(candidates: &[String]) -> Vec<Hint> {
+    let flags = "pass --prometheus-url URL or --prometheus-service NAMESPACE/NAME:PORT".into();
+    let candidates = candidates.iter().take(MAX_LISTED).map(|candidate| hint!["candidate: ", candidate.as_str()]);
     std::iter::once(flags).chain(candidates).collect()
 }
 
 /// Why the workload does not roll out its template, and a hint with the command that unblocks or inspects it.
-fn rollout_blocker(workload: &WorkloadRef) -> (&'static str, String) {
-    let namespace = &workload.namespace;
+fn rollout_blocker(workload: &WorkloadRef) -> (&'static str, Hint) {
     match workload.kind {
         WorkloadKind::StatefulSet => {
             let patch = r#"{"spec":{"updateStrategy":{"rollingUpdate":{"partition":0}}}}"#;
-            let hint = format!("to give all pods the template: kubectl patch {workload} -n {namespace} -p '{patch}'");
-            ("has a rolling update partition", hint)
+            let patch = Suggestion::kubectl("patch").on(workload).with_flags(&format!(" -p '{patch}'"));
+            ("has a rolling update partition", hint!["to give all pods the template: ", patch])
         }
-        WorkloadKind::Rollout => ("is paused, or in the middle of an update", argo::get_rollout_command(workload)),
+        WorkloadKind::Rollout => {
+            ("is paused, or in the middle of an update", argo::get_rollout_command(workload).into())
+        }
         WorkloadKind::Deployment | WorkloadKind::DaemonSet | WorkloadKind::ReplicaSet | WorkloadKind::Job => {
-            ("is paused", format!("kubectl rollout resume {workload} -n {namespace}"))
+            ("is paused", Suggestion::kubectl("rollout").operand("resume").on(workload).into())
         }
     }
 }
 
-fn unhealthy_hints(workload: &WorkloadRef, can_roll_back: bool) -> Vec<String> {
+fn unhealthy_hints(workload: &WorkloadRef, can_roll_back: bool) -> Vec<Hint> {
     let undo = if can_roll_back {
-        format!("to restore the old values: {}", command("rollback", workload))
+        hint!["to restore the old values: ", command("rollback", workload)]
     } else {
-        format!("roll out higher values; to see the values of earlier runs: {}", command("history", workload))
+        hint!["roll out higher values; to see the values of earlier runs: ", command("history", workload)]
     };
-    vec![undo, "if the values are not the cause, pass --allow-unhealthy".to_owned()]
+    vec![undo, "if the values are not the cause, pass --allow-unhealthy".into()]
 }
 
 #[cfg(test)]
@@ -397,7 +408,7 @@ mod tests {
             revision: run_started().revision,
             denial,
         });
-        assert!(hints.last().unwrap().starts_with(expected), "{hints:?}");
+        assert!(hints.last().unwrap().to_string().starts_with(expected), "{hints:?}");
     }
 
     #[rstest]
@@ -410,7 +421,7 @@ mod tests {
             workload: workload("").reference,
             reason,
         });
-        assert_eq!(hints(&error)[0].contains("=replace"), suggests);
+        assert_eq!(hints(&error)[0].to_string().contains("=replace"), suggests);
     }
 
     #[test]
@@ -420,6 +431,6 @@ mod tests {
         assert_eq!(error.to_string(), "run 2 of deployment/api has not finished");
         let (status, resume) =
             ("kubectl kapr status deployment/api -n shop", "kubectl kapr resume deployment/api -n shop");
-        assert_eq!(hints(&error), [OMIT_ADOPT, status, resume]);
+        assert_eq!(hints(&error).iter().map(Hint::to_string).collect::<Vec<_>>(), [OMIT_ADOPT, status, resume]);
     }
 }

@@ -6,17 +6,18 @@ use futures::future::{Either, select};
 use tokio::sync::watch;
 
 use crate::commands::environment;
-use crate::commands::session::{Session, stderr_columns, write_stderr_verbatim};
+use crate::commands::session::{Session, inform};
 use crate::commands::ui::signals::{self, exit_with_signal};
 use crate::core::exit::Exit;
 use crate::core::model::resources::{ContainerResources, restrict_to_keys};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
 use crate::core::run::outcome::StopReason;
+use crate::core::suggestion::{Suggestion, hint};
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::wording::changes;
-use crate::render::term::text::{sanitize, wrap_paragraphs};
 
 /// Delay between the end of the command and the notice that the manifests have not arrived.
 const WAIT_NOTICE_DELAY: Duration = Duration::from_secs(10);
@@ -28,15 +29,16 @@ pub(crate) struct DeployCommand<'a> {
     /// Empty with `--hold`, and when kapr patches the template itself.
     command: &'a [String],
     command_line: String,
+    flags: ConnectionFlags,
     is_running: watch::Sender<bool>,
     /// Releases all workloads. It follows the first signal once the command has ended.
     pub shutdown: Shutdown,
 }
 
 impl<'a> DeployCommand<'a> {
-    pub(crate) fn new(command: &'a [String]) -> Self {
+    pub(crate) fn new(command: &'a [String], flags: ConnectionFlags) -> Self {
         let command_line = command.join(" ");
-        Self { command, command_line, is_running: watch::Sender::new(false), shutdown: Shutdown::default() }
+        Self { command, command_line, flags, is_running: watch::Sender::new(false), shutdown: Shutdown::default() }
     }
 
     /// Drives `adoptions` and runs the command once all workloads are held. Returns each workload's result, and that of
@@ -50,13 +52,14 @@ impl<'a> DeployCommand<'a> {
             self.shutdown.clone(),
             self.is_running.subscribe(),
             self.command_line.clone(),
+            self.flags.clone(),
         ));
         let outcome = match select(adoptions, Box::pin(self.run_when_held(gates))).await {
             Either::Left((results, pending_command)) => {
                 let is_adopted = results.iter().all(|result| result.as_ref().is_ok_and(Outcome::is_success));
                 if *self.is_running.borrow() && !is_adopted {
                     let command_line = &self.command_line;
-                    write_without_flags(&format!(
+                    write_line(&format!(
                         "Warning: the workloads are released, but `{command_line}` is still running: any manifest that it applies now replaces the pods"
                     ));
                 }
@@ -77,7 +80,7 @@ impl<'a> DeployCommand<'a> {
             Either::Left((results, _)) => results,
             Either::Right(((), adoptions)) => {
                 if !self.command_line.is_empty() && self.shutdown.reason().is_none() {
-                    write_without_flags(&format!(
+                    write_line(&format!(
                         "`{}` has ended; still waiting for the manifests. Ctrl-C releases the workloads",
                         self.command_line
                     ));
@@ -111,7 +114,7 @@ impl<'a> DeployCommand<'a> {
         };
         gates.iter().for_each(DeployGate::cancel);
         Err(CommandError::from_message(Exit::Unexpected, message)
-            .hint("run `kubectl kapr status -A` to see what the command applied before it failed")
+            .hint(hint!["run `", status_of_all(), "` to see what the command applied before it failed"])
             .hint("fix the command and run adopt again"))
     }
 
@@ -129,7 +132,7 @@ impl<'a> DeployCommand<'a> {
         let command_line = &self.command_line;
         let was_skipped = !command_result?;
         if was_skipped {
-            write_without_flags(&format!(
+            write_line(&format!(
                 "Warning: `{command_line}` was not run: a workload could not be held, so its pods would have been replaced"
             ));
             return Ok(Exit::Done);
@@ -140,7 +143,7 @@ impl<'a> DeployCommand<'a> {
             let Some(workload) = workload else { continue };
             let template_values = restrict_to_keys(&workload.template, pod_values);
             let changes = changes(&template_values, std::slice::from_ref(pod_values), "→").join("; ");
-            write_without_flags(&format!(
+            write_line(&format!(
                 "Warning: `{command_line}` changed the resources of {reference} ({changes}): a normal rollout replaces the pods"
             ));
             exit = Exit::PartiallyDone;
@@ -149,18 +152,26 @@ impl<'a> DeployCommand<'a> {
     }
 }
 
-/// Writes a line that quotes the user's command. Unlike `write_stderr`, it adds no connection flags to the command.
-fn write_without_flags(message: &str) {
-    write_stderr_verbatim(&wrap_paragraphs(&format!("{}\n", sanitize(message)), stderr_columns()));
+fn status_of_all() -> Suggestion {
+    Suggestion::kapr("status").with_flags(" -A")
+}
+
+fn write_line(message: &str) {
+    inform(&[message.to_owned()]);
 }
 
 /// The first signal releases all workloads, but only after the command has ended: a manifest applied later would
 /// replace the pods. The second signal exits at once.
-async fn handle_signals(shutdown: Shutdown, mut is_running: watch::Receiver<bool>, command_line: String) {
+async fn handle_signals(
+    shutdown: Shutdown,
+    mut is_running: watch::Receiver<bool>,
+    command_line: String,
+    flags: ConnectionFlags,
+) {
     let Ok(signals) = signals::current() else { return };
     let first = signals.first().await;
     if *is_running.borrow() {
-        write_without_flags(&format!("stopping when `{command_line}` has ended; a second signal stops at once"));
+        write_line(&format!("stopping when `{command_line}` has ended; a second signal stops at once"));
     }
     let command_ended = async { drop(is_running.wait_for(|is_running| !is_running).await) };
     let second = match select(Box::pin(command_ended), Box::pin(signals.second())).await {
@@ -170,5 +181,6 @@ async fn handle_signals(shutdown: Shutdown, mut is_running: watch::Receiver<bool
         }
         Either::Right((second, _)) => second,
     };
-    exit_with_signal(second, "stopped at once; `kubectl kapr status -A` lists the workloads that are still held")
+    let hint = hint!["stopped at once; `", status_of_all(), "` lists the workloads that are still held"];
+    exit_with_signal(second, &flags.show(hint))
 }

@@ -22,7 +22,7 @@ use super::args::policy::startup_mode;
 use super::args::workload::full_name;
 use super::pipeline::Clusters;
 use super::pipeline::execute::{RunEnvironment, execute_run_in};
-use super::session::{Session, print_wrapped, stderr_columns, warn};
+use super::session::{Session, print_wrapped, shared_flags, stderr_columns};
 use super::ui::confirm::confirm;
 use super::ui::progress;
 use super::ui::screen::Screen;
@@ -38,7 +38,8 @@ use crate::core::outcome::Outcome;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::startup::StartupMode;
 use crate::core::startup::preflight::description;
-use crate::core::status::{LeaseHolder, command};
+use crate::core::status::LeaseHolder;
+use crate::core::suggestion::{command, hint};
 use crate::engine::preflight::PreflightFailure;
 use crate::engine::{DeployGate, RunRequest, Shutdown, lease_holder};
 use crate::error::{CommandError, CommandResult};
@@ -155,15 +156,19 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
     let (mode, total) = (Session::mode_of(output), Some(selected.len()));
     let Checked { targets, unchanged, has_skipped } =
         progress::during(mode, "checking workloads", total, check_all(args, selected)).await?;
+    let flags = shared_flags(&sessions);
     // The command runs even if no workload has to be held.
-    let proceeds =
-        if targets.is_empty() { !args.command.is_empty() } else { confirm(prompt(args, &targets), args.yes)? };
+    let proceeds = if targets.is_empty() {
+        !args.command.is_empty()
+    } else {
+        confirm(prompt(args, &targets).with_flags(&flags), args.yes)?
+    };
     let min_exit = if is_partial || has_skipped { Exit::PartiallyDone } else { Exit::Done };
     if !proceeds {
         return Ok(min_exit);
     }
     let labels = targets.iter().map(|target| target.label.clone()).collect::<Vec<_>>();
-    let deploy = DeployCommand::new(&args.command);
+    let deploy = DeployCommand::new(&args.command, flags.clone());
     let (outcomes, command_result) = adopt_all(args, targets, &deploy).await;
     let was_command_skipped = matches!(command_result, Ok(false));
     let deploy_exit = deploy.exit_code(command_result, &unchanged).await.map(|exit| exit.max(min_exit));
@@ -174,6 +179,7 @@ pub(crate) async fn run(args: &AdoptArgs, kube: &KubeFlags, output: &OutputFlags
         deploy_exit,
         was_command_skipped,
         mode.output,
+        &flags,
     )
 }
 
@@ -235,7 +241,7 @@ async fn check_all<'a>(args: &AdoptArgs, selected: Vec<(&'a Session, WorkloadRef
             && args.selector.is_some()
             && reference.kind.is_argo_rollout()
         {
-            warn(&[format!("{} ({error}): {label}", skipped_label(args))]);
+            session.warn(&[format!("{} ({error}): {label}", skipped_label(args))]);
             return Ok(None);
         }
         let adoptable = result.map_err(|error| match CommandError::from(error) {
@@ -292,11 +298,11 @@ async fn fail_if_locked(session: &Session, reference: &WorkloadRef) -> CommandRe
     let holder = lease_holder(session.store.read_lease(&RecordOwner::of(&workload)).await, session.clock.now());
     let LeaseHolder::Held { identity, expired_age: None, .. } = holder else { return Ok(()) };
     Err(CommandError::from_message(Exit::LeaseHeld, format!("{reference} is locked by {}", format_holder(&identity)))
-        .hint(format!("to follow it: {}", command("status -w", reference)))
-        .hint(format!(
-            "if that process has died, this command takes over within a minute: {}",
+        .hint(hint!["to follow it: ", command("status -w", reference)])
+        .hint(hint![
+            "if that process has died, this command takes over within a minute: ",
             command("resume", reference)
-        )))
+        ]))
 }
 
 fn prompt(args: &AdoptArgs, targets: &[AdoptTarget<'_>]) -> Prompt {

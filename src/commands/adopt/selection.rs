@@ -11,6 +11,7 @@ use crate::commands::session::{Session, warn};
 use crate::commands::status::list_records;
 use crate::core::adopt::selection::{SkipReason, skip_reason};
 use crate::core::model::workload::WorkloadRef;
+use crate::core::suggestion::Suggestion;
 use crate::error::{CommandError, CommandResult};
 use crate::store::{RecordOwner, Store as _};
 
@@ -46,11 +47,12 @@ pub(super) async fn select<'a>(
     }
     let Some(session) = sessions.first() else { return Ok(selected) };
     let Some(selector) = &args.selector else {
-        return Err(CommandError::refused("none of these workloads has a run").hint("kubectl kapr status -A"));
+        return Err(CommandError::refused("none of these workloads has a run")
+            .hint(Suggestion::kapr("status").with_flags(" -A")));
     };
     let namespace = &session.connection.namespace;
     let message = format!("no workload in namespace {namespace:?} matches {selector} and has a validated run to adopt");
-    Err(CommandError::refused(message).hint(format!("kubectl kapr status -n {namespace}")))
+    Err(CommandError::refused(message).hint(Suggestion::kapr("status").in_namespace(namespace)))
 }
 
 type Skipped = BTreeMap<SkipReason, Vec<WorkloadRef>>;

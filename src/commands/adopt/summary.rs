@@ -1,13 +1,13 @@
 //! The end of an `adopt` command: every workload's error, one summary, and the worst outcome as the exit code.
 
-use crate::commands::session::{print_wrapped, write_stderr};
+use crate::commands::session::{print_wrapped, stderr_columns, write_stderr_verbatim};
 use crate::core::adopt::summary::worst_exit;
 use crate::core::exit::Exit;
 use crate::core::outcome::Outcome;
 use crate::error::{CommandError, CommandResult};
 use crate::render::adopt::summary;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::mode::OutputFlag;
-use crate::render::term::text::sanitize;
 
 /// `results` are by the workloads' labels. `deploy_exit` is what the deploy command contributes.
 pub(super) fn finish(
@@ -15,6 +15,7 @@ pub(super) fn finish(
     deploy_exit: CommandResult,
     was_command_skipped: bool,
     output: OutputFlag,
+    flags: &ConnectionFlags,
 ) -> CommandResult {
     let has_several = results.len() > 1;
     let (mut rows, mut errors) = (Vec::new(), Vec::new());
@@ -41,11 +42,8 @@ pub(super) fn finish(
         .fold(worst_exit(&outcomes, was_command_skipped).max(deploy_exit), Exit::max);
     // Only an error that decides the exit code can be the command's own.
     let last = errors.iter().rposition(|error| error.exit == exit).map(|index| errors.remove(index));
-    for CommandError { error, hints, .. } in errors {
-        write_stderr(&format!("error: {}\n", sanitize(&format!("{error:#}"))));
-        for hint in hints {
-            write_stderr(&format!("hint: {}\n", sanitize(&hint)));
-        }
+    for error in errors {
+        write_stderr_verbatim(&error.render(stderr_columns(), flags));
     }
     if has_several && output == OutputFlag::Text {
         print_wrapped(&summary(&rows))?;

@@ -333,6 +333,7 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
+    use crate::core::suggestion::Suggestion;
 
     #[derive(Parser, Debug)]
     struct Cli {
@@ -447,7 +448,7 @@ mod tests {
             "rollout x --token s3cret -s https://ann:s3cret@api/?key=s3cret --as bob --as-group a --user= -n shop";
         let flags = parse(line).unwrap().kube.connection_flags();
         assert_eq!(
-            flags.add_to("kubectl get pods"),
+            flags.show(Suggestion::kubectl("get").operand("pods")),
             "kubectl get --server https://api/ --token TOKEN --as bob --as-group a pods"
         );
     }

@@ -23,6 +23,7 @@ use crate::core::preflight::RunSpec;
 use crate::core::preflight::limit_range::LimitRange;
 use crate::core::preflight::recommender::{self, FitError, FitInputs};
 use crate::core::run::policy::Policy;
+use crate::core::suggestion::{Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::sanitize;
 use crate::source::set::names_no_container;
@@ -178,13 +179,12 @@ impl SourceArgs {
             ([], [], None) => {
                 let message = "no recommendation was given: pass a file with -f, or values with --set";
                 let example = named.map_or_else(|| "deployment/web".to_owned(), ToString::to_string);
-                let values = "--set app=requests.cpu=250m,limits.memory=256Mi";
-                let named_arg = named.map_or_else(String::new, |named| format!(" {named}"));
+                let plan = Suggestion::kapr("plan").operand(example).in_namespace(namespace);
+                let plan = plan.with_flags(" --set app=requests.cpu=250m,limits.memory=256Mi");
+                let recommend = named.into_iter().fold(Suggestion::kapr("recommend"), Suggestion::operand);
                 Err(CommandError::usage(message)
-                    .hint(format!("for example: kubectl kapr plan {example} -n {namespace} {values}"))
-                    .hint(format!(
-                        "to compute values from usage history: kubectl kapr recommend{named_arg} -n {namespace}"
-                    )))
+                    .hint(hint!["for example: ", plan])
+                    .hint(hint!["to compute values from usage history: ", recommend.in_namespace(namespace)]))
             }
             ([], set, None) => {
                 let workload = require_workload("--set")?;
@@ -273,8 +273,9 @@ async fn from_cluster(
         return Err(CommandError::usage(format!("invalid --from {from:?}: expected vpa/NAME")));
     };
     let Some(session) = session else {
+        let get = Suggestion::list("vpa", namespace).operand(name).with_flags(" -o yaml");
         return Err(CommandError::usage("--from cannot be used, because this command does not read the cluster")
-            .hint(format!("save `kubectl get vpa {name} -o yaml` to a file and pass it with -f")));
+            .hint(hint!["save `", get, "` to a file and pass it with -f"]));
     };
     let text = session.cluster.vpa(namespace, name).await.map_err(|error| {
         CommandError::from(error)
@@ -282,7 +283,7 @@ async fn from_cluster(
     })?;
     let text = text.ok_or_else(|| {
         CommandError::refused(format!("VerticalPodAutoscaler {name:?} not found in namespace {namespace:?}"))
-            .hint(format!("kubectl get vpa -n {namespace}"))
+            .hint(Suggestion::list("vpa", namespace))
     })?;
     // The user never sees the VPA's JSON, so errors omit the line and column.
     let refused = |reason: &str| CommandError::refused(format!("vpa/{name}: {reason}"));
@@ -317,7 +318,7 @@ pub(crate) async fn fit_to_workload(
     let mut notices = Vec::new();
     let fitted = inputs.fit(recommended, &options, &mut notices);
     for notice in &notices {
-        notify(notice);
+        notify(&session.connection_flags.add_to(notice));
     }
     loaded.recommendation = fitted.map_err(|FitError { message, hint }| CommandError {
         hints: Vec::from_iter(hint),

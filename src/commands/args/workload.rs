@@ -6,6 +6,7 @@ use crate::commands::help::suggestions::UNDO;
 use crate::core::model::recommendation::is_valid_name;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::preflight::operator::managed_type_error;
+use crate::core::suggestion::{Suggestion, hint};
 use crate::error::CommandError;
 
 /// The workload on the command line.
@@ -73,8 +74,11 @@ pub(crate) fn parse(words: &[String], namespace: &str) -> Result<WorkloadRef, Co
         _ => return Err(unnamed()),
     };
     if matches!(kind, "pod" | "pods" | "po") {
-        return Err(CommandError::usage(format!("{name:?} is a pod: specify the workload that owns it"))
-            .hint(format!("to find it: kubectl describe pod {name} | grep 'Controlled By'")));
+        return Err(CommandError::usage(format!("{name:?} is a pod: specify the workload that owns it")).hint(hint![
+            "to find it: ",
+            Suggestion::kubectl("describe").operand("pod").operand(name).in_namespace(namespace),
+            " | grep 'Controlled By'"
+        ]));
     }
     let Some(kind) = WorkloadKind::parse(kind) else {
         let known = "deployment, statefulset, daemonset, replicaset, job and rollout";

@@ -18,7 +18,7 @@ use self::metrics::metrics_group;
 use self::permissions::{AccessReviews, feature_name, namespace_check};
 use super::args::global::{KubeFlags, OutputFlags, OutputFormat, choice};
 use super::args::prometheus::PrometheusFlags;
-use super::session::{Session, command_line_flags, write_stderr};
+use super::session::{Session, write_stderr};
 use super::ui::printer::document;
 use super::ui::progress;
 use crate::cluster::client::connection::{Connection, Invocation};
@@ -29,7 +29,9 @@ use crate::cluster::rbac::{Permission, RbacFeature, grant_yaml, user_name};
 use crate::commands::environment;
 use crate::core::exit::Exit;
 use crate::core::persist::supports_policies;
+use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::error::{CommandError, CommandResult};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::mode::Mode;
 use crate::render::term::text::{sanitize, sanitize_json};
 
@@ -85,7 +87,7 @@ pub(crate) struct Check {
     pub text: String,
     /// The next step. Always set unless the check passed.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub hint: Option<String>,
+    pub hint: Option<Hint>,
 }
 
 impl Check {
@@ -93,11 +95,11 @@ impl Check {
         Self { id: id.into(), status: Status::Pass, text: text.into(), hint: None }
     }
 
-    pub(crate) fn warn(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub(crate) fn warn(id: impl Into<String>, text: impl Into<String>, hint: impl Into<Hint>) -> Self {
         Self { id: id.into(), status: Status::Warn, text: text.into(), hint: Some(hint.into()) }
     }
 
-    pub(crate) fn fail(id: impl Into<String>, text: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub(crate) fn fail(id: impl Into<String>, text: impl Into<String>, hint: impl Into<Hint>) -> Self {
         Self { id: id.into(), status: Status::Fail, text: text.into(), hint: Some(hint.into()) }
     }
 }
@@ -149,7 +151,7 @@ pub(crate) async fn run(
     let open = Connection::open(kube.connect_options(), environment::for_connections(), invocation);
     let connection = progress::during(mode, "connecting", None, open).await?;
     if let Some(feature) = args.grant {
-        return print_grant(&connection, feature, mode, out).await;
+        return print_grant(&connection, feature, mode, &kube.connection_flags(), out).await;
     }
     let metrics =
         progress::during(mode, "checking Prometheus", None, metrics_group(&connection, &args.prometheus)).await;
@@ -160,12 +162,18 @@ pub(crate) async fn run(
     } else if let Some(text) = document(&output.output, || json!(report))? {
         out.write_all(text.as_bytes())?;
     } else {
-        write_table(&report, out)?;
+        write_table(&report, &kube.connection_flags(), out)?;
     }
     Ok(exit_for(report.success))
 }
 
-async fn print_grant(connection: &Connection, feature: RbacFeature, mode: Mode, out: &mut dyn Write) -> CommandResult {
+async fn print_grant(
+    connection: &Connection,
+    feature: RbacFeature,
+    mode: Mode,
+    flags: &ConnectionFlags,
+    out: &mut dyn Write,
+) -> CommandResult {
     let (manifests, exit) =
         progress::during(mode, "checking permissions", None, review_feature(connection, feature)).await?;
     if let Some(manifests) = manifests {
@@ -174,10 +182,14 @@ async fn print_grant(connection: &Connection, feature: RbacFeature, mode: Mode, 
         let (name, namespace) = (feature_name(feature), sanitize(&connection.namespace));
         write_stderr(&format!("No permissions are missing for {name} in namespace {namespace}.\n"));
         if exit != Exit::Done {
-            write_stderr("Another check failed; run `kubectl kapr check` for details.\n");
+            write_stderr(&format!("Another check failed; {}.\n", flags.show(details_hint(connection))));
         }
     }
     Ok(exit)
+}
+
+fn details_hint(connection: &Connection) -> Hint {
+    hint!["run `", Suggestion::kapr("check").in_namespace(&connection.namespace), "` for details"]
 }
 
 /// The RBAC manifests for the permissions that `feature` is missing, and the exit code of a full `check`. The metrics
@@ -185,7 +197,7 @@ async fn print_grant(connection: &Connection, feature: RbacFeature, mode: Mode, 
 async fn review_feature(connection: &Connection, feature: RbacFeature) -> CommandResult<(Option<String>, Exit)> {
     let unknown = |reason: &str| {
         CommandError::refused(format!("cannot determine the missing permissions: {reason}"))
-            .hint("run `kubectl kapr check` for details")
+            .hint(details_hint(connection))
     };
     let (server, version) = server_group(connection).await;
     let Some(version) = version else { return Err(unknown("the API server is not reachable")) };
@@ -222,7 +234,10 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
     let version = match server_version(&connection.read).await {
         Ok(version) => version,
         Err(failure) => {
-            let hint = "check the context and the network, and that you are logged in: kubectl cluster-info";
+            let hint = hint![
+                "check the context and the network, and that you are logged in: ",
+                Suggestion::kubectl("cluster-info")
+            ];
             return (group(vec![Check::fail("server-reachable", failure.to_string(), hint)]), None);
         }
     };
@@ -236,7 +251,8 @@ async fn server_group(connection: &Connection) -> (Group, Option<ServerVersion>)
     checks.extend(namespace_check(connection).await);
     checks.push(resize_check(serves_resize(&connection.read).await));
     if !supports_policies(version.minor) {
-        let hint = "it requires Kubernetes 1.36; on older versions, use the output of kubectl kapr export";
+        let hint =
+            hint!["it requires Kubernetes 1.36; on older versions, use the output of ", Suggestion::kapr("export")];
         checks.push(Check::warn("server-persistence", "--persist is not supported on this version", hint));
     }
     (group(checks), Some(version))
@@ -315,7 +331,7 @@ fn shadow_check(plugins: &BTreeSet<PathBuf>) -> Check {
     Check::warn(ID, text, "remove it from PATH, or put a flag first: kubectl kapr -n NAMESPACE ...")
 }
 
-fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
+fn write_table(report: &Report, flags: &ConnectionFlags, out: &mut dyn Write) -> io::Result<()> {
     for group in &report.groups {
         // The group is called "rights" in JSON, where names never change.
         let heading = if group.name == "rights" { "permissions" } else { group.name };
@@ -323,13 +339,13 @@ fn write_table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         for check in &group.checks {
             writeln!(out, "{} {}", check.status.mark(), sanitize(&check.text))?;
             if let Some(hint) = &check.hint {
-                writeln!(out, "    {} [{}]", command_line_flags().add_to(&sanitize(hint)), check.id)?;
+                writeln!(out, "    {} [{}]", flags.show(hint.clone()), check.id)?;
             }
         }
         writeln!(out)?;
     }
     if let Some(grant) = &report.grant {
-        let command = command_line_flags().add_to("kubectl kapr check --grant");
+        let command = flags.show(Suggestion::kapr("check").with_flags(" --grant"));
         writeln!(out, "An administrator can grant the missing permissions with these manifests (`{command}`):\n")?;
         for line in grant.lines() {
             writeln!(out, "{}", sanitize(line))?;
@@ -382,7 +398,7 @@ mod tests {
             vec![Check::pass("a", "fine"), Check::warn("b", "odd", "do this"), Check::fail("c", "bad", "do that")];
         let report = Report::new(vec![Group { name: "cluster", checks }], None);
         let mut out = Vec::new();
-        write_table(&report, &mut out).unwrap();
+        write_table(&report, &ConnectionFlags::default(), &mut out).unwrap();
         insta::assert_snapshot!(String::from_utf8(out).unwrap(), @r"
         cluster
         -------

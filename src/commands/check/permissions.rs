@@ -6,6 +6,7 @@ use crate::cluster::discovery::{namespace_exists, served_versions};
 use crate::cluster::errors::OperationError;
 use crate::cluster::rbac::{Permission, RbacFeature, missing_permissions, permissions_for};
 use crate::core::preflight::error::PreflightError;
+use crate::core::suggestion::{Hint, Suggestion, hint};
 use crate::render::preflight;
 
 /// Checks that the namespace exists. With cluster-wide permissions, the permission checks pass even if it does not.
@@ -20,7 +21,7 @@ pub(crate) async fn namespace_check(connection: &Connection) -> Option<Check> {
         Ok(Some(true)) => Some(Check::pass(ID, format!("namespace {namespace} exists"))),
         Ok(Some(false)) => {
             let error = PreflightError::NamespaceNotFound(namespace.clone());
-            Some(Check::fail(ID, error.to_string(), preflight::hints(&error).concat()))
+            Some(Check::fail(ID, error.to_string(), Hint::from_iter(preflight::hints(&error))))
         }
         Err(failure) => Some(Check::warn(ID, failure.to_string(), "cannot verify that the namespace exists")),
     }
@@ -104,7 +105,8 @@ fn feature_checks(feature: RbacFeature, missing: &[Permission], namespace: &str)
         checks.extend(by_resource(missing).into_iter().map(|(text, first)| missing_permission_check(&text, first)));
         return checks;
     }
-    let hint = format!("`kubectl kapr check -n {namespace} --grant={name}` prints the RBAC manifests");
+    let grant = Suggestion::kapr("check").in_namespace(namespace).with_flags(&format!(" --grant={name}"));
+    let hint = hint!["`", grant, "` prints the RBAC manifests"];
     let describe = |permissions: &[Permission]| {
         by_resource(permissions).into_iter().map(|(text, _)| text).collect::<Vec<_>>().join("; ")
     };
@@ -202,6 +204,6 @@ mod tests {
             "you may evict in namespace shop, but with limitations: \
              no permission to get evictions.lifecycle.k8s.io; patch evictions.lifecycle.k8s.io/status"
         );
-        assert!(checks[0].hint.as_ref().unwrap().contains("kubectl kapr check -n shop --grant=evict"));
+        assert!(checks[0].hint.as_ref().unwrap().to_string().contains("kubectl kapr check -n shop --grant=evict"));
     }
 }

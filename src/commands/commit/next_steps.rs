@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use super::output::CommitItem;
 use crate::core::model::workload::WorkloadRef;
-use crate::render::connection_flags::{ConnectionFlags, FlagSyntax};
+use crate::core::suggestion::{Program, Suggestion};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::text::{sanitize, shell_quote};
 use crate::repository::deploy::{DeployMethod, HEAD};
 
@@ -21,8 +22,6 @@ pub(super) struct Checkout {
     /// or merge changes.
     pub branches: Vec<String>,
     pub has_remote: bool,
-    /// The connection flags for the kubectl and helm commands. They are added to the `adopt` commands later, when the
-    /// text is printed.
     pub flags: ConnectionFlags,
 }
 
@@ -118,7 +117,7 @@ impl Checkout {
                 _ => others.push(item),
             }
         }
-        let publish_steps = adopt_steps(&published, &DeployStep::Command(publish.to_owned()));
+        let publish_steps = adopt_steps(&published, &DeployStep::Command(publish.to_owned()), &self.flags);
         [publish_steps, self.direct_steps(others.into_iter())].concat()
     }
 
@@ -128,32 +127,26 @@ impl Checkout {
         for item in items {
             by_deploy.entry(self.deploy_step(item)).or_default().push(item.workload);
         }
-        by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy)).collect()
+        by_deploy.iter().flat_map(|(deploy, workloads)| adopt_steps(workloads, deploy, &self.flags)).collect()
     }
 
     fn deploy_step(&self, item: &Committed<'_>) -> DeployStep {
         match item.deploy {
             DeployMethod::KubectlApply { path, is_kustomization, needs_namespace } => {
                 let flag = if *is_kustomization { "-k" } else { "-f" };
-                let namespace = needs_namespace.then(|| format!(" -n {}", item.workload.namespace));
-                let connection = self.flags.arguments(FlagSyntax::Kubectl);
-                DeployStep::Command(format!(
-                    "kubectl apply{connection} {flag} {}{}",
-                    self.shell_path(path),
-                    namespace.unwrap_or_default()
-                ))
+                let apply = Suggestion::kubectl("apply").operand(flag).operand(self.shell_path(path));
+                let apply = if *needs_namespace { apply.in_namespace(&item.workload.namespace) } else { apply };
+                DeployStep::Command(self.flags.show(apply))
             }
             DeployMethod::HelmUpgrade { release, namespace, chart, values_files } => {
                 let (release, namespace) = (shell_quote(release), shell_quote(namespace));
                 let chart = self.shell_path(chart);
                 let files: Vec<_> = values_files.iter().map(|file| format!(" -f {}", self.shell_path(file))).collect();
-                let connection = self.flags.arguments(FlagSyntax::Helm);
+                let upgrade = Suggestion::of(Program::Helm, "upgrade").operand(release).operand(chart);
                 // `--reset-then-reuse-values` merges values in the order that the edit was verified with: the chart's
                 // defaults, the installed values, then the files.
-                DeployStep::Command(format!(
-                    "helm upgrade{connection} {release} {chart} -n {namespace} --reset-then-reuse-values{}",
-                    files.concat()
-                ))
+                let upgrade = upgrade.in_namespace(&namespace).with_flags(" --reset-then-reuse-values");
+                DeployStep::Command(self.flags.show(upgrade.with_flags(&files.concat())))
             }
             DeployMethod::Sync(revisions) => {
                 let revisions = revisions.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
@@ -175,13 +168,14 @@ impl Checkout {
 }
 
 /// The steps that deploy while the workloads are held. One `adopt` command covers only one namespace.
-fn adopt_steps(workloads: &[&WorkloadRef], deploy: &DeployStep) -> Vec<String> {
+fn adopt_steps(workloads: &[&WorkloadRef], deploy: &DeployStep, flags: &ConnectionFlags) -> Vec<String> {
     let mut by_namespace = BTreeMap::<_, Vec<_>>::new();
     for workload in workloads {
-        by_namespace.entry(&workload.namespace).or_default().push(workload.to_string());
+        by_namespace.entry(&workload.namespace).or_default().push(*workload);
     }
-    let adopts =
-        by_namespace.iter().map(|(namespace, names)| format!("kubectl kapr adopt {} -n {namespace}", names.join(" ")));
+    let adopts = by_namespace
+        .values()
+        .map(|group| flags.show(group.iter().copied().fold(Suggestion::kapr("adopt"), Suggestion::on)));
     let (DeployStep::Command(text) | DeployStep::Instruction(text)) = deploy;
     match (deploy, by_namespace.len()) {
         (_, 0) => vec![text.clone()],

@@ -51,7 +51,7 @@ pub(super) fn explain(
     });
     let mut error = CommandError::from(error);
     if let Some(hint) = hint {
-        error.hints = vec![hint];
+        error.hints = vec![hint.into()];
     }
     if !advice.release_files.is_empty() {
         error = error.hint(format!("the release has its values from {}", advice.release_files.join(", ")));

@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::process::ExitStatus;
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -22,7 +22,6 @@ use crate::clock::Clock;
 use crate::cluster::client::environment::{self as client, Transport};
 use crate::engine::{ProcessIdentity, query_permits};
 use crate::metrics::trust::TrustStore;
-use crate::render::connection_flags::ConnectionFlags;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stream {
@@ -56,8 +55,6 @@ pub trait Environment: Clock {
 /// An environment, and the state that all tasks of its command line share.
 pub(crate) struct Scope {
     pub environment: Arc<dyn Environment>,
-    /// The flags that messages, prompts and errors add to the commands that they suggest.
-    pub flags: OnceLock<ConnectionFlags>,
     /// What has been read from stdin.
     pub stdin: Mutex<Vec<u8>>,
     /// Set once the command line handles signals.
@@ -73,9 +70,9 @@ tokio::task_local! {
 
 impl Scope {
     fn new(environment: Arc<dyn Environment>) -> Arc<Self> {
-        let (flags, stdin, signals, tasks) = Default::default();
+        let (stdin, signals, tasks) = Default::default();
         let (query_permits, trusted) = (Arc::new(query_permits()), TrustStore::new(environment.home()));
-        Arc::new(Self { environment, flags, stdin, signals, query_permits, trusted, tasks })
+        Arc::new(Self { environment, stdin, signals, query_permits, trusted, tasks })
     }
 
     /// The scope of the running command line. Outside of one, as in shell completion, that of the process.

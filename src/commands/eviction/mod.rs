@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use self::selection::SelectedPods;
 use super::args::formats;
 use super::args::rollout::DryRun;
-use super::session::{Session, warn, write_stderr};
+use super::session::{Session, write_stderr};
 use super::ui::confirm::confirm;
 use super::ui::{progress, signals};
 use crate::cluster::KubeLifecycle;
@@ -30,6 +30,7 @@ use crate::core::eviction::requester::request_name;
 use crate::core::exit::Exit;
 use crate::core::preflight::PermissionPurpose;
 use crate::core::run::event::Level;
+use crate::core::suggestion::Suggestion;
 use crate::engine::eviction::{EvictionRunner, EvictionSpec};
 use crate::error::{CommandError, CommandResult};
 use crate::render::eviction::reporter;
@@ -114,7 +115,7 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
     let (resolved, selected) =
         progress::during(session.mode(), "planning", None, plan(args, session, &lifecycle)).await?;
     if args.dry_run != DryRun::None {
-        warn(&selected.warnings);
+        session.warn(&selected.warnings);
         return dry_run::print_plan(session, &lifecycle, &selected, resolved.mode, args.dry_run).await;
     }
     if selected.targets.is_empty() {
@@ -125,15 +126,15 @@ pub(crate) async fn run(args: &EvictArgs, session: &Session) -> CommandResult {
         if session.output.output.name() == "json" {
             return execute(args, session, &lifecycle, resolved, selected).await;
         }
-        warn(&selected.warnings);
+        session.warn(&selected.warnings);
         write_stderr("no pod to evict\n");
         return Ok(Exit::Done);
     }
     // Without --yes, the prompt shows the warnings.
     if args.yes {
-        warn(&selected.warnings);
+        session.warn(&selected.warnings);
     }
-    if !confirm(confirmation_prompt(args, session, &selected), args.yes)? {
+    if !confirm(confirmation_prompt(args, session, &selected).with_flags(&session.connection_flags), args.yes)? {
         return Ok(Exit::Done);
     }
     if resolved.mode != Mode::Api {
@@ -241,5 +242,6 @@ async fn execute(
 fn withdraw_command(session: &Session, requests: &[Box<str>]) -> String {
     let flags = session.connection_flags.with_context(session.connection.context.as_deref());
     let (namespace, requests) = (&session.connection.namespace, requests.join(" "));
-    flags.add_to(&format!("kubectl delete -n {namespace} --ignore-not-found evictionrequests {requests}"))
+    let delete = Suggestion::kubectl("delete").in_namespace(namespace);
+    flags.show(delete.with_flags(&format!(" --ignore-not-found evictionrequests {requests}")))
 }

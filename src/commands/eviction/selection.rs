@@ -13,7 +13,8 @@ use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
 use crate::core::eviction::replacements::{self, OffTargetError};
 use crate::core::eviction::selection;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
-use crate::core::status::{LeaseHolder, command};
+use crate::core::status::LeaseHolder;
+use crate::core::suggestion::{Suggestion, command};
 use crate::error::{CommandError, CommandResult};
 use crate::store::{RecordOwner, Store as _};
 
@@ -119,7 +120,7 @@ async fn by_name(
     let resolved = selection::by_name(names, &pods, &requests, &session.process.operator, session.clock.now());
     let selection::ResolvedPodNames { targets, replaced } = resolved.map_err(|missing| {
         let message = format!("pod {} not found in namespace {namespace:?}", missing.join(", "));
-        CommandError::refused(message).hint(format!("kubectl get pods -n {namespace}"))
+        CommandError::refused(message).hint(Suggestion::list("pods", namespace))
     })?;
     let mut warnings = replacement_warnings_by_owner(session, &pods, &targets).await;
     warnings.extend(replaced.iter().map(|pod| {

@@ -14,7 +14,6 @@ use super::{Options, planned_duration};
 use crate::clock::Clock as _;
 use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::commands::pipeline::{Preflight, Prepared};
-use crate::commands::session::{Session, command_line_flags};
 use crate::commands::ui::screen::Screen;
 use crate::commands::ui::signals;
 use crate::core::exit::Exit;
@@ -27,7 +26,7 @@ use crate::core::run::event::{Event as RunEvent, Level};
 use crate::engine::{DeployGate, Shutdown};
 use crate::error::{CommandError, CommandResult};
 use crate::render::term::text::{plural, sanitize};
-use crate::render::{Reporter, Streams, fleet};
+use crate::render::{Reporter, fleet};
 
 /// Forwards the events of one run to the fleet's view.
 struct MemberReporter {
@@ -46,20 +45,13 @@ impl Reporter for MemberReporter {
     }
 }
 
-/// The output of the whole fleet. Suggested commands repeat the flags of the command line, because those of `session`
-/// name only one of the clusters.
-fn fleet_screen(session: &Session) -> Screen<FleetEvent> {
-    let streams = Streams { flags: command_line_flags(), ..session.streams() };
-    Screen::new(fleet::reporter(session.mode(), streams), session.clock.clone()).embedded(session.is_embedded)
-}
-
 /// Runs the pending workloads, unless this is a dry run, and reports the outcome of every workload.
 pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) -> CommandResult {
     let (start_event, is_dry_run) = (options.start_event(&workloads), options.is_dry_run);
     let Some(session) = workloads.first().map(|surveyed| surveyed.target.session) else {
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
-    let (began, screen) = (session.clock.now(), fleet_screen(session));
+    let (began, screen) = (session.clock.now(), session.screen(fleet::reporter));
     let contexts = workloads.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
     let wave_by_member = options.waves.map_or_else(|| vec![0; workloads.len()], |waves| waves.assign(&contexts));
     // A cluster is identified by the index of its first workload.

@@ -16,7 +16,7 @@ use super::args::rollout::{DryRun, RolloutArgs};
 use super::control::ControlRequest;
 use super::pipeline::{Clusters, Coverage, Operation, Target};
 use super::plan::PlanSummary;
-use super::session::{command_line_flags, stderr_columns, write_stderr_verbatim};
+use super::session::{shared_flags, stderr_columns, write_stderr_verbatim};
 use super::ui::confirm::confirm;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
@@ -139,7 +139,7 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
     if let Some(error) = refusal {
         return Err(error);
     }
-    if has_work && !confirm(prompt(&workloads, options), options.yes)? {
+    if has_work && !confirm(prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)), options.yes)? {
         return Ok(Exit::Done);
     }
     execute(workloads, Options { is_partial, ..options }).await
@@ -189,8 +189,9 @@ fn show_plan(workloads: &[Surveyed<'_>], options: Options<'_>) {
         return;
     }
     let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
-    let (min_duration, flags) = (planned_duration(workloads, options.parallel, options.waves), command_line_flags());
-    let plan = PlanTable { items: &items, min_duration, is_abridged: true, flags: &flags };
+    let (min_duration, flags) =
+        (planned_duration(workloads, options.parallel, options.waves), &workloads[0].target.session.connection_flags);
+    let plan = PlanTable { items: &items, min_duration, is_abridged: true, flags };
     write_stderr_verbatim(&(plan.text(stderr_columns()) + "\n"));
 }
 

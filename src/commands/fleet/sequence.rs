@@ -4,7 +4,7 @@ use super::survey::{Surveyed, await_room, survey};
 use super::{planned_duration, prompt, show_plan};
 use crate::commands::pipeline::{Clusters, Target, run_confirmed_in_sequence};
 use crate::commands::plan::PlanSummary;
-use crate::commands::session::{command_line_flags, print};
+use crate::commands::session::{print, shared_flags};
 use crate::commands::ui::confirm::confirm;
 use crate::commands::ui::printer::stdout_columns;
 use crate::core::exit::Exit;
@@ -26,7 +26,7 @@ pub(crate) async fn run(targets: Vec<Target<'_>>, clusters: &Clusters, options: 
             error.hint("no workload was changed; to roll out the others, name them after -f FILE, or add --parallel 1")
         );
     }
-    if has_work && !confirm(prompt(&workloads, options), options.yes)? {
+    if has_work && !confirm(prompt(&workloads, options).with_flags(&shared_flags(&clusters.sessions)), options.yes)? {
         return Ok(Exit::Done);
     }
     let confirmed =
@@ -43,7 +43,8 @@ pub(crate) async fn plan(
     let mut workloads = survey(targets, clusters, depth).await;
     await_room(&mut workloads, true);
     let items = workloads.iter().map(Surveyed::planned_item).collect::<Vec<_>>();
-    let (min_duration, flags) = (planned_duration(&workloads, Parallel::Count(1), None), command_line_flags());
+    let (min_duration, flags) =
+        (planned_duration(&workloads, Parallel::Count(1), None), shared_flags(&clusters.sessions));
     print(&PlanTable { items: &items, min_duration, is_abridged: false, flags: &flags }.text(stdout_columns()))?;
     let summary = PlanSummary {
         is_refused: workloads.iter().any(|surveyed| surveyed.refusal().is_some()),

@@ -15,7 +15,7 @@ use crate::core::outcome::Outcome;
 use crate::core::preflight::consent::ConsentDecision;
 use crate::core::run::event::{Event, Level};
 use crate::core::run::outcome::{RunResult, StopReason};
-use crate::core::status::command;
+use crate::core::suggestion::{command, hint};
 use crate::engine::eviction::EvictionTasks;
 use crate::engine::{DeployGate, InFlightByNode, RunRequest, Runner, Shutdown};
 use crate::error::CommandResult;
@@ -79,7 +79,8 @@ pub(crate) async fn execute_run(
     let run = signals::alongside(background, Box::pin(execute_run_in(target.session, request, consent, environment)));
     let notice = Event::Notice { level: Level::Info, message: signals::STOPPING_NOTICE.to_owned() };
     let (resume, rollback) = (command("resume", target.workload()), command("rollback", target.workload()));
-    let exit_message = format!("stopped at once; resume with `{resume}`, or undo with `{rollback}`");
+    let exit_message = hint!["stopped at once; resume with `", resume, "`, or undo with `", rollback, "`"];
+    let exit_message = target.session.connection_flags.show(exit_message);
     Ok(signals.graceful(&screen, notice, &exit_message, run).await?.outcome)
 }
 

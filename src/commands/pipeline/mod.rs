@@ -18,7 +18,7 @@ use super::args::rollout::RolloutArgs;
 use super::args::workload::full_name;
 use super::control::{ControlArgs, ControlRequest, ControlTarget};
 use super::rollout;
-use super::session::{Session, command_line_flags, is_env_set, print_wrapped, warn, write_stderr};
+use super::session::{Session, is_env_set, print_wrapped, warn, write_stderr};
 use super::ui::confirm::{can_prompt, confirm_takeover};
 use super::ui::{progress, signals};
 use crate::core::control::ControlAction;
@@ -32,7 +32,7 @@ use crate::core::outcome::Outcome;
 use crate::core::preflight::RunSpec;
 use crate::core::preflight::consent::{ConsentDecision, ConsentFlags};
 use crate::core::run::outcome::StopReason;
-use crate::core::status::command;
+use crate::core::suggestion::{command, hint};
 use crate::engine::RunRequest;
 use crate::engine::Shutdown;
 use crate::error::{CommandError, CommandResult};
@@ -148,7 +148,7 @@ impl Clusters {
 
 pub(crate) fn warn_skipped(context: Option<&str>, error: &CommandError) {
     let message = format!("skipped context {}: {:#}", context.unwrap_or("none"), error.error);
-    warn(&[command_line_flags().for_member(context).add_to(&message)]);
+    warn(&[message]);
 }
 
 /// One operation on one workload in one cluster.
@@ -281,6 +281,7 @@ impl Target<'_> {
     ) -> CommandResult<Option<Outcome>> {
         let (session, consent) = (self.session, self.consent());
         let shutdown = self.preflight_shutdown(&signals::current()?.shutdown);
+        let warn = |warnings: &[String]| session.warn(warnings);
         let preflight = shutdown.unless_requested(Box::pin(self.preflight(&warn)));
         let stopped = |reason: StopReason| {
             let cause = if reason == StopReason::TimedOut { "--timeout expired" } else { "interrupted" };
@@ -293,7 +294,7 @@ impl Target<'_> {
             Preflight::Unhealthy(problem) => {
                 let (name, status) = (full_name(self.workload()), command("status", self.workload()));
                 print_wrapped(&format!("{name} unchanged, but {}\n", sanitize(&problem.to_string())))?;
-                write_stderr(&format!("to inspect: {status}\n"));
+                session.suggest(hint!["to inspect: ", status]);
                 return Ok(Some(Outcome::Unhealthy));
             }
             Preflight::Unchanged => {
@@ -303,7 +304,7 @@ impl Target<'_> {
             }
         };
         if consent.yes || confirmed.is_some() {
-            warn(&prepared.warnings);
+            session.warn(&prepared.warnings);
         }
         let prompt = prepared.prompt.clone().warnings(prepared.warnings.clone());
         match confirm_takeover(session, &prepared.request.workload, prompt, consent, confirmed.is_some()).await? {

@@ -78,8 +78,7 @@ pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputF
 }
 
 pub(crate) fn print_view(session: &Session, view: &RecommendView) -> CommandResult {
-    let write_findings =
-        || write_stderr_verbatim(&session.connection_flags.add_to(&recommend::findings(view, stderr_columns())));
+    let write_findings = || write_stderr_verbatim(&recommend::findings(view, stderr_columns()));
     if session.output.output == OutputFormat::Yaml {
         // The YAML has only the recommendations, so the other findings go to stderr.
         write_findings();
@@ -141,6 +140,7 @@ pub(crate) async fn compute(args: &RecommendArgs, session: &Session) -> CommandR
         prices: args.prices.prices(),
         usage_histories,
         all_namespaces: args.all_namespaces,
+        flags: session.connection_flags.clone(),
         has_prometheus_flags: source.is_configured() && !source.is_from_environment,
     })
 }

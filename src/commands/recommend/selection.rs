@@ -8,6 +8,7 @@ use crate::commands::session::{CONCURRENT_READS, Session};
 use crate::core::model::resources::Amounts;
 use crate::core::model::workload::{WorkloadKind, WorkloadRef};
 use crate::core::recommend::Candidate;
+use crate::core::suggestion::{Suggestion, hint};
 use crate::engine::preflight::PreflightFailure;
 use crate::error::{CommandError, CommandResult};
 
@@ -130,7 +131,7 @@ impl Selection {
         cron_jobs.retain(|cron_job| names.contains(&cron_job.subject.name));
         if let Some(name) = names.iter().find(|name| cron_jobs.iter().all(|cron_job| cron_job.subject.name != **name)) {
             return Err(CommandError::refused(format!("cronjob {name:?} was not found in namespace {namespace:?}"))
-                .hint(format!("to list them: kubectl get cronjobs -n {namespace}")));
+                .hint(hint!["to list them: ", Suggestion::list("cronjobs", namespace)]));
         }
         self.candidates.extend(cron_jobs);
         Ok(())

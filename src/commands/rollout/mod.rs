@@ -23,7 +23,7 @@ use crate::core::preflight::start_decision::StartDecision;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::policy::Pause;
 use crate::core::startup::preflight::description;
-use crate::core::status::command;
+use crate::core::suggestion::command;
 use crate::engine::RunRequest;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::{CommandError, CommandResult};

@@ -11,7 +11,7 @@ use crate::commands::args::fleet::ContextsArg;
 use crate::commands::args::formats;
 use crate::commands::args::workload::OptionalWorkloadArg;
 use crate::commands::session::{Session, warn, write_stderr};
-use crate::commands::ui::printer::show_verbatim;
+use crate::commands::ui::printer::show;
 use crate::core::journal::Record;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::status::LeaseHolder;
@@ -71,7 +71,7 @@ pub(crate) async fn run(args: &HistoryArgs, session: &Session) -> CommandResult 
         }
         (None, Some(_)) => session.output.apply_no_headers(history::table(&entries, wide, columns, now)),
     };
-    show_verbatim(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), text)
+    show(session, || history::json(session.connection.context.as_deref(), &reference, &entries, &record), text)
 }
 
 /// Lists every run in the namespace. An unreadable record only causes a warning.
@@ -97,7 +97,7 @@ async fn list_all_runs(session: &Session) -> CommandResult {
         }
         session.output.apply_no_headers(history::table_of_all(&runs, wide, columns, now))
     };
-    show_verbatim(session, || history::json_of_all(context, &runs, &records), table)
+    show(session, || history::json_of_all(context, &runs, &records), table)
 }
 
 /// The record and lease holder of a workload. The record can outlive a deleted workload.

@@ -103,7 +103,12 @@ pub(crate) async fn not_found(session: &Session, reference: &WorkloadRef) -> Com
 
 /// Prints the status in the requested format.
 fn print_status(args: &StatusArgs, session: &Session, status: &Status, pending: &[PendingEviction]) -> CommandResult {
-    let view = StatusView { context: session.connection.context.as_deref(), status, now: session.clock.now() };
+    let view = StatusView {
+        context: session.connection.context.as_deref(),
+        status,
+        now: session.clock.now(),
+        flags: &session.connection_flags,
+    };
     let text = |wide, columns| match session.output.output {
         OutputFormat::Name => name_line(&status.workload),
         _ => evictions::add_to_text(workload::table(&view, wide, columns), session, pending, false, columns),

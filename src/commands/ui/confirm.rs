@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use super::signals;
 use crate::clock::Clock as _;
 use crate::commands::environment::{self, Stream};
-use crate::commands::session::{Session, command_line_flags, stderr_columns, write_stderr, write_stderr_verbatim};
+use crate::commands::session::{Session, stderr_columns, write_stderr, write_stderr_verbatim};
 use crate::core::exit::Exit;
 use crate::core::lease::{LeaseView, format_holder};
 use crate::core::model::workload::WorkloadView;
@@ -25,13 +25,12 @@ pub(crate) fn confirm(prompt: impl Into<Prompt>, yes: bool) -> CommandResult<boo
     }
     // The read below blocks this task, which therefore cannot react to a signal.
     let exit = signals::exit_at_first(" cancelled; this request changed nothing");
-    let answer = ask(prompt.into());
+    let answer = ask(&prompt.into());
     exit.inspect(JoinHandle::abort);
     answer
 }
 
-fn ask(prompt: Prompt) -> CommandResult<bool> {
-    let prompt = prompt.with_flags(&command_line_flags());
+fn ask(prompt: &Prompt) -> CommandResult<bool> {
     if !can_prompt() {
         return Err(CommandError::usage(format!("confirmation requires a terminal or --yes: {prompt}"))
             .hint("pass --yes to skip the confirmation"));
@@ -59,6 +58,7 @@ pub(crate) async fn confirm_takeover(
 ) -> CommandResult<ConsentDecision> {
     let lease = if consent.yes { None } else { session.store.read_lease(&RecordOwner::of(workload)).await? };
     let prompt = prompt.warnings(lease.as_ref().and_then(|lease| describe_holder(lease, session.clock.now())));
+    let prompt = prompt.with_flags(&session.connection_flags);
     let is_free = lease.as_ref().is_none_or(|lease| lease.holder.is_none());
     let answer = consent.yes || (is_confirmed && is_free) || confirm_interruptibly(prompt).await?;
     Ok(consent.resolve(answer, lease.as_ref().and_then(|lease| lease.holder.as_deref())))
@@ -67,7 +67,7 @@ pub(crate) async fn confirm_takeover(
 /// Prompts on another thread, so that a signal returns an error and the caller can clean up.
 pub(crate) async fn confirm_interruptibly(prompt: impl Into<Prompt>) -> CommandResult<bool> {
     let (signals, prompt) = (signals::current()?, prompt.into());
-    let answer = tokio::task::spawn_blocking(environment::inherit(|| ask(prompt)));
+    let answer = tokio::task::spawn_blocking(environment::inherit(move || ask(&prompt)));
     tokio::select! {
         biased;
         signal = signals.first() => {

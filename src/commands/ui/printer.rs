@@ -12,18 +12,9 @@ use crate::render::format::document::Document;
 use crate::render::format::jsonpath;
 use crate::render::term::text::{sanitize, sanitize_json, wrap_hanging_lines};
 
-/// Like `show_verbatim`, but commands that the text suggests get the connection flags.
-pub(crate) fn show<'a, D: Into<Document<'a>>>(
-    session: &Session,
-    value: impl FnOnce() -> D,
-    text: impl FnOnce(bool, usize) -> String,
-) -> CommandResult {
-    show_verbatim(session, value, |wide, columns| session.connection_flags.add_to(&text(wide, columns)))
-}
-
 /// Prints `value` in the selected format, or `text` for table formats. `text` receives whether `-o wide` is set and the
 /// terminal width. If there is nothing to show, `text` must say so on stderr and return an empty string.
-pub(crate) fn show_verbatim<'a, D: Into<Document<'a>>>(
+pub(crate) fn show<'a, D: Into<Document<'a>>>(
     session: &Session,
     value: impl FnOnce() -> D,
     text: impl FnOnce(bool, usize) -> String,

@@ -8,7 +8,8 @@ use crate::core::model::resources::{ContainerResources, Resources, contains_valu
 use crate::core::model::workload::WorkloadView;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::stale_template_error;
-use crate::core::status::{LeaseHolder, command, persist_subcommand};
+use crate::core::status::{LeaseHolder, persist_subcommand};
+use crate::core::suggestion::command;
 
 /// Why `--off-target` cannot bring pods to the values of a run.
 #[derive(PartialEq, Debug)]

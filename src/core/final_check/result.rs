@@ -9,7 +9,7 @@ use crate::core::model::resources::contains_values;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::event::PodState;
 use crate::core::run::outcome::{PodResult, RunResult};
-use crate::core::status::Suggestion;
+use crate::core::suggestion::{Suggestion, command};
 
 impl RunResult {
     /// Corrects the result of an ended run. `allow_unhealthy` is the run's `--allow-unhealthy`.
@@ -79,7 +79,7 @@ impl RunResult {
     }
 
     fn commands(&self, verbs: &[&str]) -> Vec<Suggestion> {
-        verbs.iter().map(|verb| Suggestion::new(verb, &self.workload)).collect()
+        verbs.iter().map(|verb| command(verb, &self.workload)).collect()
     }
 
     /// Gives the pods this state, unless the result already lists them as exceptions. Returns whether any was not.

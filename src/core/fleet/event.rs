@@ -20,7 +20,7 @@ use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event as RunEvent, PodState};
 use crate::core::run::outcome::{Conclusion, RunOutcome, RunResult, StopReason};
-use crate::core::status::Suggestion;
+use crate::core::suggestion::Suggestion;
 use crate::core::usage::{UsageHistory, UsageRisk};
 
 /// A planned workload of the fleet.

@@ -41,15 +41,6 @@ impl ManagedBy {
         }
     }
 
-    /// The command that applies the manifest now.
-    pub const fn command(self) -> &'static str {
-        match self {
-            Self::Flux => "flux reconcile kustomization NAME --with-source",
-            Self::ArgoCd => "argocd app sync NAME",
-            Self::Helm => "helm upgrade RELEASE CHART",
-        }
-    }
-
     /// Where the manifest is stored.
     pub const fn source(self) -> &'static str {
         match self {

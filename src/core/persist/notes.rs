@@ -5,7 +5,7 @@ use super::Persist;
 use crate::core::journal::{Persistence, Record};
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
 use crate::core::model::workload::WorkloadView;
-use crate::core::status::command;
+use crate::core::suggestion::command;
 
 /// Notes on what new pods get if an earlier run's values are persisted, and on drift if a deployment tool manages the
 /// workload.

@@ -8,6 +8,7 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::persist::Persist;
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::RunOutcome;
+use crate::core::suggestion::{Program, Suggestion};
 
 /// Refuses a run during an update: the stable pods are about to be replaced, and Argo Rollouts is analyzing the canary.
 pub(crate) fn update_in_progress(workload: &WorkloadRef, plan: &Plan) -> Option<PreflightError> {
@@ -33,14 +34,16 @@ pub(crate) fn required_collision_count(observation: &Observation<'_>, record: &R
 }
 
 /// The command that sets `status.collisionCount`.
-pub(crate) fn repair_command(workload: &WorkloadRef, count: i64) -> String {
-    format!(
-        r#"kubectl patch rollouts.argoproj.io {} -n {} --subresource=status --type=merge -p '{{"status":{{"collisionCount":{count}}}}}'"#,
-        workload.name, workload.namespace
-    )
+pub(crate) fn repair_command(workload: &WorkloadRef, count: i64) -> Suggestion {
+    let flags = format!(r#" --subresource=status --type=merge -p '{{"status":{{"collisionCount":{count}}}}}'"#);
+    Suggestion::kubectl("patch")
+        .operand("rollouts.argoproj.io")
+        .operand(&workload.name)
+        .in_namespace(&workload.namespace)
+        .with_flags(&flags)
 }
 
 /// The command that shows the Rollout's progress.
-pub(crate) fn get_rollout_command(workload: &WorkloadRef) -> String {
-    format!("kubectl argo rollouts get rollout {} -n {}", workload.name, workload.namespace)
+pub(crate) fn get_rollout_command(workload: &WorkloadRef) -> Suggestion {
+    Suggestion::of(Program::ArgoRollouts, "get rollout").operand(&workload.name).in_namespace(&workload.namespace)
 }

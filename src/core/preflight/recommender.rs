@@ -9,7 +9,7 @@ use crate::core::model::pod::{ContainerRole, PodView};
 use crate::core::model::recommendation::Recommendation;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources, format_set_flags, format_values};
 use crate::core::model::workload::WorkloadView;
-use crate::core::status::command;
+use crate::core::suggestion::{Hint, command, hint};
 
 /// How to adapt a recommender's output.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -54,7 +54,7 @@ pub(crate) struct FitInputs<'a> {
 #[derive(PartialEq, Eq, Debug)]
 pub(crate) struct FitError {
     pub message: String,
-    pub hint: Option<String>,
+    pub hint: Option<Hint>,
 }
 
 impl FitInputs<'_> {
@@ -117,7 +117,7 @@ impl FitInputs<'_> {
         }
         let hpas = self.hpas.as_deref().unwrap_or_default();
         let Some(AutoscaledValues { values, by }) = exclude_autoscaled(hpas, recommended) else { return Ok(()) };
-        let hint = format!("to change it anyway: {}{}", command("plan", reference), format_set_flags(&values));
+        let hint = hint!["to change it anyway: ", command("plan", reference).with_flags(&format_set_flags(&values))];
         let values = format_values(&values);
         if recommended.is_empty() {
             let message = format!("{by} scales {reference} on every value that {origin} recommends: {values}");
@@ -223,7 +223,7 @@ mod tests {
             "HorizontalPodAutoscaler \"api\" scales deployment/api on every value that vpa.yaml recommends: app: requests.cpu 250m"
         );
         let hint = "to change it anyway: kubectl kapr plan deployment/api -n shop --set app=requests.cpu=250m";
-        assert_eq!(error.hint.as_deref(), Some(hint));
+        assert_eq!(error.hint.unwrap().to_string(), hint);
     }
 
     #[test]

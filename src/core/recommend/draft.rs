@@ -15,7 +15,7 @@ use crate::core::model::resources::{Amounts, ContainerResources, ResourceKey, Re
 use crate::core::preflight::limit_range::LimitRanges;
 use crate::core::preflight::oom_denials;
 use crate::core::preflight::reversibility::forbids_memory_limit_decrease;
-use crate::core::status::command;
+use crate::core::suggestion::command;
 use crate::core::usage::{UsageSummary, WorkloadUsage};
 
 type Summaries = BTreeMap<String, UsageSummary>;
@@ -209,7 +209,8 @@ impl Candidate {
         let how = match self.resizable() {
             _ if !self.template.contains_key(name) => "change the settings of its injector".to_owned(),
             Some(workload) => {
-                command("plan", &workload.reference) + &format_set_flags(&[(name.to_owned(), raised)].into())
+                command("plan", &workload.reference).to_string()
+                    + &format_set_flags(&[(name.to_owned(), raised)].into())
             }
             None => self.set_with(name, &raised),
         };

@@ -15,7 +15,8 @@ use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::status::history::{HistoryEntry, history_entries};
-use crate::core::status::{LeaseHolder, command, next_subcommands};
+use crate::core::status::{LeaseHolder, next_subcommands};
+use crate::core::suggestion::command;
 
 /// The inputs for one workload's report.
 #[derive(Clone, Copy, Debug)]
@@ -201,7 +202,7 @@ impl RunReport {
                 .first_ended()
                 .or(detailed.filter(|_| status == ReportStatus::Stopped).map(|run| run.last_entry_at))
                 .unwrap_or(now),
-            resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload)),
+            resume: (status == ReportStatus::Stopped).then(|| command("resume", inputs.workload).to_string()),
             other_runs: entries.into_iter().rev().map(|entry| (entry.clone(), RunEffect::at_end(&entry))).collect(),
             history_entry,
             status,
@@ -338,7 +339,7 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
         let verb = next_subcommands(inputs.workload, managed_by, run, inputs.holder).first().copied();
         NewPodValues::OnThesePodsOnly {
             template_values,
-            persist_command: command(verb.unwrap_or("adopt"), inputs.workload),
+            persist_command: command(verb.unwrap_or("adopt"), inputs.workload).to_string(),
         }
     }
 }
@@ -350,7 +351,7 @@ fn rollback_option(
     check: Option<&FinalCheck>,
 ) -> RollbackOption {
     if check.is_some_and(FinalCheck::keeps_values) {
-        RollbackOption::Command(command("rollback", inputs.workload))
+        RollbackOption::Command(command("rollback", inputs.workload).to_string())
     } else if check.is_some_and(FinalCheck::template_keeps_values) {
         RollbackOption::InTemplate
     } else if *inputs.live == LiveWorkload::Gone {
@@ -360,7 +361,7 @@ fn rollback_option(
     } else if let Some(later) = later {
         RollbackOption::LaterRun(later)
     } else if inputs.record.run.as_ref().is_some_and(can_roll_back) {
-        RollbackOption::Command(command("rollback", inputs.workload))
+        RollbackOption::Command(command("rollback", inputs.workload).to_string())
     } else {
         RollbackOption::InTemplate
     }

@@ -28,7 +28,8 @@ use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{Conclusion, OldValues, PodResult, RunOutcome, RunResult, StopReason};
 use crate::core::run::policy::OnDeferred;
 use crate::core::startup::{StartupCheck, preflight};
-use crate::core::status::{self, Suggestion};
+use crate::core::status;
+use crate::core::suggestion::{Suggestion, command};
 
 /// The result of a process that must stop without writing to the record. `may_be_held` comes from the record,
 /// which may lack the last entries of `rollout`.
@@ -261,7 +262,7 @@ fn next_commands(
     observed: &ObservedWorkload,
 ) -> Vec<Suggestion> {
     let managed_by = observed.managed_by();
-    let command = |subcommand: &str| Suggestion::new(subcommand, &rollout.workload);
+    let command = |subcommand: &str| command(subcommand, &rollout.workload);
     let history = command("history").with_flags(&format!(" --run {}", rollout.run.started.run));
     match conclusion {
         // The record was deleted with the workload.
@@ -293,7 +294,7 @@ fn next_commands(
         Conclusion::Ended(RunOutcome::RolledBack { cause }) if cause.denies_revision() => vec![
             command("plan").with_flags(&placeholder_flags(rollout, cause)),
             history,
-            Suggestion { operand: Some(rollout.run.started.revision.to_string()), ..command("allow") },
+            command("allow").operand(&rollout.run.started.revision),
         ],
         // The template still has the failed values.
         Conclusion::Ended(RunOutcome::RolledBack { .. }) if !rollout.run.unrestored_template.is_empty() => {
@@ -302,8 +303,7 @@ fn next_commands(
         }
         // The manifest must be reverted too; `adopt` can then apply it without replacing pods.
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if managed_by.is_some() => {
-            let deploy_command = managed_by.map_or("", ManagedBy::command);
-            vec![history, command("adopt").with_flags(&format!(" -- {deploy_command}"))]
+            vec![history, command("adopt").deploying_with(managed_by)]
         }
         // The restored values differ from the template's, so suggest rolling out the template's values.
         Conclusion::Ended(RunOutcome::RolledBack { cause: Cause::Requested { .. } }) if !new_pod_values.is_empty() => {
@@ -314,7 +314,7 @@ fn next_commands(
             vec![command("resume"), command("status")]
         }
         Conclusion::Stopped(reason) => {
-            let suggest = |verb: &&str| Suggestion { verb: (*verb).to_owned(), ..command("") };
+            let suggest = |verb: &&str| Suggestion::kapr(verb).on(&rollout.workload);
             subcommands_after_stop(reason).iter().map(suggest).collect()
         }
     }
@@ -337,10 +337,10 @@ fn persist_command(rollout: &Rollout, managed_by: Option<ManagedBy>) -> Suggesti
     let has_pods_beyond_steps = rollout.counts.selectable > 0 && !selection::covers_all_pods(run, &rollout.counts);
     match status::persist_subcommand(workload, managed_by) {
         // `adopt` refuses while the pods beyond the last step lack the values.
-        "adopt" if has_pods_beyond_steps => Suggestion::new("rollout", workload)
+        "adopt" if has_pods_beyond_steps => command("rollout", workload)
             .with_flags(&format_set_flags(&run.started.target))
             .with_flags(" --persist=adopt"),
-        subcommand => Suggestion::new(subcommand, workload),
+        subcommand => command(subcommand, workload),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::outcome::Outcome;
-use crate::core::status::Suggestion;
+use crate::core::suggestion::Suggestion;
 
 /// How a finished run ended. Stored in the record.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -13,7 +13,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
-pub use self::suggestions::{Suggestion, command};
+
 pub(crate) use self::suggestions::{next_subcommands, persist_subcommand};
 use super::adopt::preflight;
 use super::evidence::recheck::UnhealthyPod;

@@ -5,7 +5,7 @@ use crate::cluster::ClusterError;
 use crate::cluster::persist::AdmissionRejection;
 use crate::core::adopt::{Adoption, AdoptionOutcome, AdoptionRequest, PolicyAction};
 use crate::core::persist::PolicyType;
-use crate::core::status::command;
+use crate::core::suggestion::command;
 use crate::engine::persist::{self, retry};
 
 impl AdoptionExecutor<'_> {

@@ -22,6 +22,6 @@ use crate::core::eviction::event::Event;
 
 /// The reporter of an eviction.
 pub(crate) fn reporter(mode: Mode, streams: Streams) -> Box<dyn Reporter<Event>> {
-    let tree = Tree::new(streams.flags.clone());
-    select_reporter(mode, streams, tree, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout))
+    let (tree, flags) = (Tree::new(streams.flags.clone()), streams.flags.clone());
+    select_reporter(mode, streams, tree, Plain::new, Json::new, |sink| Summary::new(sink, mode.color_stdout, flags))
 }

@@ -11,7 +11,9 @@ use crate::core::eviction::event::{Event, PodEvent};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
+use crate::core::suggestion::Suggestion;
 use crate::render::Reporter;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::state_style::{BAD, GOOD, WARNING};
 use crate::render::rollout::wording::signal_name;
 use crate::render::term::sink::Sink;
@@ -22,6 +24,7 @@ use crate::render::term::text;
 pub(crate) struct Summary {
     sink: Sink,
     colored: bool,
+    flags: ConnectionFlags,
     context: Option<String>,
     started_at: Option<Timestamp>,
     /// What last blocked each pod.
@@ -36,10 +39,11 @@ const MAX_PODS: usize = 20;
 const LABEL_WIDTH: usize = 13;
 
 impl Summary {
-    pub(crate) const fn new(sink: Sink, colored: bool) -> Self {
+    pub(crate) const fn new(sink: Sink, colored: bool, flags: ConnectionFlags) -> Self {
         Self {
             sink,
             colored,
+            flags,
             context: None,
             started_at: None,
             blockers: BTreeMap::new(),
@@ -66,7 +70,7 @@ impl Summary {
                 .get(&pod.uid)
                 .map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
             let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
-            lines.push(pod_line(if index == 0 { "pods" } else { "" }, pod, blocker));
+            lines.push(pod_line(if index == 0 { "pods" } else { "" }, pod, blocker, &self.flags));
         }
         if result.pods.len() > MAX_PODS {
             let more = result.pods.len() - MAX_PODS;
@@ -98,8 +102,10 @@ impl Summary {
         let not_evicted = result.pods.iter().filter(|pod| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. }));
         let responders = not_evicted.filter_map(|pod| self.unresponsive.get(&pod.uid)).map(|(name, _)| name);
         let responders = responders.collect::<BTreeSet<_>>();
-        let respond =
-            |name: &&String| format!("kubectl kapr respond -n {} --name {name} --exec COMMAND", result.namespace);
+        let respond = |name: &&String| {
+            let respond = Suggestion::kapr("respond").in_namespace(&result.namespace);
+            self.flags.show(respond.with_flags(&format!(" --name {name} --exec COMMAND")))
+        };
         let mut next = responders.iter().map(respond).collect::<Vec<_>>();
         if !next.is_empty() {
             next.push("or evict without responders: --mode api".to_owned());
@@ -113,9 +119,9 @@ fn field(label: &'static str, value: String) -> Line {
     Line::new().with(TextStyle::Faint, text::pad(&format!("  {label}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
 }
 
-fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>) -> Line {
+fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>, flags: &ConnectionFlags) -> Line {
     let (symbol, style, state) = wording::pod_style(pod.outcome.state());
-    let message = text::sanitize(&pod.outcome.message()).into_owned();
+    let message = flags.add_to(&text::sanitize(&pod.outcome.message()));
     let blocker = blocker.filter(|_| matches!(pod.outcome, PodEvictionOutcome::NotEvicted { .. })).map(String::as_str);
     let tail = [&*message, blocker.unwrap_or_default()].into_iter().filter(|part| !part.is_empty());
     let tail = tail.collect::<Vec<_>>().join("; ");

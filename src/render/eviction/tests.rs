@@ -12,6 +12,7 @@ use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodE
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
 use crate::render::Reporter;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::event_fixtures::SharedBuffer;
 use crate::render::term::live::LiveView as _;
 use crate::render::term::sink::Sink;
@@ -140,7 +141,7 @@ fn the_log_shows_changes_and_long_waits() {
 #[test]
 fn the_summary_shows_each_pods_outcome() {
     let buffer = SharedBuffer::default();
-    let mut summary = Summary::new(Sink::new(Box::new(buffer.clone())), false);
+    let mut summary = Summary::new(Sink::new(Box::new(buffer.clone())), false, ConnectionFlags::default());
     for (at, event) in &eviction_events() {
         summary.event(*at, event);
     }
@@ -201,7 +202,7 @@ fn an_unresponsive_responder_is_reported() {
     let events = [Event::Started(started), Event::Pod(Box::new(responding)), Event::Result(Box::new(result))];
     let (log_output, summary_output) = (SharedBuffer::default(), SharedBuffer::default());
     let mut plain = Plain::new(Sink::new(Box::new(log_output.clone())));
-    let mut summary = Summary::new(Sink::new(Box::new(summary_output.clone())), false);
+    let mut summary = Summary::new(Sink::new(Box::new(summary_output.clone())), false, ConnectionFlags::default());
     let mut tree = Tree::default();
     for (second, event) in [0, 0, 45].into_iter().zip(&events) {
         plain.tick(at(second));
@@ -225,7 +226,8 @@ fn a_terminating_pod_is_reported_as_evicted(#[case] other: PodEvictionOutcome, #
     result.pods[1].outcome = other;
     assert_eq!(super::summary::headline(&result), headline);
     let buffer = SharedBuffer::default();
-    Summary::new(Sink::new(Box::new(buffer.clone())), false).event(at(15), &Event::Result(result));
+    Summary::new(Sink::new(Box::new(buffer.clone())), false, ConnectionFlags::default())
+        .event(at(15), &Event::Result(result));
     assert!(buffer.text().contains("db-0  Terminating: grace period until 2026-12-01T10:30:00Z"), "{}", buffer.text());
 }
 

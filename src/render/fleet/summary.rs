@@ -15,7 +15,7 @@ use crate::core::model::resources::ResourceKey;
 use crate::core::outcome::{Goal, Outcome};
 use crate::core::run::outcome::StopReason;
 use crate::core::startup::preflight::NOT_TESTED;
-use crate::core::status::{Suggestion, command};
+use crate::core::suggestion::{Suggestion, command};
 use crate::render::Reporter;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::checks::{self, fleet_warnings, grouped_by_text};
@@ -76,7 +76,7 @@ impl Summary {
         }
         let more = items_with_reason.count().saturating_sub(MAX_REASONS);
         if more > 0 {
-            let _ = writeln!(text, "and {more} more: see -o json or kubectl kapr history for all reasons");
+            let _ = writeln!(text, "and {more} more: see -o json or `history` for all reasons");
         }
         for line in check_lines(&totals.items) {
             let _ = writeln!(text, "{}", text::wrap_hanging(&text::sanitize(&line), self.terminal_width));
@@ -137,7 +137,7 @@ fn check_lines(items: &[FleetItem]) -> Vec<String> {
     grouped.extend(grouped_by_text(limits));
     let more = grouped.len().saturating_sub(MAX_REASONS);
     grouped.truncate(MAX_REASONS);
-    grouped.extend((more > 0).then(|| format!("and {more} more: see -o json or kubectl kapr status for all checks")));
+    grouped.extend((more > 0).then(|| format!("and {more} more: see -o json or `status` for all checks")));
     grouped
 }
 
@@ -173,18 +173,17 @@ const fn needs_rerun(outcome: &Outcome) -> bool {
 fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let first_with = |matches: OutcomeFilter| totals.items.iter().find(|item| matches(&item.outcome.outcome));
     let with_flags =
-        |suggestion: &str, item: &FleetItem| flags.for_member(item.member.context.as_deref()).add_to(suggestion);
+        |suggestion: Suggestion, item: &FleetItem| flags.for_member(item.member.context.as_deref()).show(suggestion);
     let mut text = String::new();
     let mut add = |label: &str, suggestion: &str| {
-        let _ = writeln!(text, "{label:<19}  {}", text::sanitize(suggestion));
+        let _ = writeln!(text, "{label:<19}  {suggestion}");
     };
     let follow_ups: [(OutcomeFilter, _, _); 2] =
         [(needs_persistence, "to keep the values", "adopt"), (Outcome::awaits_approval, "to approve", "resume")];
     for (matches, label, default_verb) in follow_ups {
         let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
         for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome)) {
-            let next =
-                item.outcome.next.clone().unwrap_or_else(|| Suggestion::new(default_verb, &item.member.workload));
+            let next = item.outcome.next.clone().unwrap_or_else(|| command(default_verb, &item.member.workload));
             if !merged
                 .iter_mut()
                 .any(|(first, known)| first.member.context == item.member.context && known.merge(&next))
@@ -193,11 +192,11 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
             }
         }
         for (item, suggestion) in merged {
-            add(label, &with_flags(&suggestion.to_string(), item));
+            add(label, &with_flags(suggestion, item));
         }
     }
     if let Some(item) = first_with(is_explained_by_history) {
-        add("to see why", &with_flags(&command("history", &item.member.workload), item));
+        add("to see why", &with_flags(command("history", &item.member.workload), item));
     }
     if first_with(needs_rerun).is_some() {
         let label = if first_with(Outcome::awaits_approval).is_some() { "for later waves" } else { "to resume" };

@@ -20,12 +20,15 @@ use crate::core::preflight::runtime;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::policy::Pause;
 use crate::core::startup::preflight::description;
+use crate::core::suggestion::{command, hint};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::change::key_label;
 
 pub(crate) struct PlanView<'a> {
     pub context: Option<&'a str>,
     pub spec: &'a RunSpec,
     pub preflight: &'a PreflightReport,
+    pub flags: &'a ConnectionFlags,
 }
 
 pub(crate) const MANUAL_PAUSE: &str = "each step after the first needs approval";
@@ -51,7 +54,7 @@ const NOTE: usize = 6;
 
 /// The plan as text, wrapped to `columns`.
 pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
-    let mut page = Page::new(if wide { usize::MAX } else { columns });
+    let mut page = Page::new(if wide { usize::MAX } else { columns }).with_flags(view.flags);
     header(view, &mut page);
     usage::show(&view.preflight.usage_history, wide, &mut page);
     page.gap();
@@ -80,9 +83,9 @@ pub(crate) fn table(view: &PlanView<'_>, wide: bool, columns: usize) -> String {
 }
 
 fn header(view: &PlanView<'_>, page: &mut Page) {
-    let PlanView { context, spec, preflight } = view;
+    let PlanView { context, spec, preflight, .. } = view;
     let (plan, workload, revision) = (&preflight.plan, &preflight.workload.reference, spec.revision());
-    sanitized_fields(page, "context", context);
+    page.messages("context", context);
     page.field("namespace", &text::sanitize(&workload.namespace));
     page.field("workload", &text::sanitize(&workload.to_string()));
     page.field("revision", revision.short());
@@ -104,14 +107,13 @@ fn header(view: &PlanView<'_>, page: &mut Page) {
         page.field("note", &warning);
     }
     if let Some(denial) = preflight.record.denial(&revision) {
-        let namespace = &workload.namespace;
         let next_step = if denial.cause.is_static_policy() {
-            "such pods cannot be resized in place: put the values into the template".to_owned()
+            "such pods cannot be resized in place: put the values into the template".into()
         } else {
-            format!("a rollout is refused until you run: kubectl kapr allow {workload} {revision} -n {namespace}")
+            hint!["a rollout is refused until you run: ", command("allow", workload).operand(&revision)]
         };
-        let message = format!("run {} by {} failed: {}; {next_step}", denial.run, denial.by, denial.cause);
-        page.field("denied", &text::sanitize(&message));
+        let message = format!("run {} by {} failed: {}; ", denial.run, denial.by, denial.cause);
+        page.hints("denied", [hint![message, next_step]]);
     }
 }
 
@@ -303,23 +305,17 @@ fn workload_notes(view: &PlanView<'_>, page: &mut Page) {
     let rejections = preflight.dry_run_rejections();
     let rejections =
         rejections.map(|(dry_run, reason)| format!("pod {}{}: {reason}", dry_run.pod, and_more(dry_run.pods.len())));
-    sanitized_fields(page, "server", rejections);
-    sanitized_fields(page, "too large", preflight.too_large_warning(spec));
+    page.messages("server", rejections);
+    page.messages("too large", preflight.too_large_warning(spec));
     let shortages = preflight.shortages().into_iter().map(|shortage| format!("{shortage}: the rest would be Deferred"));
-    sanitized_fields(page, "too full", shortages);
+    page.messages("too full", shortages);
     let mut errors = preflight.conflict_errors(spec);
     errors.extend(preflight.safety.errors(&preflight.record, spec));
     errors.extend(preflight.analysis_check.as_ref().err().cloned());
     errors.extend(preflight.capacity_errors(spec));
-    sanitized_fields(page, "blocked", errors);
-    sanitized_fields(page, "note", preflight.side_effect_warnings(spec));
-    sanitized_fields(page, "rollback", preflight.rollback_warning());
-}
-
-/// Adds the values under one label. Without values, the label is omitted too.
-fn sanitized_fields(page: &mut Page, label: &str, values: impl IntoIterator<Item = impl Display>) {
-    let values = values.into_iter().map(|value| text::sanitize(&value.to_string()).into_owned());
-    page.fields(label, &values.collect::<Vec<_>>());
+    page.messages("blocked", errors);
+    page.messages("note", preflight.side_effect_warnings(spec));
+    page.messages("rollback", preflight.rollback_warning());
 }
 
 /// `all 11 pods`, or `2 pods, web-1 and …`.

@@ -32,7 +32,7 @@ fn render_plan(
     let pod = report.plan.pods[indexes[0]].name.clone();
     report.dry_runs = vec![DryRunResult { pod, pods: indexes, response: ResizePatchResult::NodeCapacity { message } }];
     report.dry_runs.extend(extra_dry_runs.iter().cloned());
-    show(&PlanView { context: Some("kind-shop"), spec: &spec, preflight: &report })
+    show(&PlanView { context: Some("kind-shop"), spec: &spec, preflight: &report, flags: &ConnectionFlags::default() })
 }
 
 const ADDS_A_LIMIT: &[(&str, &str)] = &[("app", "requests.cpu=25m,limits.cpu=50m,limits.memory=128Mi")];

@@ -2,7 +2,7 @@
 
 use crate::core::model::resources::{format_set_flags, format_values};
 use crate::core::preflight::error::ValuesError;
-use crate::core::status::command;
+use crate::core::suggestion::{Hint, command, hint};
 
 pub(super) fn message(error: &ValuesError) -> String {
     match error {
@@ -16,12 +16,15 @@ pub(super) fn message(error: &ValuesError) -> String {
     }
 }
 
-pub(super) fn hints(error: &ValuesError) -> Vec<String> {
+pub(super) fn hints(error: &ValuesError) -> Vec<Hint> {
     vec![match error {
-        ValuesError::Denied { workload, .. } => command("denied", workload),
+        ValuesError::Denied { workload, .. } => command("denied", workload).into(),
         ValuesError::Overtaken { workload, target, .. } => {
-            format!("to validate the run's values again: {}{}", command("rollout", workload), format_set_flags(target))
+            hint![
+                "to validate the run's values again: ",
+                command("rollout", workload).with_flags(&format_set_flags(target))
+            ]
         }
-        ValuesError::OnlyInjected { .. } => "set their resources in the injector's configuration".to_owned(),
+        ValuesError::OnlyInjected { .. } => "set their resources in the injector's configuration".into(),
     }]
 }

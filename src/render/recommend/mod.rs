@@ -17,7 +17,9 @@ use crate::core::fleet::RequestsDelta;
 use crate::core::model::resources::{Amounts, ResourceKey};
 use crate::core::recommend::{ContainerRecommendation, SkipReason, Totals, WorkloadRecommendation};
 use crate::core::report::Prices;
+use crate::core::suggestion::{Hint, Suggestion};
 use crate::core::usage::{UsageHistory, is_fully_covered, short_duration};
+use crate::render::connection_flags::ConnectionFlags;
 
 #[derive(Debug)]
 pub(crate) struct RecommendView {
@@ -36,6 +38,7 @@ pub(crate) struct RecommendView {
     pub all_namespaces: bool,
     /// Prometheus was given by flags, which a rollout may need too.
     pub has_prometheus_flags: bool,
+    pub flags: ConnectionFlags,
 }
 
 /// In the order of the table's columns.
@@ -105,7 +108,7 @@ pub(crate) fn json(view: &RecommendView) -> Value {
 }
 
 pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
-    let mut page = Page::new(columns);
+    let mut page = Page::new(columns).with_flags(&view.flags);
     if let [workload] = &view.workloads[..] {
         add_details(view, workload, &mut page);
     } else {
@@ -116,27 +119,27 @@ pub(crate) fn text(view: &RecommendView, wide: bool, columns: usize) -> String {
     }
     page.gap();
     add_findings(view, wide, &mut page);
-    page.fields("next", &next_steps(view));
+    page.hints("next", next_steps(view));
     page.into_text()
 }
 
-fn next_steps(view: &RecommendView) -> Vec<String> {
+fn next_steps(view: &RecommendView) -> Vec<Hint> {
     let changed = || view.workloads.iter().filter(|workload| workload.recommendation().is_some());
     if changed().next().is_none() {
         let lacks_history = |workload: &WorkloadRecommendation| {
             matches!(workload.skipped, Some(SkipReason::NoHistory(_) | SkipReason::ShortHistory))
         };
         let advice = "wait for a day of data, or choose values with `rollout --requests` and `--limits`";
-        return view.workloads.iter().any(lacks_history).then(|| advice.to_owned()).into_iter().collect();
+        return view.workloads.iter().any(lacks_history).then(|| advice.into()).into_iter().collect();
     }
     let flags = if view.has_prometheus_flags { " with the same Prometheus flags" } else { "" };
     let save = format!("add `-o yaml > FILE` to save the values, then run{flags}:");
-    vec![save, "kubectl kapr rollout -f FILE --verify".to_owned()]
+    vec![save.into(), Suggestion::kapr("rollout").with_flags(" -f FILE --verify").into()]
 }
 
 /// The totals, risks, skipped workloads and notes, for output formats that print only the recommended values.
 pub(crate) fn findings(view: &RecommendView, columns: usize) -> String {
-    let mut page = Page::new(columns);
+    let mut page = Page::new(columns).with_flags(&view.flags);
     add_findings(view, false, &mut page);
     page.into_text()
 }
@@ -198,10 +201,10 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
     }
     let is_single = view.workloads.len() == 1;
     let line = |names: &str, message: &str| {
-        sanitize(&if is_single { message.to_owned() } else { format!("{names}: {message}") }).into_owned()
+        if is_single { message.to_owned() } else { format!("{names}: {message}") }
     };
     for (label, entries) in [("* manual", manual), ("at risk", risks), ("skipped", skipped)] {
-        page.fields(label, &entries.iter().map(|(name, message)| line(name, message)).collect::<Vec<_>>());
+        page.messages(label, entries.iter().map(|(name, message)| line(name, message)));
     }
     let mut names_by_note = std::collections::BTreeMap::<&str, Vec<&str>>::new();
     for (name, note) in &notes {
@@ -209,8 +212,8 @@ fn add_findings(view: &RecommendView, wide: bool, page: &mut Page) {
     }
     let max_names = if wide { usize::MAX } else { MAX_NAMES };
     let notes = names_by_note.into_iter().map(|(note, names)| line(&text::list(names, max_names), note));
-    let unlisted = view.notes.iter().map(|note| sanitize(note).into_owned());
-    page.fields("notes", &unlisted.chain(notes).collect::<Vec<_>>());
+    let unlisted = view.notes.iter().cloned();
+    page.messages("notes", unlisted.chain(notes));
 }
 
 /// The comment lines above a workload's YAML document.

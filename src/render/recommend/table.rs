@@ -94,6 +94,7 @@ mod tests {
     use crate::core::recommend::{Candidate, ContainerRecommendation, Totals, WorkloadRecommendation};
     use crate::core::testing::{self, parse_resources};
     use crate::core::usage::UsageSummary;
+    use crate::render::connection_flags::ConnectionFlags;
 
     #[rstest]
     #[case::wide_terminal(200, "1500m→120m")]
@@ -114,6 +115,7 @@ mod tests {
         "payments-reconciliation-worker".clone_into(&mut workload.workload.name);
         workload.containers = vec![container("app"), container("cloud-sql-auth-proxy")];
         let view = RecommendView {
+            flags: ConnectionFlags::default(),
             span: Duration::ZERO,
             until: jiff::Timestamp::UNIX_EPOCH,
             workloads: vec![workload],

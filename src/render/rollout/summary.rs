@@ -14,6 +14,7 @@ use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event, PodState, Started};
 use crate::core::run::outcome::{Conclusion, PodResult, RunResult, StopReason};
 use crate::render::Reporter;
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::sink::Sink;
 use crate::render::term::style::{Line, TextStyle};
 use crate::render::term::text;
@@ -22,6 +23,7 @@ use crate::render::term::text;
 pub(crate) struct Summary {
     sink: Sink,
     colored: bool,
+    flags: ConnectionFlags,
     /// The start event and its time, for the data that the result lacks.
     started: Option<(Timestamp, Box<Started>)>,
 }
@@ -33,8 +35,8 @@ const PROBLEM_POD_LIMIT: usize = 20;
 const LABEL_WIDTH: usize = 16;
 
 impl Summary {
-    pub(crate) fn new(sink: Sink, colored: bool) -> Self {
-        Self { sink, colored, started: None }
+    pub(crate) fn new(sink: Sink, colored: bool, flags: ConnectionFlags) -> Self {
+        Self { sink, colored, flags, started: None }
     }
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
@@ -42,6 +44,7 @@ impl Summary {
         let notes = wording::cause(result).into_iter().chain(denial_note(result)).chain(new_pods_note(result));
         let notes = notes.chain(wording::final_notes(result));
         let notes = notes.chain(checks::startup_warning(result).map(|warning| format!("Warning: {warning}.")));
+        let notes = notes.map(|message| self.flags.add_to(&message));
         lines.extend(notes.map(|message| Line::new().with(TextStyle::Plain, "  ").with(TextStyle::Plain, message)));
         lines.push(Line::new());
         if !matches!(result.conclusion, Conclusion::Stopped(StopReason::LostLease { .. })) {
@@ -62,7 +65,7 @@ impl Summary {
         lines.push(field("workload", text::sanitize(&location).into_owned()));
         lines.push(field("run", self.run_summary(at, result)));
         for command in &result.next {
-            lines.push(field(wording::command_label(command), text::sanitize(&command.to_string()).into_owned()));
+            lines.push(field(wording::command_label(command), self.flags.show(command.clone())));
         }
         lines.iter().fold(String::new(), |mut out, line| {
             let _ = writeln!(out, "{}", line.render(usize::MAX, self.colored));
@@ -75,7 +78,7 @@ impl Summary {
         if let Some((_, started)) = &self.started {
             message.push_str(&wording::uncovered_suffix(result, &started.steps, started.eligible));
         }
-        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, message)
+        Line::new().with(style, symbol).with(TextStyle::Plain, " ").with(TextStyle::Strong, self.flags.add_to(&message))
     }
 
     fn run_summary(&self, at: Timestamp, result: &RunResult) -> String {

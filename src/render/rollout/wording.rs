@@ -14,8 +14,8 @@ use crate::core::run::cause::Cause;
 use crate::core::run::event::{IneligiblePod, PodState, Started};
 use crate::core::run::outcome::{Conclusion, OldValues, RunOutcome, RunResult, StopReason};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
-use crate::core::status::Suggestion;
 use crate::core::status::history::HistoryEntry;
+use crate::core::suggestion::Suggestion;
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
 

@@ -7,7 +7,8 @@ use crate::core::evidence::scope::CheckScope;
 use crate::core::journal::{Run, Stage, outcome_name};
 use crate::core::lease::format_holder;
 use crate::core::preflight::argo::repair_command;
-use crate::core::status::{LeaseHolder, PodStatus, Status, command, state_name, state_since, step_of};
+use crate::core::status::{LeaseHolder, PodStatus, Status, state_name, state_since, step_of};
+use crate::core::suggestion::command;
 use crate::render::format::document::Document;
 
 /// The full status, including every pod.

@@ -19,9 +19,10 @@ use crate::core::run::event::PodState;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{
-    Drift, LeaseHolder, PodStatus, Status, Suggestion, command, next_subcommands, persist_subcommand, state_name,
-    state_since, step_of,
+    Drift, LeaseHolder, PodStatus, Status, next_subcommands, persist_subcommand, state_name, state_since, step_of,
 };
+use crate::core::suggestion::{command, hint};
+use crate::render::connection_flags::ConnectionFlags;
 use crate::render::rollout::state_style::{BAD, DisplayPriority, StateCounts, StateStyle, WARNING};
 use crate::render::rollout::{checks, wording};
 use crate::render::term::page::Page;
@@ -33,6 +34,7 @@ pub(crate) struct StatusView<'a> {
     pub context: Option<&'a str>,
     pub status: &'a Status,
     pub now: Timestamp,
+    pub flags: &'a ConnectionFlags,
 }
 
 /// Maximum pod rows without `-o wide`.
@@ -76,7 +78,7 @@ const LOST_MARKER: char = '*';
 
 /// The human-readable status, at most `line_width` wide.
 pub(crate) fn table(view: &StatusView<'_>, wide: bool, line_width: usize) -> String {
-    let mut page = Page::new(if wide { usize::MAX } else { line_width });
+    let mut page = Page::new(if wide { usize::MAX } else { line_width }).with_flags(view.flags);
     header(view, &mut page);
     match &view.status.record.run {
         Some(run) => run_fields(view, run, &mut page),
@@ -100,14 +102,14 @@ fn header(view: &StatusView<'_>, page: &mut Page) {
         page.field("gone", &text::sanitize(gone));
     }
     if let Some(parent) = &status.parent {
-        page.field("note", &text::sanitize(&format!("controlled by {parent}: {}", command("status", parent))));
+        page.hints("note", [hint![format!("controlled by {parent}: "), command("status", parent)]]);
     }
     if status.foreign_record {
         page.field("note", "ignoring the record of a deleted workload with the same name");
     }
     if let Some(collision_count) = status.required_collision_count {
         page.field("warning", "stale pod template hash: applying the old manifest would not restore the old values");
-        page.field("repair", &text::sanitize(&repair_command(&status.workload, collision_count)));
+        page.hints("repair", [repair_command(&status.workload, collision_count)]);
     }
     page.field("locked by", &holder(&status.holder, view.now));
 }
@@ -157,7 +159,7 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
             let age = text::age_at(waiting.since, view.now);
             let left = wording::time_left(waiting, view.now).map_or(String::new(), |left| format!(", {left}"));
             let (what, until) = (wording::waiting_for(waiting), wording::waiting_until(waiting));
-            page.field("waiting", &format!("{age} {what}, {until}{left}"));
+            page.messages("waiting", [format!("{age} {what}, {until}{left}")]);
         } else if !run.is_ended() && run.awaited_approval().is_none() {
             // No process is waiting, so show only what the run would wait for.
             page.field("pending", &wording::waiting_for(waiting).replacen("for ", "", 1));
@@ -167,26 +169,24 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
         page.field("held", "pod replacement is paused until this run ends");
     }
     if let Stage::RollingBack { cause, .. } = &run.stage {
-        page.field("cause", &text::sanitize(&cause.to_string()));
+        page.messages("cause", [cause]);
     }
     if let Some(result) = status.inspection.as_ref().and_then(|inspection| inspection.result.as_ref()) {
-        page.fields("cause", wording::cause(result).as_slice());
+        page.messages("cause", wording::cause(result));
         // The state line has the crashes.
         let is_note = |problem: &&Problem| {
             !matches!(problem, Problem::Crashed { .. } | Problem::LacksValues { .. } | Problem::TemplateLacksValues)
                 && result.contradiction.as_ref() != Some(problem)
         };
         for problem in status.final_check.problems().iter().filter(is_note) {
-            page.field("warning", &text::sanitize(&problem.to_string()));
+            page.messages("warning", [problem]);
         }
     }
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
-        page.field("note", &text::sanitize(&format!("cannot be adopted now: {refusal}")));
+        page.messages("note", [format!("cannot be adopted now: {refusal}")]);
     }
-    let next = verbs(status, run).into_iter().map(|verb| Suggestion::new(&verb, &status.workload));
-    let next =
-        next.map(|command| format!("{}: {}", wording::command_label(&command), text::sanitize(&command.to_string())));
-    page.fields("next", &next.collect::<Vec<_>>());
+    let next = verbs(status, run).into_iter().map(|verb| command(&verb, &status.workload));
+    page.hints("next", next.map(|command| hint![wording::command_label(&command), ": ", command]));
 }
 
 /// Whether the workload is still paused for an adoption.

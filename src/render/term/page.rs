@@ -1,16 +1,19 @@
 //! A page of text for stdout: labeled fields, tables and blank lines, word-wrapped to the terminal.
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
 use super::table::Table;
 use super::text;
+use crate::core::suggestion::Hint;
+use crate::render::connection_flags::ConnectionFlags;
 
 /// A page builder. Input must already be sanitized (`text::sanitize`); tables sanitize their own cells.
 #[derive(Debug)]
 pub(crate) struct Page {
     line_width: usize,
     text: String,
+    flags: ConnectionFlags,
 }
 
 /// The width of the label column, including the padding.
@@ -21,7 +24,23 @@ const MAX_LINES: usize = 12;
 impl Page {
     /// `line_width` is the terminal width, or `usize::MAX` to disable wrapping.
     pub(crate) fn new(line_width: usize) -> Self {
-        Self { line_width, text: String::new() }
+        Self { line_width, text: String::new(), flags: ConnectionFlags::default() }
+    }
+
+    /// Sets the flags that suggested commands repeat.
+    pub(crate) fn with_flags(self, flags: &ConnectionFlags) -> Self {
+        Self { flags: flags.clone(), ..self }
+    }
+
+    /// Hints or suggestions under one label. They need not be sanitized.
+    pub(crate) fn hints(&mut self, name: &str, hints: impl IntoIterator<Item = impl Into<Hint>>) {
+        self.fields(name, &hints.into_iter().map(|hint| self.flags.show(hint)).collect::<Vec<_>>());
+    }
+
+    /// Messages of `core` under one label. They need not be sanitized.
+    pub(crate) fn messages(&mut self, name: &str, messages: impl IntoIterator<Item = impl Display>) {
+        let messages = messages.into_iter().map(|message| self.flags.add_to(&text::sanitize(&message.to_string())));
+        self.fields(name, &messages.collect::<Vec<_>>());
     }
 
     pub(crate) const fn line_width(&self) -> usize {
@@ -71,8 +90,7 @@ impl Page {
     }
 }
 
-/// Word-wraps a value. A command is not broken, so that it can be pasted, and so that the connection
-/// flags can be added to the finished page.
+/// Word-wraps a value. A command is not broken, so that it can be pasted.
 fn wrap(value: &str, line_width: usize) -> Vec<String> {
     if value.contains("kubectl ") {
         return text::wrap_hanging(value, line_width).split('\n').take(MAX_LINES).map(str::to_owned).collect();

@@ -18,7 +18,7 @@ impl Sink {
         Self { writer, closed: false, error: None, flags: ConnectionFlags::default() }
     }
 
-    /// Adds `flags` to every command that the output suggests. Do not use it for JSON, or for text that is already
+    /// Adds `flags` to the commands in a log of events. Do not use it for JSON, or for text that is already
     /// truncated to the terminal width, which the flags would make too wide.
     pub(crate) fn with_flags(self, flags: &ConnectionFlags) -> Self {
         Self { flags: flags.clone(), ..self }

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::Persist;
-use crate::core::status::command;
+use crate::core::suggestion::command;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NodeAutoscaler {

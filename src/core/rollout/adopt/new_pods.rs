@@ -18,7 +18,7 @@ use crate::core::rollout::progress::Progress;
 use crate::core::rollout::reconciler::{PendingOutput, Rollout};
 use crate::core::run::observation::{Observation, ObservedWorkload};
 use crate::core::run::outcome::{RunOutcome, StopReason};
-use crate::core::status::command;
+use crate::core::suggestion::command;
 use crate::core::time::ConnectedInstant;
 
 /// How long a stop waits for the new pods to be restored. After that, the run stays open for `resume`.
