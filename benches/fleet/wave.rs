@@ -56,8 +56,8 @@ pub async fn measure(workload: &Workloads<'_>, rounds: usize) -> Result<()> {
         let usage = measure_process(&mut workload.set_cpu("rollout", &workload.more_cpu())?)?;
         let kapr = ResizeTiming::since(&cursor, workload).await?;
         print_line(&format!(
-            "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {:.0} MB, {:.1?} of processor time",
-            kapr.patched, bare.patched, kapr.applied, bare.applied, usage.peak_mb, usage.cpu
+            "  patched {:.2?} (bare {:.2?}), applied {:.2?} (bare {:.2?}); {}, {:.1?} of processor time",
+            kapr.patched, bare.patched, kapr.applied, bare.applied, usage.peak, usage.cpu
         ))?;
         bare_timings.push(bare);
         kapr_timings.push(kapr);
