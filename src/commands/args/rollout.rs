@@ -62,7 +62,7 @@ impl RolloutArgs {
         let is_implied = self.fleet.parallel.is_none()
             && specs.clone().count() > 1
             && specs.into_iter().any(|spec| spec.policy.verify);
-        let fleet = FleetArgs { parallel: Some(Parallel::Auto), ..self.fleet.clone() };
+        let fleet = FleetArgs { parallel: Some(Parallel::AutoVerified), ..self.fleet.clone() };
         is_implied.then(|| Self { fleet, ..self.clone() })
     }
 

@@ -26,6 +26,8 @@ use super::run::outcome::StopReason;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Parallel {
     Auto,
+    /// `Auto` under `--verify`, where each step waits for minutes and each workload is checked on its own.
+    AutoVerified,
     Count(usize),
 }
 
@@ -35,6 +37,7 @@ impl Parallel {
     pub fn resolve(self, workloads: usize) -> usize {
         match self {
             Self::Auto => workloads.div_ceil(10).clamp(4, 32),
+            Self::AutoVerified => Self::Auto.resolve(workloads).max(8),
             Self::Count(count) => count,
         }
     }
@@ -329,5 +332,12 @@ mod tests {
                 prop_assert_eq!(started.len(), waves.len());
             }
         }
+    }
+
+    /// The largest workload has the highest risk, so it starts last.
+    #[test]
+    fn a_small_namespace_is_verified_in_half_an_hour() {
+        let runs = [1, 1, 1, 2, 2, 2, 2, 2, 4].map(|steps| Duration::from_mins(6) * steps);
+        assert_eq!(total_duration(runs, Parallel::AutoVerified.resolve(runs.len())), Duration::from_mins(30));
     }
 }
