@@ -25,6 +25,9 @@ const COLUMNS: &[Column] = &[
 
 const CHANGE: usize = 4;
 
+/// Below this, the names are shortened instead.
+const MIN_CHANGE_WIDTH: usize = 20;
+
 /// A narrower terminal shows the values at the expense of each workload's sums and of a common namespace.
 const MIN_WIDTH_FOR_SUMS: usize = 120;
 
@@ -76,7 +79,7 @@ impl PlanTable<'_> {
         for item in items {
             unwrapped.row(row(item, String::new(), shown));
         }
-        let room = columns.saturating_sub(unwrapped.width_without(CHANGE));
+        let room = columns.saturating_sub(unwrapped.width_without(CHANGE)).max(MIN_CHANGE_WIDTH);
         let mut table = Table::new(COLUMNS, false);
         for item in items {
             let mut lines = pack(&item.member.short_changes, room).into_iter();
@@ -142,13 +145,13 @@ fn abridged(mut lines: Vec<String>) -> Vec<String> {
     lines
 }
 
-/// Joins the texts into lines of at most `room` columns. A text is never split.
+/// Joins the texts into lines of at most `room` columns. Only a text that is too long for a line is split.
 fn pack(texts: &[String], room: usize) -> Vec<String> {
     let mut lines = Vec::<String>::new();
     for next in texts {
         match lines.last_mut() {
             Some(line) if text::width(line) + 2 + text::width(next) <= room => line.extend([", ", next]),
-            Some(_) | None => lines.push(next.clone()),
+            Some(_) | None => lines.extend(text::wrap(next, room, usize::MAX).into_iter().map(String::from)),
         }
     }
     lines
@@ -217,6 +220,15 @@ mod tests {
         ⚠ 2 workloads checked, 1 refused, 1 to change (2 pods), requests -2500m CPU
           The rollout takes at least 12m.
         ");
+    }
+
+    #[test]
+    fn a_long_container_name_does_not_shorten_the_workloads() {
+        let mut meshed = item(1, Outcome::Planned, "");
+        meshed.member.short_changes = vec!["istio-proxy-sidecar: memory limit 1024Mi→256Mi".to_owned()];
+        let text = render(&[meshed]);
+        assert!(text.contains("deployment/web-1") && text.contains("1024Mi→256Mi"), "{text}");
+        assert!(text.lines().all(|line| text::width(line) <= 80), "{text}");
     }
 
     #[test]
