@@ -105,3 +105,12 @@ async fn persist_status_repeats_the_context() {
     assert_eq!(rollout.code, Some(0), "{rollout:?}");
     assert_suggests(&run(&workdir, "persist status deploy/web", CONTEXT_FLAG).stdout, "persist clear");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_in_a_reason_is_shown_as_it_was_typed() {
+    let workdir = TestDir::new();
+    let _cluster = staging_cluster(&workdir).await;
+    run(&workdir, ROLLOUT, "--reason=after kubectl rollout undo");
+    let status = run(&workdir, "status deploy/web", CONTEXT_FLAG).stdout;
+    assert!(status.contains("after kubectl rollout undo\n"), "{status}");
+}

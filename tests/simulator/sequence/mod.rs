@@ -76,6 +76,16 @@ pub fn simulate(sequence: &Sequence) -> Verdict {
     })
 }
 
+/// The next commands of a result, and those in the hints of an error, that are usage errors.
+fn unparsable_suggestions(event: &Value) -> impl Iterator<Item = Violation> {
+    let texts = items(&event["next"]).iter().chain(items(&event["hints"])).flat_map(|line| text(line).split('`'));
+    texts.filter_map(|text| {
+        let line = text.split_once("kubectl kapr ")?.1.split(", ").next()?;
+        let error = kapr::commands::parse(shlex::Shlex::new(&format!("kapr {line}"))).err()?;
+        Some(Violation { invariant: Invariant::SuggestionWorks, message: format!("{line}: {error}") })
+    })
+}
+
 impl Simulation<'_> {
     fn log_at(&mut self, at: Instant, message: String) {
         self.verdict.trace.push((at - self.started, message));
@@ -174,6 +184,7 @@ impl Simulation<'_> {
         let verb = verb.split(['(', ' ']).next().unwrap_or_default();
         self.verdict.coverage.insert(format!("{verb}: {:?}", observed.end));
         let mut violations = Vec::from_iter(check_stop(command, observed));
+        violations.extend(observed.events.iter().flat_map(|event| unparsable_suggestions(&event.json)));
         for target @ (context, workload) in targets {
             let earlier_run = self.runs[context][workload].clone();
             LastRun::update(&mut self.runs[context][workload], command.verb, observed, target);
