@@ -81,8 +81,8 @@ impl Row {
         self.started_at.is_some() && self.ended.is_none()
     }
 
-    /// The line of a running workload, whose `name` is already padded.
-    fn running_line(&self, name: &str, now: Timestamp) -> Line {
+    /// A running workload, whose `name` is already padded. A status that exceeds `width` gets its own line.
+    fn running_lines(&self, name: &str, now: Timestamp, width: usize) -> Vec<Line> {
         let (symbol, style) = if self.is_rolling_back {
             (state_style::BAD, TextStyle::Bad)
         } else {
@@ -92,8 +92,12 @@ impl Row {
         let step = format!("step {}/{}", self.step, self.step_count);
         let status = self.wait.as_ref().unwrap_or(&self.status);
         let pods = format!("{}/{} pods", self.selected_pods, self.eligible_pods);
-        let details = format!(" {name}  {age:>5}  {step:<8}  {pods}  {status}");
-        Line::new().with(style, symbol).with(TextStyle::Plain, details)
+        let details = format!(" {name}  {age:>5}  {step:<8}  {pods}");
+        let (line, whole) = (Line::new().with(style, symbol), format!("{details}  {status}"));
+        if status.is_empty() || text::width(symbol) + text::width(&whole) <= width {
+            return vec![line.with(TextStyle::Plain, whole)];
+        }
+        vec![line.with(TextStyle::Plain, details), Line::new().with(TextStyle::Faint, format!("    {status}"))]
     }
 
     fn duration(&self) -> Option<SignedDuration> {
@@ -194,8 +198,13 @@ impl LiveView for Board {
         let name_width = listed.map(|index| text::width(&name_at(*index))).max().unwrap_or(0);
         let name_width = name_width.min(MAX_NAME_WIDTH).min(width / 2);
         let padded_name = |index: usize| text::pad(&text::truncate_middle(&name_at(index), name_width), name_width);
+        let can_wrap = 2 * running.len() <= free_lines - failure_lines;
         for index in running.into_iter().take(free_lines - failure_lines) {
-            lines.push(self.rows[index].running_line(&padded_name(index), now));
+            lines.extend(self.rows[index].running_lines(
+                &padded_name(index),
+                now,
+                if can_wrap { width } else { usize::MAX },
+            ));
         }
         for (index, outcome) in &failures[failures.len() - failure_lines..] {
             let flags = self.flags.for_member(started.members[*index].context.as_deref());
