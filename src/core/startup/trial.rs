@@ -14,6 +14,9 @@ use crate::core::persist::TemplateResources;
 /// that keeps the pod from becoming Ready.
 pub(crate) const TRIAL: &str = "kapr.dev/startup-trial";
 
+/// Follows the workload's name in the name of its trial pod.
+pub(crate) const NAME_INFIX: &str = "-kapr-trial-";
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
     pub workload: WorkloadRef,
@@ -61,7 +64,7 @@ pub(crate) fn pod_name(workload: &WorkloadRef, workload_uid: &str) -> String {
     // The name is also the hostname, which has at most 63 characters: 46 + 12 for `-kapr-trial-` + 5.
     let prefix = workload.name.chars().take(46).collect::<String>();
     let suffix = workload_uid.chars().filter(char::is_ascii_alphanumeric).take(5).collect::<String>();
-    format!("{}-kapr-trial-{suffix}", prefix.trim_end_matches(['.', '-']))
+    format!("{}{NAME_INFIX}{suffix}", prefix.trim_end_matches(['.', '-']))
 }
 
 /// The trial pod's labels: `TRIAL`, and the template's, so that network policies apply. The hash labels are removed,

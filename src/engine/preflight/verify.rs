@@ -3,14 +3,16 @@
 use super::analysis::Strictness;
 use super::{PreflightFailure, PreflightRunner};
 use crate::cluster::rbac::{RbacFeature, permissions_for};
+use crate::cluster::resources::pod_config;
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::EvaluatorSpec;
 use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::pod::PodView;
+use crate::core::preflight::capacity::{NodeDetail, surge, trial_room};
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::startup::StartupMode;
-use crate::core::startup::preflight::standby_gap;
+use crate::core::startup::preflight::{TrialContext, standby_gap};
 
 impl PreflightRunner<'_> {
     /// Chooses each check that `spec` does not set itself.
@@ -52,6 +54,29 @@ impl PreflightRunner<'_> {
         }
     }
 
+    /// Why no node would take the trial pod. Best effort: `None` if anything cannot be read.
+    async fn lack_of_node(&self, report: &PreflightReport, context: &TrialContext) -> Option<&'static str> {
+        let (read, namespace) = (&self.connection.read, &report.workload.reference.namespace);
+        let template = &context.workload["spec"]["template"];
+        // A pod that names its node bypasses the scheduler.
+        let pod = report.trial_candidate().filter(|_| template["spec"]["nodeName"].is_null())?;
+        let name = &report.plan.pods.iter().find(|planned| planned.uid == pod.uid)?.name;
+        let nodes = self.cluster.capacity.list(read, surge::MAX_NODES).await?;
+        let manifest = pod_config::pod(read, namespace, name).await.ok()??;
+        let occupied = report.plan.eligible().filter_map(|(planned, _)| planned.node.as_deref()).collect();
+        let open = trial_room::open_nodes(template, &manifest, &nodes, &occupied);
+        if open.is_empty() {
+            return Some("its anti-affinity, host ports or node selection leave no node for a trial pod");
+        }
+        for name in open {
+            let capacity = self.cluster.capacity.read(read, namespace, vec![name], NodeDetail::Pods).await;
+            if trial_room::fits(&pod, capacity.first()?) {
+                return None;
+            }
+        }
+        Some("no node has room for a trial pod")
+    }
+
     /// What a trial pod would not cover, or why there can be none.
     async fn check_trial(
         &self,
@@ -71,8 +96,8 @@ impl PreflightRunner<'_> {
         {
             return Ok(Err(format!("an extra pod is not safe: {reason}")));
         }
-        if report.surge_warning.is_some() {
-            return Ok(Err("no node has room for a trial pod".to_owned()));
+        if let Some(reason) = self.lack_of_node(report, &context).await {
+            return Ok(Err(reason.to_owned()));
         }
         let owned = pods.iter().filter(|pod| report.workload.owns(pod) && !pod.terminating);
         let standby = standby_gap(&self.cluster.leases(reference).await, owned.clone());

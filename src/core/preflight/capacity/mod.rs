@@ -5,6 +5,7 @@ pub(crate) mod allocatable;
 pub(crate) mod node_autoscaler;
 pub(crate) mod preemption;
 pub(crate) mod surge;
+pub(crate) mod trial_room;
 
 use std::collections::BTreeSet;
 use std::fmt;

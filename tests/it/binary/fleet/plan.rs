@@ -1,8 +1,8 @@
 //! One plan for several workloads, and the checks that `--verify` chooses.
 
-use kapr::sandbox::PROMETHEUS_SERVICE;
+use kapr::sandbox::{NodeConfig, PROMETHEUS_SERVICE, SandboxConfig};
 
-use super::{QUICK, fleet, last_json_line, rollout};
+use super::{QUICK, fleet, fleet_on, last_json_line, rollout};
 use crate::binary::process::TestDir;
 
 fn recommendation(name: &str, values: &str) -> String {
@@ -85,4 +85,14 @@ async fn verify_starts_a_trial_pod_for_a_limit_below_the_template() {
     assert!(raised.stdout.contains("startup: passed"), "{raised:?}");
     let again = run(&["--limits=memory=100Mi", "--verify"]);
     assert!(again.code == Some(0) && !again.stderr.contains("not tested"), "{again:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verify_resizes_on_a_full_node_without_a_trial_pod() {
+    let workdir = TestDir::new();
+    let config = SandboxConfig { nodes: vec![NodeConfig::new("node-1", "320m", "64Gi")], ..SandboxConfig::default() };
+    let _cluster = fleet_on(config, &workdir, 0, &[]).await;
+    let start = ["rollout", "-n=shop", "deployment/web", "--set=requests.cpu=50m,limits.memory=100Mi", "--verify"];
+    let output = workdir.run(&[&start[..], &QUICK[..]].concat());
+    assert!(output.code == Some(0) && output.stdout.contains("startup: not checked (no node has room"), "{output:?}");
 }
