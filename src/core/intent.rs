@@ -3,6 +3,7 @@
 use super::adopt::options::AdoptOptions;
 use super::adopt::preflight::{self, AdoptableValues};
 use super::control::{ControlAction, ControlError, ControlIntent};
+use super::evidence::scope::Gap;
 use super::final_check::FinalCheck;
 use super::journal::{Entry, Record, RunStarted, Takeover};
 use super::model::workload::WorkloadRef;
@@ -22,6 +23,7 @@ pub enum RunIntent {
         confirmed: Box<AdoptableValues>,
         /// The template and the pods already have them.
         is_in_template: bool,
+        startup_gap: Option<Gap>,
     },
 }
 
@@ -58,12 +60,12 @@ impl RunIntent {
             Self::Control(intent) => {
                 intent.first_entries(record, by).map_err(|error| Declined::Control(intent.action, error))
             }
-            Self::Adopt { options, confirmed, is_in_template } => {
+            Self::Adopt { options, confirmed, is_in_template, startup_gap } => {
                 let validated = preflight::adoptable_values(record, workload)?;
                 if validated != **confirmed {
                     return Err(Declined::ValuesChanged);
                 }
-                Ok(options.entries(record, validated, *is_in_template))
+                Ok(options.entries(record, validated, *is_in_template, startup_gap.clone()))
             }
         }
     }

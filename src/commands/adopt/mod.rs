@@ -356,7 +356,12 @@ async fn adopt(
         workload: adoptable.workload,
         read_at: None,
         cached_record: None,
-        intent: RunIntent::Adopt { options, confirmed: Box::new(adoptable.validated), is_in_template },
+        intent: RunIntent::Adopt {
+            options,
+            confirmed: Box::new(adoptable.validated),
+            is_in_template,
+            startup_gap: adoptable.startup_gap,
+        },
     };
     let environment = RunEnvironment { screen, deploy_gate, in_flight: None, metrics: None, shutdown };
     let result = execute_run_in(session, request, &ConsentDecision::Yes, environment).await;

@@ -8,6 +8,7 @@ use super::options::AdoptOptions;
 use super::preflight::{AdoptableValues, count_pods_to_resize, hold_warnings, is_created_since};
 use crate::core::evidence::preflight::{startup_note, unhealthy_refusal};
 use crate::core::evidence::recheck;
+use crate::core::evidence::scope::Gap;
 use crate::core::journal::Record;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
@@ -27,6 +28,8 @@ pub struct Adoptable {
     /// The number of pods that were created since the run and must be resized before the adoption.
     pub new_pods: usize,
     pub warnings: Vec<String>,
+    /// What the requested startup check cannot cover.
+    pub startup_gap: Option<Gap>,
 }
 
 impl Adoptable {
@@ -67,7 +70,7 @@ impl Adoptable {
         if waits_for_external_apply {
             warnings.extend(hold_warnings(&workload, &kept.target_with_earlier_values, pods));
         }
-        Ok(Self { workload, validated, values: kept.target, new_pods, warnings })
+        Ok(Self { workload, validated, values: kept.target, new_pods, warnings, startup_gap: None })
     }
 
     /// Whether the template has the values, and no pod has to be resized first.

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 
 use super::AdoptionState;
 use super::preflight::AdoptableValues;
+use crate::core::evidence::scope::Gap;
 use crate::core::journal::{Entry, Record};
 use crate::core::startup::{StartupCheck, StartupMode};
 
@@ -16,9 +17,15 @@ pub struct AdoptOptions {
 }
 
 impl AdoptOptions {
-    /// The entries that reopen the run.
-    pub fn entries(self, record: &Record, adoptable: AdoptableValues, new_pods_have_values: bool) -> Vec<Entry> {
-        let check = self.verify_startup.map(|mode| Entry::Startup { check: StartupCheck::Pending { mode } });
+    /// The entries that reopen the run. `gap` is what the startup check cannot cover.
+    pub fn entries(
+        self,
+        record: &Record,
+        adoptable: AdoptableValues,
+        new_pods_have_values: bool,
+        gap: Option<Gap>,
+    ) -> Vec<Entry> {
+        let check = self.verify_startup.map(|mode| Entry::Startup { check: StartupCheck::Pending { mode }, gap });
         let has_finished_adoption =
             record.run.as_ref().is_some_and(|run| matches!(run.adoption, Some(AdoptionState::Finished(_))));
         let is_still_in_effect = adoptable.ended_as_persisted && new_pods_have_values;

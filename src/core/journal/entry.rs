@@ -96,6 +96,9 @@ pub enum Entry {
     /// The startup check enters a phase. Reopens a finished run.
     Startup {
         check: StartupCheck,
+        /// What a check that `adopt` requests cannot cover.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gap: Option<Gap>,
     },
     /// A trial pod may exist from now on.
     TrialPodRequested,

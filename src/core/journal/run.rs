@@ -17,6 +17,7 @@ use crate::core::adopt::AdoptionState;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::state::AnalysisState;
+use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::pod::PodUid;
 use crate::core::model::resources::ContainerResources;
 use crate::core::run::cause::Cause;
@@ -236,7 +237,7 @@ impl Run {
             Entry::PodsExcluded { why, pods } => self.exclude_pods(why, pods),
             Entry::Persisting => self.enter(Stage::Persisting { since: at }),
             Entry::Adopt { until, allow_unhealthy } => self.request_adoption(until, allow_unhealthy, at),
-            Entry::Startup { check } => self.set_startup(check, at),
+            Entry::Startup { check, gap } => self.set_startup(check, gap, at),
             Entry::TrialPodRequested => self.has_trial_pod = true,
             Entry::TrialPodDeleted => self.has_trial_pod = false,
             Entry::Adopting(adoption) => self.adoption = Some(AdoptionState::InProgress(*adoption)),
@@ -315,7 +316,11 @@ impl Run {
     }
 
     /// Records the state of the startup check, reopening the run if it has ended.
-    fn set_startup(&mut self, check: StartupCheck, at: Timestamp) {
+    fn set_startup(&mut self, check: StartupCheck, gap: Option<Gap>, at: Timestamp) {
+        let gaps = &mut self.started.not_checked;
+        // A check replaces the reason why the run had none.
+        gaps.retain(|known| known.check != OptionalCheck::Startup || (gap.is_none() && !known.subject.is_empty()));
+        gaps.extend(gap);
         if self.is_ended() {
             self.enter(Stage::Persisting { since: at });
         }

@@ -41,7 +41,8 @@ impl PreflightRunner<'_> {
         }
         if options.verify_startup == Some(StartupMode::Pod) {
             let (doubt, standby) = self.trial_caveats(&adoptable.workload, &pods).await?;
-            adoptable.warnings.extend(doubt.into_iter().chain(standby.map(|gap| gap.to_string())));
+            adoptable.warnings.extend(doubt.into_iter().chain(standby.as_ref().map(ToString::to_string)));
+            adoptable.startup_gap = standby;
         }
         let is_held = options.manifest_deadline.is_some() && !adoptable.is_already_adopted(options.verify_startup);
         if is_held && adoptable.workload.managed_by.is_some() {

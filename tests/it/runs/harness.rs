@@ -320,6 +320,7 @@ fn intent(command: &TestCommand<'_>, record: &Record, workload: &WorkloadView) -
                 options,
                 is_in_template: workload.new_pods_have(&confirmed.target),
                 confirmed,
+                startup_gap: None,
             });
         }
         TestCommand::Resume => ControlAction::Resume,

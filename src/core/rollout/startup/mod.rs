@@ -105,7 +105,7 @@ impl Rollout {
 
     fn enter_phase(&mut self, check: StartupCheck, out: &mut PendingOutput) {
         self.startup.reset_phase();
-        self.record(out, Entry::Startup { check });
+        self.record(out, Entry::Startup { check, gap: None });
     }
 
     /// Sends a request, unless one is in flight or an identical one was sent within `POLL_INTERVAL`.

@@ -96,3 +96,19 @@ async fn verify_resizes_on_a_full_node_without_a_trial_pod() {
     let output = workdir.run(&[&start[..], &QUICK[..]].concat());
     assert!(output.code == Some(0) && output.stdout.contains("startup: not checked (no node has room"), "{output:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_trial_pod_of_adopt_is_recorded() {
+    let workdir = TestDir::new();
+    let cluster = fleet(&workdir, 0, &[]).await;
+    let leader = cluster.sandbox.view().list("pods", "shop")[0]["metadata"]["name"].clone();
+    let lease = format!(
+        "apiVersion: coordination.k8s.io/v1\nkind: Lease\nmetadata: {{name: lock, namespace: shop}}\nspec: {{holderIdentity: {leader}}}\n"
+    );
+    cluster.sandbox.apply_yaml(&lease).await.unwrap();
+    let start = ["rollout", "-n=shop", "deployment/web", "--limits=memory=100Mi"];
+    assert_eq!(workdir.run(&[&start[..], &QUICK[..]].concat()).code, Some(0));
+    assert_eq!(workdir.run(&["adopt", "-n=shop", "deployment/web", "--verify-startup", "--yes"]).code, Some(0));
+    let status = workdir.run(&["status", "deployment/web", "-n=shop"]);
+    assert!(status.stdout.contains("startup: passed; cannot check the leader's"), "{status:?}");
+}
