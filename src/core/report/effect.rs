@@ -62,6 +62,9 @@ impl RunEffect {
         run: Option<&Run>,
         live: &LiveWorkload,
     ) -> (Self, Option<u32>) {
+        if let Some(standing) = run.and_then(|_| Self::before_rollback(history_entry, earlier, live)) {
+            return standing;
+        }
         let first_run = Cell::new(None::<u32>);
         let effect = Self::from_baselines(history_entry, run, live, |mut values| {
             let first = undo_runs(&mut values, earlier);
@@ -69,6 +72,21 @@ impl RunEffect {
             values
         });
         (effect, first_run.get())
+    }
+
+    /// The change of the validated runs to whose values a rollback returned, if pods still have them.
+    fn before_rollback(
+        last: &HistoryEntry,
+        earlier: &[HistoryEntry],
+        live: &LiveWorkload,
+    ) -> Option<(Self, Option<u32>)> {
+        let is_undone = |entry: &HistoryEntry| {
+            entry.ended.is_some() && matches!(entry.summary.outcome, RunOutcome::RolledBack { .. })
+        };
+        let index = earlier.iter().rposition(|entry| !is_undone(entry)).filter(|_| is_undone(last))?;
+        let standing = earlier.get(index).filter(|entry| entry.summary.outcome.is_validated())?;
+        let (effect, first_run) = Self::current(standing, &earlier[..index], None, live);
+        effect.change().is_some().then_some((effect, first_run.or(Some(standing.summary.started.run))))
     }
 
     /// `original` maps a pod's resources before the run to those that the change is counted from.

@@ -259,6 +259,26 @@ fn savings_count_from_before_consecutive_runs(#[case] baseline: &str, #[case] cp
     assert_eq!((report.effect.change().unwrap().cpu(), report.counted_from), (Some(cpu), from));
 }
 
+#[rstest]
+#[case::still_in_effect("requests.cpu=100m,requests.memory=1Gi", Some(-600), Some(1))]
+#[case::lost_since(OLD, None, None)]
+fn a_correction_that_was_rolled_back_erases_no_savings(
+    #[case] now: &str,
+    #[case] cpu: Option<i64>,
+    #[case] from: Option<u32>,
+) {
+    let target = testing::containers(&[("app", "requests.cpu=80m")]);
+    let entries = vec![
+        Entry::RunStarted(Box::new(RunStarted { run: 2, target, ..testing::run_started() })),
+        pods_selected(&[(now, 2)]),
+        Entry::RollbackStarted { cause: requested(), is_abort: false },
+        ended(RunOutcome::RolledBack { cause: requested() }),
+    ];
+    let record = done().append(Append { schema: SCHEMA, at: at(50), by: "bob@desk".into(), entries }).unwrap();
+    let report = report_of(&record, &live_workload(OLD, &[now; 2]));
+    assert_eq!((report.effect.change().and_then(RequestsChange::cpu), report.counted_from), (cpu, from));
+}
+
 #[test]
 fn an_earlier_run_is_reported_from_its_summary() {
     let mut second = testing::run_started();

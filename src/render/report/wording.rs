@@ -95,6 +95,9 @@ impl Format {
         let passed = format!("The new values of {name} passed every step");
         let finds = |problem: fn(&FinalCheck) -> bool| run_report.final_check.as_ref().is_some_and(problem);
         let restored = if finds(FinalCheck::keeps_values) { "Some pods have its values now." } else { ALL_RESTORED };
+        // Earlier runs may still be in effect.
+        let standing = run_report.effect.change().map(|change| format!(" {}", reserved(change)));
+        let restored = restored.to_owned() + &standing.unwrap_or_default();
         match (run_report.status, &run_report.effect) {
             (ReportStatus::Done, _) if finds(FinalCheck::has_unhealthy_pods) => format!("{passed}, but {UNHEALTHY}."),
             (ReportStatus::Done, RunEffect::Changed(change)) => {
