@@ -5,7 +5,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::analysis::measurement::MeasurementOutcome;
+use crate::core::analysis::decimal::Decimal;
+use crate::core::analysis::evaluators::memory_headroom;
+use crate::core::analysis::measurement::{Measurement, MeasurementOutcome};
 use crate::core::analysis::verdict::Verdict;
 use crate::core::journal::{RunStarted, StepRecord};
 use crate::core::run::policy::Policy;
@@ -72,7 +74,7 @@ impl CheckScope {
         });
         Self {
             not_checked: started.not_checked.iter().cloned().chain(never_applied).collect(),
-            remarks: last_passes.values().filter_map(|measurement| measurement.remarks.first().cloned()).collect(),
+            remarks: last_passes.values().copied().flat_map(remarks).collect(),
             evaluators: last_passes.into_keys().cloned().collect(),
         }
     }
@@ -85,6 +87,13 @@ impl CheckScope {
     pub(crate) fn explains_startup(&self) -> bool {
         self.not_checked.iter().any(|gap| gap.check == OptionalCheck::Startup && gap.subject.is_empty())
     }
+}
+
+/// Everything that qualifies a pass.
+fn remarks(measurement: &Measurement) -> Vec<String> {
+    let is_kills_only = measurement.evaluator == memory_headroom::NAME && measurement.threshold >= Decimal::ONE;
+    let scope = is_kills_only.then(|| format!("{} checked only for OOM kills", memory_headroom::NAME));
+    scope.into_iter().chain(measurement.remarks.iter().cloned()).collect()
 }
 
 /// The checks that a run will make.
@@ -116,5 +125,36 @@ impl PlannedChecks {
             OptionalCheck::Metrics => !self.evaluators.is_empty(),
             OptionalCheck::Startup => self.startup,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+    use crate::core::analysis::measurement::GroupStats;
+    use crate::core::testing;
+
+    #[test]
+    fn a_pass_keeps_everything_that_qualifies_it() {
+        let measurement = Measurement {
+            evaluator: memory_headroom::NAME.to_owned(),
+            at: Timestamp::UNIX_EPOCH,
+            lookback: std::time::Duration::ZERO,
+            outcome: MeasurementOutcome::Judged(Verdict::Pass),
+            query: String::new(),
+            threshold: Decimal::ONE,
+            canary: GroupStats::default(),
+            control: GroupStats::default(),
+            pods: Vec::new(),
+            remarks: vec!["first".to_owned(), "second".to_owned()],
+            severe: false,
+        };
+        let (started, measurements) = (measurement.at, vec![measurement]);
+        let step =
+            StepRecord { step: 0, started, pods: 1, at_target: None, approval: None, passed: None, measurements };
+        let scope = CheckScope::of(&testing::run_started(), &[step]);
+        assert_eq!(scope.remarks, ["memory-headroom checked only for OOM kills", "first", "second"]);
     }
 }
