@@ -1,6 +1,6 @@
 //! A pod's traffic from its request counters: each request counts once, and probes and scrapes do not count.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::series::{Labels, Series, SeriesSummary, round_to_u64};
 
@@ -62,7 +62,9 @@ impl<'a> Requests<'a> {
     pub(super) fn count(counters: &[&'a Series]) -> Option<Self> {
         let longest = longest(counters)?;
         let (mut total, mut failed) = (0_u64, 0_u64);
+        let mut by_scraper = BTreeMap::<u64, u64>::new();
         for scraped in distinct_targets(counters) {
+            let earlier_total = total;
             for series in scraped.iter().filter(|series| is_traffic(&series.labels)) {
                 // Client libraries create a series on first use, so its first value is an increase. Otherwise a burst
                 // of errors would be missed.
@@ -71,7 +73,14 @@ impl<'a> Requests<'a> {
                 total = total.saturating_add(requests);
                 failed = failed.saturating_add(if series.labels.is_server_error == Some(true) { requests } else { 0 });
             }
+            let of_scraper = by_scraper.entry(scraped.first()?.labels.scraper).or_default();
+            *of_scraper = of_scraper.saturating_add((total - earlier_total) / scrapes_per_interval(&scraped));
         }
+        // Two jobs may read one counter from two ports, as with Istio. Labels cannot tell that from two processes, so all
+        // series give the share of failures, but only one job gives the number of requests.
+        let once = by_scraper.into_values().max().unwrap_or_default();
+        let failed = (u128::from(failed) * u128::from(once)).div_ceil(u128::from(total.max(1)));
+        let (total, failed) = (once, u64::try_from(failed).unwrap_or(once));
         let has_status = counters.iter().any(|series| series.labels.is_server_error.is_some());
         Some(Self { total, failed: has_status.then_some(failed), longest })
     }
@@ -79,6 +88,17 @@ impl<'a> Requests<'a> {
 
 fn longest<'a>(series: &[&'a Series]) -> Option<&'a SeriesSummary> {
     series.iter().map(|series| &series.summary).max_by_key(|summary| summary.span_ms())
+}
+
+/// How many scrapers read a target, whichever label tells them apart. One scrape gives all its series the same time.
+fn scrapes_per_interval(scraped: &[&Series]) -> u64 {
+    // Pushed series may have no instance, and each its own time.
+    let addressed = scraped.iter().filter(|series| series.labels.instance != 0);
+    let ends = addressed.map(|series| series.summary.last.at.as_millisecond()).collect::<BTreeSet<_>>();
+    // A little less than the interval, which excludes a series that ended one scrape ago.
+    let span = longest(scraped).and_then(SeriesSummary::spacing_ms).unwrap_or_default() / 10 * 9;
+    let recent = ends.iter().filter(|end| ends.last().is_some_and(|newest| newest.abs_diff(**end) <= span));
+    u64::try_from(recent.count()).unwrap_or(u64::MAX).max(1)
 }
 
 /// The series of each process that exports the counter, from the one scraper that covers most of the window.

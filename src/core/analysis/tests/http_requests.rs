@@ -132,6 +132,18 @@ fn a_second_copy_never_adds_the_requests_of_a_lifetime(#[case] label: &str, #[ca
 }
 
 #[rstest]
+#[case::two_jobs_on_two_ports("job", "pod:15090")]
+#[case::one_job_through_two_services("service", "pod:15020")]
+fn other_copies_count_once_too(#[case] label: &str, #[case] second_address: &str) {
+    let copy = |name, address, first| {
+        [("200", 7.0), ("500", 3.0)]
+            .map(|(status, rate)| old_counter(&[(label, name), ("instance", address), ("status", status)], first, rate))
+    };
+    let series = [copy("a", "pod:15020", FIRST_SCRAPE - 7), copy("b", second_address, FIRST_SCRAPE)].concat();
+    assert_eq!(counted(series), (855, 2850));
+}
+
+#[rstest]
 #[case("uri", "/actuator/health/liveness", false)]
 #[case("http.route", "/healthz", false)]
 #[case("target_port", "4191", false)]
