@@ -8,7 +8,7 @@ use super::series::{Labels, Series, SeriesSummary, round_to_u64};
 const PATH_LABELS: [&str; 7] = ["http_route", "http_target", "uri", "handler", "path", "route", "endpoint"];
 
 /// The usual paths of probes and scrapes. Each also stands for the paths below it.
-const PROBE_PATHS: [&str; 12] = [
+const PROBE_PATHS: [&str; 14] = [
     "/actuator",
     "/health",
     "/healthz",
@@ -18,10 +18,15 @@ const PROBE_PATHS: [&str; 12] = [
     "/ready",
     "/readyz",
     "/readiness",
+    "/startupz",
+    "/ping",
     "/metrics",
     "/q/health",
     "/-",
 ];
+
+/// The usual prefixes of those paths.
+const BASE_PATHS: [&str; 5] = ["/api", "/api/v1", "/v1", "/internal", "/management"];
 
 /// How Linkerd marks the requests to its proxy's admin port, and the kubelet's probes.
 const MESH_INTERNAL: [(&str, &str); 2] = [("target_port", "4191"), ("route_name", "probe")];
@@ -35,14 +40,19 @@ pub(super) fn is_mesh_internal(name: &str, value: &str) -> bool {
 }
 
 fn is_traffic(labels: &Labels) -> bool {
-    let is_probe =
-        |path: &&str| labels.path.strip_prefix(*path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-    !labels.is_mesh_internal && !PROBE_PATHS.iter().any(is_probe)
+    let is_probe = |path: &str| {
+        PROBE_PATHS
+            .iter()
+            .filter_map(|probe| path.strip_prefix(*probe))
+            .any(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
+    let below_base = BASE_PATHS.iter().filter_map(|base| labels.path.strip_prefix(*base));
+    !labels.is_mesh_internal && !below_base.chain([&*labels.path]).any(is_probe)
 }
 
 /// Label matchers that select only traffic, for queries that the server aggregates.
 pub(super) fn matchers() -> impl Iterator<Item = String> {
-    let paths = format!("({})(/.*)?", PROBE_PATHS.join("|"));
+    let paths = format!("({})?({})(/.*)?", BASE_PATHS.join("|"), PROBE_PATHS.join("|"));
     let by_path = PATH_LABELS.into_iter().map(move |label| format!("{label}!~\"{paths}\""));
     by_path.chain(MESH_INTERNAL.into_iter().map(|(label, value)| format!("{label}!=\"{value}\"")))
 }
