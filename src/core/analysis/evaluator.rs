@@ -215,7 +215,15 @@ pub(crate) fn read_baseline(
     window: &Window,
 ) -> Vec<PodSample> {
     let index = SeriesIndex::new(result, evaluator);
-    sample_pods(expected, |pod| evaluator.baseline_sample(pod, &index, window))
+    // A restart after the window, as the resize may cause, leaves its rates valid. Totals, such as OOM kills, start over.
+    let compares_rates = evaluator.rules().margin.is_some();
+    sample_pods(expected, |pod| {
+        let mut pod = pod.clone();
+        for container in pod.containers.values_mut() {
+            container.started.take_if(|started| compares_rates && *started > window.end);
+        }
+        evaluator.baseline_sample(&pod, &index, window)
+    })
 }
 
 fn sample_pods(expected: &ExpectedPods, sample: impl Fn(&ExpectedPod) -> PodSample) -> Vec<PodSample> {

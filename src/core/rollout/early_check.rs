@@ -11,10 +11,10 @@ use super::analysis::{
     target_containers,
 };
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::analysis::early;
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
+use crate::core::analysis::{early, gate};
 use crate::core::journal::{Entry, PodDisposition, Stage};
 use crate::core::model::pod::{ContainerState, PodUid, PodView};
 use crate::core::run::cause::Cause;
@@ -35,7 +35,7 @@ impl Rollout {
 
     /// The canary pods that had their values during all of the short window that ends at `end`. Readiness does not
     /// matter, because severe harm can cost it. A container that started during the run may still be warming up, so
-    /// only a full window judges it.
+    /// its time counts from when it became ready.
     fn early_check_pods(&self, end: Timestamp, observation: &Observation<'_>) -> BTreeSet<&PodUid> {
         let settle_time = early::settle_time(&self.run.started.policy.analysis, &server_timing(&self.run));
         let targeted = target_containers(&self.run);
@@ -47,8 +47,11 @@ impl Rollout {
         };
         let settled = selected_pods(self).filter(|(uid, pod)| {
             let since = at_target_since(self, uid, pod, observation);
+            let since = observation
+                .pods
+                .get(*uid)
+                .and_then(|view| if is_warm(view) { since } else { gate::settled_since(view, &targeted, since).ok() });
             since.is_some_and(|since| after(since, settle_time) <= end)
-                && observation.pods.get(*uid).is_some_and(is_warm)
         });
         settled.map(|(uid, _)| uid).collect()
     }

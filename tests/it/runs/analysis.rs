@@ -34,12 +34,16 @@ fn analysis_policy() -> Policy {
 
 /// 11 pods with this CPU demand and limit, and enough scrape history.
 async fn setup(demand: &str, cpu_limit: Option<&str>) -> RunHarness {
+    setup_from(WEB, 11, demand, cpu_limit).await
+}
+
+async fn setup_from(manifest: &str, pods: usize, demand: &str, cpu_limit: Option<&str>) -> RunHarness {
     let limits = cpu_limit.map_or_else(|| "limits: {".to_owned(), |cpu| format!("limits: {{cpu: {cpu}, "));
     let labels = "metadata: {labels: {app: web}}";
     let annotated =
         format!("metadata: {{labels: {{app: web}}, annotations: {{sandbox.kapr.dev/cpu-demand: {demand}}}}}");
-    let manifest = WEB.replace("limits: {", &limits).replace(labels, &annotated);
-    let harness = RunHarness::start(SandboxConfig::default(), &manifest, 11).await;
+    let manifest = manifest.replace("limits: {", &limits).replace(labels, &annotated);
+    let harness = RunHarness::start(SandboxConfig::default(), &manifest, pods).await;
     tokio::time::sleep(LOOKBACK * 2).await;
     harness
 }
@@ -100,11 +104,18 @@ async fn a_throttling_limit_is_rolled_back_and_denied_after_two_failed_measureme
 }
 
 #[rstest]
-#[case::with_a_control_group("1,100%")]
-#[case::without_one("100%")]
+#[case::with_a_control_group("1,100%", 11, "NotRequired")]
+#[case::without_one("100%", 11, "NotRequired")]
+#[case::a_single_replica_that_restarts("100%", 1, "RestartContainer")]
 #[tokio::test(start_paused = true)]
-async fn severe_harm_is_rolled_back_within_four_minutes(#[case] steps: &str) {
-    let harness = setup("200m", CPU_LIMIT).await;
+async fn severe_harm_is_rolled_back_within_four_minutes(
+    #[case] steps: &str,
+    #[case] pods: usize,
+    #[case] restart: &str,
+) {
+    let manifest = format!("{WEB}        resizePolicy: [{{resourceName: cpu, restartPolicy: {restart}}}]\n");
+    let harness =
+        setup_from(&manifest.replace("replicas: 11", &format!("replicas: {pods}")), pods, "200m", CPU_LIMIT).await;
     harness.sandbox.prometheus(|p| (p.interval, p.has_kubelet_timestamps) = (Duration::from_secs(30), true));
     tokio::time::sleep(Duration::from_mins(5)).await;
     let analysis = AnalysisPolicy { evaluators: analysis_policy().analysis.evaluators, ..AnalysisPolicy::default() };
