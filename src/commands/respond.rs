@@ -1,5 +1,7 @@
 //! `kubectl kapr respond`: runs an eviction responder on this machine.
 
+use std::sync::Arc;
+
 use clap::Args;
 use jiff::Timestamp;
 use tokio::sync::watch;
@@ -11,7 +13,7 @@ use super::session::Session;
 use super::ui::screen::Screen;
 use super::ui::signals::{self, Signals};
 use crate::cluster::KubeLifecycle;
-use crate::cluster::client::kubeconfig::overlay;
+use crate::cluster::client::kubeconfig::child::ChildKubeconfig;
 use crate::cluster::eviction::Lifecycle as _;
 use crate::cluster::eviction::assignments::{KubeAssignments, responder_permissions};
 use crate::core::exit::Exit;
@@ -21,7 +23,7 @@ use crate::core::respond::event::Event;
 use crate::core::run::event::Level;
 use crate::engine::respond::{Responder, ShutdownPhase};
 use crate::error::{CommandError, CommandResult};
-use crate::hook::{Command, Endpoint, Hook, Kubeconfig};
+use crate::hook::{Command, Endpoint, Hook, Kubeconfig, KubeconfigSource};
 use crate::render::respond::reporter;
 
 /// Act as an eviction responder: run a command before a pod is evicted
@@ -85,10 +87,17 @@ pub(crate) async fn run(args: &RespondArgs, kube: &KubeFlags, session: &Session)
         let endpoint = Endpoint::new(url).map_err(|error| CommandError::new(Exit::Usage, error))?;
         return respond(args, session, &endpoint).await;
     }
-    let overlay::Overlay { context, document, files, is_required } =
-        overlay::of(&kube.connect_options(), &environment::for_connections())?;
-    let kubeconfig = Some(Kubeconfig { context, overlay: document, files, is_required });
+    let kubeconfig = Some(kubeconfig_source(kube)?);
     respond(args, session, &Command { line: args.exec.clone().unwrap_or_default(), kubeconfig }).await
+}
+
+fn kubeconfig_source(kube: &KubeFlags) -> CommandResult<KubeconfigSource> {
+    let (options, environment) = (kube.connect_options(), environment::for_connections());
+    let first = ChildKubeconfig::read(&options, &environment)?;
+    Ok(Arc::new(move || {
+        let ChildKubeconfig { context, copy, files, prefers_copy, .. } = first.reread(&options, &environment);
+        Kubeconfig { context, copy: prefers_copy.then_some(copy), files }
+    }))
 }
 
 async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> CommandResult {

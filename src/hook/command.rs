@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::lines::Lines;
-use super::{Hook, HookInput, HookLine, HookResult, Kubeconfig};
+use super::{Hook, HookInput, HookLine, HookResult, KubeconfigSource};
 use crate::core::respond::task::HookOutcome;
 
 /// `EX_TEMPFAIL` from sysexits.h.
@@ -28,7 +28,7 @@ const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Command {
     pub line: String,
     /// `None` leaves the inherited variables as they are.
-    pub kubeconfig: Option<Kubeconfig>,
+    pub kubeconfig: Option<KubeconfigSource>,
 }
 
 impl Hook for Command {
@@ -94,7 +94,7 @@ impl Command {
         // Keep the terminal's Ctrl-C from reaching the command; kapr decides when to stop it.
         #[cfg(unix)]
         command.process_group(0);
-        let file = self.kubeconfig.as_ref().map(|kubeconfig| kubeconfig.apply(&mut command, &input.namespace));
+        let file = self.kubeconfig.as_ref().map(|source| source().apply(&mut command));
         let file = file.transpose()?.flatten();
         Ok((command.spawn()?, file))
     }

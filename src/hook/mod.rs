@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::command::Command;
 pub use self::http::Endpoint;
-pub use self::kubeconfig::Kubeconfig;
+pub use self::kubeconfig::{Kubeconfig, KubeconfigSource};
 use crate::core::eviction::objects::{EvictionView, TargetPod};
 use crate::core::respond::task::HookOutcome;
 

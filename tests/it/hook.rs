@@ -162,16 +162,15 @@ async fn connection_errors_are_retried_and_bad_urls_rejected() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn a_command_gets_the_context_and_the_namespace_of_its_pod() {
-    let overlay = serde_json::json!({"contexts": [{"name": "prod", "context": {}}]});
-    let kubeconfig = kapr::hook::Kubeconfig {
-        context: Some("prod".into()),
-        overlay,
-        files: vec!["/config".into()],
-        is_required: true,
+async fn a_command_gets_its_kubeconfig_as_one_file() {
+    let output = async |copy: Option<serde_json::Value>| {
+        let kubeconfig =
+            kapr::hook::Kubeconfig { context: Some("prod".into()), copy, files: Some(vec!["/dev/null".into()]) };
+        let line = r#"echo "$KAPR_CONTEXT:$(cat "$KUBECONFIG")"; echo "$KUBECONFIG""#.to_owned();
+        run(&Command { line, kubeconfig: Some(std::sync::Arc::new(move || kubeconfig.clone())) }).await.1
     };
-    let line = r#"echo "$KAPR_CONTEXT ${KUBECONFIG#*:} $(cat "${KUBECONFIG%:*}")"; echo "${KUBECONFIG%:*}""#.to_owned();
-    let (_, lines) = run(&Command { line, kubeconfig: Some(kubeconfig) }).await;
-    assert_eq!(lines[0], r#"prod /config {"contexts":[{"context":{"namespace":"shop"},"name":"prod"}]}"#);
-    assert!(!std::path::Path::new(&lines[1]).exists(), "the overlay is removed");
+    assert_eq!(output(None).await, ["prod:", "/dev/null"]);
+    let lines = output(Some(serde_json::json!({"kind": "Config"}))).await;
+    assert_eq!(lines[0], r#"prod:{"kind":"Config"}"#);
+    assert!(!std::path::Path::new(&lines[1]).exists(), "the copy is removed");
 }

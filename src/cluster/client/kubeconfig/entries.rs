@@ -28,6 +28,12 @@ struct Entry {
     file: PathBuf,
 }
 
+impl Entry {
+    fn normalized(&self) -> Value {
+        normalize(self.content.clone(), self.file.parent().unwrap_or(Path::new("")))
+    }
+}
+
 /// Maximum number of names listed in an error message.
 const MAX_LISTED_NAMES: usize = 12;
 
@@ -49,6 +55,11 @@ impl KubeconfigEntries {
         self.0.get(name).map(|entry| entry.file.as_path())
     }
 
+    /// Every entry by name, without parsing it.
+    pub(super) fn normalized(&self) -> BTreeMap<&str, Value> {
+        self.0.iter().map(|(name, entry)| (name.as_str(), entry.normalized())).collect()
+    }
+
     /// Parses an entry. A missing entry yields the default unless it is `required`.
     pub(crate) fn find<T: DeserializeOwned + Default>(
         &self,
@@ -63,8 +74,7 @@ impl KubeconfigEntries {
             let known = self.known_names(Some(name));
             return Err(ConnectError::UnknownEntry { entry_kind, name: name.to_owned(), known });
         };
-        let content = normalize(entry.content.clone(), entry.file.parent().unwrap_or(Path::new("")));
-        serde_json::from_value(content).map_err(|error| {
+        serde_json::from_value(entry.normalized()).map_err(|error| {
             // Drop the text before "expected": it quotes the value, which may be a secret.
             let reason = error.to_string();
             let reason = reason.rfind("expected ").map_or("it cannot be read", |at| &reason[at..]).to_owned();

@@ -1,9 +1,9 @@
 //! Kubeconfig loading, merging and context selection, following client-go. Entries are parsed on use, so an unused
 //! invalid entry is harmless.
 
+pub(crate) mod child;
 pub(crate) mod entries;
 pub(super) mod file;
-pub(crate) mod overlay;
 
 use std::path::{Path, PathBuf};
 
