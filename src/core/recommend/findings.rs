@@ -2,7 +2,7 @@
 
 use super::demand::{Demand, Starvation};
 use super::proposal::MIB;
-use super::sizing::{HEAP_FOLLOWS_LIMIT, Sizing};
+use super::sizing::{HEAP_FOLLOWS_LIMIT, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A memory peak at or above this percentage of the limit is a risk.
@@ -58,6 +58,9 @@ impl Sizing<'_> {
         let unmeasured = ResourceKey::REQUESTS.into_iter().filter(unmeasured);
         let mut notes =
             unmeasured.map(|key| unchanged(key, "Prometheus has less than 1d of its usage")).collect::<Vec<_>>();
+        let stale = self.demands().filter(|demand| self.lacks_recent_usage(demand)).map(|demand| demand.request_key);
+        let stale = stale.filter(|key| self.current.get(*key).is_some());
+        notes.extend(stale.map(|key| format!("{key} of container {name} is {RECENT_USAGE_IS_UNKNOWN}")));
         for demand in self.demands().filter(|demand| !demand.limit_key.is_cpu()) {
             let limit = self.current.get(demand.limit_key);
             if limit.is_some_and(|limit| self.limit(&demand, limit).reason == HEAP_FOLLOWS_LIMIT) {

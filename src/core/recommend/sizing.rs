@@ -17,6 +17,8 @@ const MIN_CHANGE_PERCENT: u64 = 10;
 /// With less data, a weekly peak may be missing, and a lower memory limit is much more likely to be exceeded.
 const MIN_HISTORY_TO_LOWER_LIMIT: Duration = Duration::from_hours(6 * 24);
 
+pub(super) const RECENT_USAGE_IS_UNKNOWN: &str = "not lowered: its usage in the last 6h is unknown";
+
 pub(super) const HEAP_FOLLOWS_LIMIT: &str = "a lower limit would shrink the heap, which is a percentage of it";
 
 /// Headroom above usage, in percent.
@@ -122,7 +124,13 @@ impl Sizing<'_> {
         let (key, margin) = (demand.request_key, self.options.margins.request);
         let recent = demand.recent.map(|recent| Proposal::with_margin(key, "recent usage", recent, margin));
         let measured = recent.into_iter().chain(self.heap_floor(key, Heap::reserved));
-        measured.map(move |bound| bound.explaining_stop(current)).chain(self.autoscaler_floor(demand))
+        let unknown = self.lacks_recent_usage(demand).then(|| Proposal::new(current, RECENT_USAGE_IS_UNKNOWN));
+        measured.map(move |bound| bound.explaining_stop(current)).chain(self.autoscaler_floor(demand)).chain(unknown)
+    }
+
+    /// Whether the history ends hours ago, although the pods are running.
+    pub(super) const fn lacks_recent_usage(&self, demand: &Demand) -> bool {
+        demand.recent.is_none() && !self.is_job
     }
 
     /// The largest of the `size`s of the heaps.

@@ -52,6 +52,8 @@ fn usage() -> UsageSummary {
         covered: SPAN,
         cpu_p95: Some(100),
         cpu_peak: Some(300),
+        cpu_recent: Some(0),
+        memory_recent: Some(MIB),
         memory_steady: Some(200 * MIB),
         memory_peak: Some(400 * MIB),
         ..UsageSummary::default()
@@ -157,6 +159,8 @@ impl Fixture {
 #[case::cpu_not_measured("requests.cpu=1,requests.memory=1Gi", UsageSummary { cpu_p95: None, ..usage() }, "requests.memory=232Mi")]
 #[case::recent_usage_stops_a_decrease(BURSTABLE, UsageSummary { cpu_recent: Some(600), memory_recent: Some(400 * MIB), ..usage() }, "requests.cpu=700m,requests.memory=464Mi")]
 #[case::recent_usage_raises_nothing("requests.cpu=1", UsageSummary { cpu_recent: Some(1500), ..usage() }, "")]
+#[case::recent_cpu_is_unknown(BURSTABLE, UsageSummary { cpu_recent: None, ..usage() }, "requests.memory=232Mi")]
+#[case::the_history_ended(GUARANTEED, UsageSummary { cpu_recent: None, memory_recent: None, ..usage() }, "")]
 #[case::page_cache_raises_nothing("requests.memory=256Mi,limits.memory=4Gi", cached(120), "")]
 #[case::page_cache_is_not_cut("requests.memory=4Gi,limits.memory=4Gi", cached(120), "")]
 #[case::memory_besides_the_cache_raises(
@@ -203,6 +207,7 @@ fn limits_are_lowered_on_demand(#[case] current: &str, #[case] usage: UsageSumma
 #[rstest]
 #[case::expensive_start(BURSTABLE, UsageSummary { cpu_startup: Some(800), ..usage() }, "used 800m of CPU in its first minutes")]
 #[case::ordinary_start(BURSTABLE, UsageSummary { cpu_startup: Some(200), ..usage() }, "")]
+#[case::stale(BURSTABLE, UsageSummary { cpu_recent: None, ..usage() }, "requests.cpu of container app is not lowered")]
 #[case::active_cache("requests.cpu=1,requests.memory=256Mi,limits.memory=4Gi", cached(120), "has 3930Mi of page cache")]
 #[case::maybe_shared("requests.cpu=1", cached(120), "shared memory, such as")]
 #[case::inactive_cache(GUARANTEED, UsageSummary { page_cache: Some(700 * MIB), ..usage() }, "700Mi of page cache, which the lower limits.memory")]
