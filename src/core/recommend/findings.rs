@@ -2,7 +2,7 @@
 
 use super::demand::{Demand, Starvation};
 use super::proposal::MIB;
-use super::sizing::{HEAP_FOLLOWS_LIMIT, RECENT_USAGE_IS_UNKNOWN, Sizing};
+use super::sizing::{HEAP_FOLLOWS_LIMIT, HEAP_IS_UNREADABLE, RECENT_USAGE_IS_UNKNOWN, Sizing};
 use crate::core::model::resources::{ResourceKey, Resources};
 
 /// A memory peak at or above this percentage of the limit is a risk.
@@ -62,9 +62,13 @@ impl Sizing<'_> {
         let stale = stale.filter(|key| self.current.get(*key).is_some());
         notes.extend(stale.map(|key| format!("{key} of container {name} is {RECENT_USAGE_IS_UNKNOWN}")));
         for demand in self.demands().filter(|demand| !demand.limit_key.is_cpu()) {
-            let limit = self.current.get(demand.limit_key);
-            if limit.is_some_and(|limit| self.limit(&demand, limit).reason == HEAP_FOLLOWS_LIMIT) {
-                notes.push(unchanged(demand.limit_key, HEAP_FOLLOWS_LIMIT));
+            let reason = self.current.get(demand.limit_key).map(|limit| self.limit(&demand, limit).reason);
+            if let Some(reason @ (HEAP_FOLLOWS_LIMIT | HEAP_IS_UNREADABLE)) = reason.as_deref() {
+                notes.push(unchanged(demand.limit_key, reason));
+            }
+            let key = demand.request_key;
+            if after.get(key) < self.current.get(key) && self.heaps.iter().any(|heap| heap.is_unreadable()) {
+                notes.push(format!("container {name} may outgrow the lower {key}: {HEAP_IS_UNREADABLE}"));
             }
             notes.extend(self.cache_note(&demand, after).map(|note| format!("container {name} {note}")));
         }

@@ -20,6 +20,7 @@ const MIN_HISTORY_TO_LOWER_LIMIT: Duration = Duration::from_hours(6 * 24);
 pub(super) const RECENT_USAGE_IS_UNKNOWN: &str = "not lowered: its usage in the last 6h is unknown";
 
 pub(super) const HEAP_FOLLOWS_LIMIT: &str = "a lower limit would shrink the heap, which is a percentage of it";
+pub(super) const HEAP_IS_UNREADABLE: &str = "its heap settings cannot be read";
 
 /// Headroom above usage, in percent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -162,6 +163,7 @@ impl Sizing<'_> {
             vec![
                 // The history cannot show whether a smaller heap is safe.
                 self.heaps.iter().any(|heap| heap.follows_limit()).then(|| kept(HEAP_FOLLOWS_LIMIT)),
+                self.heaps.iter().any(|heap| heap.is_unreadable()).then(|| kept(HEAP_IS_UNREADABLE)),
                 self.heap_floor(key, |heap| heap.max.bytes().map(safe_limit)),
                 self.denied_limit.map(denied),
                 is_history_short.then(|| kept(&reason)),

@@ -19,7 +19,7 @@ use crate::core::model::workload::{ConflictingController, WorkloadView};
 use crate::core::preflight::capacity::NodeCapacity;
 use crate::core::preflight::error::PreflightError;
 use crate::core::preflight::plan::plan;
-use crate::core::preflight::runtime::{HeapCheck, MaxHeap, Runtime};
+use crate::core::preflight::runtime::{HeapCheck, MaxHeap, Runtime, UnknownSource};
 use crate::core::preflight::{PreflightReport, RunSpec};
 use crate::core::run::cause::Cause;
 use crate::core::testing::{self, parse_resources};
@@ -250,6 +250,16 @@ fn a_limit_that_sizes_the_heap_is_not_lowered() {
             "limits.memory of container app is not changed: a lower limit would shrink the heap, which is a percentage of it"
         ]
     );
+}
+
+#[rstest]
+#[case::limit("requests.cpu=1,requests.memory=2Gi,limits.memory=2Gi", "requests.cpu=120m")]
+#[case::request(BURSTABLE, "requests.cpu=120m,requests.memory=232Mi")]
+fn an_unreadable_heap_keeps_the_limit_and_is_named(#[case] current: &str, #[case] want: &str) {
+    let heap = jvm_heap(MaxHeap::Unknown(UnknownSource::Secret));
+    let draft = Fixture::new(&[("app", current)], usage()).draft_with(Some(heap));
+    assert_eq!(draft.containers[0].recommended.to_string(), want);
+    assert!(draft.notes.concat().contains("heap settings cannot be read"), "{:?}", draft.notes);
 }
 
 /// Three replicas at 80% hold a total of 600m + 15% with 288m each.

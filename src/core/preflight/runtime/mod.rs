@@ -86,6 +86,11 @@ impl Heap {
         matches!(self.max, MaxHeap::OfLimit(_) | MaxHeap::Unknown(UnknownSource::Start))
     }
 
+    /// Whether the runtime is known, but its setting cannot be read.
+    pub(crate) const fn is_unreadable(&self) -> bool {
+        self.runtime.is_some() && self.max.bytes().is_none() && !self.follows_limit()
+    }
+
     /// The size that the owner has set aside, and that the runtime fills over time. `GOMEMLIMIT` is not one: it only
     /// makes the garbage collector work harder near that size.
     pub(crate) fn reserved(&self) -> Option<u64> {
