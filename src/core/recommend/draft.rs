@@ -23,7 +23,9 @@ type Summaries = BTreeMap<String, UsageSummary>;
 impl Candidate {
     /// Drafts a recommendation, which [`WorkloadRecommendation::verified`] then checks against preflight.
     pub fn recommend(&self, usage: &WorkloadUsage, constraints: &Constraints<'_>) -> WorkloadRecommendation {
-        let summaries = self.current().into_keys().map(|name| (self.summary(&name, usage), name));
+        // Another cluster's peaks and OOM kills are no risks of this workload.
+        let own = if usage.may_be_foreign { &WorkloadUsage::new(usage.period) } else { usage };
+        let summaries = self.current().into_keys().map(|name| (self.summary(&name, own), name));
         let summaries = summaries.map(|(summary, name)| (name, summary)).collect();
         let mut draft = self.recommend_from(&summaries, usage.period.span, constraints);
         draft.notes.extend(usage.warning.clone().filter(|_| draft.skipped.is_none()));

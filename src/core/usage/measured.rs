@@ -24,6 +24,8 @@ pub struct WorkloadUsage {
     pub incomplete: Option<String>,
     /// A doubt about the data that does not rule out its use.
     pub warning: Option<String>,
+    /// The data is `incomplete` because some or all of it may be that of another cluster.
+    pub(crate) may_be_foreign: bool,
     pub(super) has_running_pod: bool,
     pub(super) containers: BTreeMap<String, ContainerUsage>,
 }
@@ -197,7 +199,14 @@ impl UsageSummary {
 
 impl WorkloadUsage {
     pub const fn new(period: Period) -> Self {
-        Self { period, incomplete: None, warning: None, has_running_pod: false, containers: BTreeMap::new() }
+        Self {
+            period,
+            incomplete: None,
+            warning: None,
+            may_be_foreign: false,
+            has_running_pod: false,
+            containers: BTreeMap::new(),
+        }
     }
 
     /// Adds one series of a result. If the period was split, counts are summed and other figures keep their maximum.
@@ -285,6 +294,7 @@ impl WorkloadUsage {
         let oldest = target.running.iter().find_map(|(started, _)| *started);
         let overdue = self.period.end.checked_sub(MAX_INGESTION_DELAY).ok();
         if oldest.is_some_and(|started| Some(started) < overdue) {
+            self.may_be_foreign = true;
             self.incomplete
                 .get_or_insert_with(|| format!("{message}: check the server, tenant and --prometheus-label"));
         } else {

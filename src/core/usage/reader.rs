@@ -151,7 +151,7 @@ impl<'a> UsageReader<'a> {
             }
             if clusters.len() > 1 {
                 let reason = "the series come from several clusters: select one with --prometheus-label cluster=NAME";
-                usage.incomplete = Some(reason.to_owned());
+                (usage.incomplete, usage.may_be_foreign) = (Some(reason.to_owned()), true);
             }
         }
     }

@@ -9,8 +9,9 @@ use rstest::rstest;
 use super::*;
 use crate::core::analysis::series::{Labels, Point, QueryResult, Series, SeriesSummary};
 use crate::core::analysis::source::PrometheusSource;
-use crate::core::model::workload::{WorkloadKind, WorkloadRef};
-use crate::core::testing::parse_resources;
+use crate::core::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
+use crate::core::recommend::{Candidate, Constraints};
+use crate::core::testing::{self, parse_resources};
 
 const HOUR: i64 = 3600;
 /// Not a multiple of the one-hour interval, so a memory query is evaluated 2900 seconds later, at `ALIGNED_NOW`.
@@ -271,6 +272,21 @@ fn the_history_must_have_a_running_pod(
     let history = usage.history("app", &parse_resources("limits.memory=1Gi"));
     assert_eq!((sent, history.warning.is_some()), (vec![UsageQuery::RunningPods], warns));
     assert_eq!(history.risk() == UsageRisk::Unknown, refuses);
+}
+
+#[test]
+fn another_clusters_history_shows_no_risks() {
+    let running = vec![(Timestamp::from_second(NOW - HOUR).ok(), "w0-bbbbb-bbbbb".into())];
+    let target = UsageTarget { running, ..targets(1, 0, &UsageQuery::Memory).remove(0) };
+    let (_, usage) =
+        follow_ups(target, |batch| if batch.query == UsageQuery::Memory { hourly(665..1001, 1e9) } else { Vec::new() });
+    let containers = [("app", "requests.memory=64Mi")];
+    let workload = WorkloadView { template: testing::containers(&containers), ..testing::workload("") };
+    let (options, record, limit_ranges) = Default::default();
+    let constraints =
+        Constraints { options, record: &record, limit_ranges, heaps: &[], memory_volumes: &[], server_minor: 37 };
+    let draft = Candidate::new(workload, vec![testing::pod(&containers)]).recommend(&usage, &constraints);
+    assert!(draft.containers.is_empty() && draft.skipped.unwrap().to_string().contains("another cluster"));
 }
 
 fn read_one(query: &UsageQuery, value: f64) -> WorkloadUsage {
