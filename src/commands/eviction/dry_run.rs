@@ -14,6 +14,7 @@ use crate::core::eviction::evictor::EvictResponse;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::TargetPod;
 use crate::core::eviction::order::{EVICTOR, Responder, activation_order};
+use crate::core::eviction::requester::MIRROR_REFUSAL;
 use crate::error::CommandResult;
 use crate::render::term::table::{Column, Table, TruncateAt};
 
@@ -97,6 +98,7 @@ impl Row {
     fn response_text(&self) -> String {
         match &self.response {
             None => String::new(),
+            Some(_) if self.pod.is_mirror => MIRROR_REFUSAL.to_owned(),
             Some(EvictResponse::Accepted) => "would be deleted".to_owned(),
             Some(EvictResponse::Gone) => "is gone".to_owned(),
             Some(EvictResponse::Retryable { message, .. } | EvictResponse::Denied { message }) => message.clone(),
@@ -189,6 +191,13 @@ mod tests {
 
     fn exhausted_budget() -> BudgetView {
         BudgetView { name: "web".to_owned(), healthy: 3, needed: 3, allowed: 0, expected: 3, ..BudgetView::default() }
+    }
+
+    #[test]
+    fn a_mirror_pod_would_not_be_deleted() {
+        let mut mirror = row("etcd-node-a", &[], Ok(Vec::new()), Some(EvictResponse::Accepted));
+        mirror.pod.is_mirror = true;
+        assert_eq!(mirror.json()["answer"], MIRROR_REFUSAL);
     }
 
     #[test]

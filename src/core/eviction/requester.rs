@@ -25,6 +25,9 @@ pub(crate) const REQUESTER: &str = "kapr.dev/cli";
 pub(crate) const CONTROLLER_MANAGER: &str = "kapr-evictionrequest-controller";
 pub(crate) const EVICTOR_MANAGER: &str = "kapr-imperative-evictor";
 
+/// Why a mirror pod is not evicted. The API server would accept it, but its containers would keep running.
+pub(crate) const MIRROR_REFUSAL: &str = "it mirrors a static pod: remove its manifest from the node to stop it";
+
 /// Timeout for the controllers to report a terminated pod as evicted.
 const EVICTED_STATUS_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -158,7 +161,7 @@ impl PodEviction {
         self.evictor.observe(observation);
         let is_wanted = matches!(self.desired, DesiredEviction::Queued | DesiredEviction::Evict);
         if is_wanted && observation.pod.is_some_and(|pod| pod.is_mirror) {
-            let message = "it mirrors a static pod: remove its manifest from the node to stop it".to_owned();
+            let message = MIRROR_REFUSAL.to_owned();
             self.desired = DesiredEviction::Finished(PodEvictionOutcome::Refused { message });
         }
         let mut yielded_to = None;
