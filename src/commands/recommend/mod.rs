@@ -74,6 +74,7 @@ pub(crate) async fn run(args: &RecommendArgs, kube: &KubeFlags, output: &OutputF
     selection::validate(args)?;
     let session = Session::open(kube, output, "recommend").await?;
     session.require_resize_support()?;
+    session.connection.enable_response_cache();
     print_view(&session, &compute(args, &session).await?)
 }
 

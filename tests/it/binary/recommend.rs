@@ -101,6 +101,12 @@ async fn the_output_rolls_out_and_then_nothing_is_left_to_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn workloads_share_the_reads_of_their_namespace() {
+    let output = Shop::start().await.run("recommend --history=1d -v=6");
+    assert!(matches!(output.stderr.matches("/limitranges").count(), 1 | 2), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_workload_gets_reasons_and_charts() {
     let shop = Shop::start().await;
     let output = shop.run("recommend deploy/api --history=7d --request-margin=50% --lower-limits");
