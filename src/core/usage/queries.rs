@@ -170,7 +170,8 @@ impl<'a> QueryWriter<'a> {
             })),
             UsageQuery::OomReason => self.oom_reason(),
             UsageQuery::OomKills => {
-                self.by_workload("count", &format!("max_over_time(({})[{span}:{RESTART_STEP}])", self.oom_kill()))
+                let seen = format!("max_over_time(({})[{span}:{RESTART_STEP}])", self.oom_kill());
+                self.by_workload("count", &format!("{seen} or {}", self.oom_kill_at_any_time()))
             }
             UsageQuery::OomLimit => self.limit_during("memory", &self.oom_kill(), &window, RESTART_STEP),
             UsageQuery::ChildOomKills => self.sum_over_pods(&format!("clamp_max({}, 1)", self.child_kills())),
@@ -350,6 +351,15 @@ impl<'a> QueryWriter<'a> {
         let [now, before] =
             [&str::to_owned as &dyn Fn(&str) -> String, &earlier].map(|at| by_pod(TERMINATION, OOM_KILLED, at));
         format!("max by ({by}) (({restarted}) or ({created}) or ({appeared}) or (({now} > 0) unless ({before} > 0)))")
+    }
+
+    /// Containers that have had both no restart and an OOM kill in the period, which also finds a kill in a long gap.
+    /// The UID tells a StatefulSet's pod from its predecessor.
+    fn oom_kill_at_any_time(&self) -> String {
+        let (by, span) = (self.pod_labels(), self.span());
+        let reason = self.state(LAST_TERMINATION, OOM_KILLED, |series| format!("max_over_time({series}[{span}]) > 0"));
+        let fresh = self.state(RESTARTS, ",uid!=\"\"", |series| format!("min_over_time({series}[{span}]) == 0"));
+        format!("max by ({by}) (({reason}) and on ({by},uid) ({fresh}))")
     }
 
     /// The highest limit at which `condition` held.

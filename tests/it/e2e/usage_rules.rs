@@ -17,7 +17,7 @@ use crate::metrics::prometheus_client;
 /// Times are minutes since the start of the period.
 const END: i32 = 48 * 60;
 const CPU: &str = "container_cpu_usage_seconds_total";
-const WORKLOADS: [&str; 8] = ["starts", "percpu", "release", "sidecar", "early", "moved", "workers", "gap"];
+const WORKLOADS: [&str; 9] = ["starts", "percpu", "release", "sidecar", "early", "moved", "workers", "gap", "outage"];
 
 fn openmetrics_text(start: i64) -> String {
     let mut out = String::new();
@@ -64,6 +64,11 @@ fn openmetrics_text(start: i64) -> String {
         series(&format!("kube_pod_{restarts}"), "moved-0", instance, minutes.clone(), &|_| 1.0);
         series(&format!("kube_pod_{reason}"), "moved-0", &format!("{instance}{killed}"), minutes, &|_| 1.0);
     }
+    // A kill during three hours without kube-state-metrics.
+    for minutes in [0..600, 780..END] {
+        series(&format!("kube_pod_{restarts}"), "outage-0", ",uid=\"u\"", minutes, &|minute| f64::from(minute >= 700));
+    }
+    series(&format!("kube_pod_{reason}"), "outage-0", &format!(",uid=\"u\"{killed}"), 780..END, &|_| 1.0);
     out + "# EOF\n"
 }
 
@@ -85,7 +90,7 @@ async fn starts_split_series_recent_usage_and_oom_kills_are_told_apart() {
     let reader = UsageReader::new(&targets, &source, Period::new(now, span));
     let usage =
         read_usage(reader, |_| Ok(prometheus_client(&url, |_| {})), &query_permits(), &|_, _| {}).await.unwrap();
-    let [starts, per_cpu, release, sidecar, early, moved, workers, gap] =
+    let [starts, per_cpu, release, sidecar, early, moved, workers, gap, outage] =
         std::array::from_fn(|index| usage[index].summary("app"));
 
     assert!(starts.cpu_p95 == Some(50) && starts.cpu_startup > Some(700), "{starts:?}");
@@ -93,5 +98,6 @@ async fn starts_split_series_recent_usage_and_oom_kills_are_told_apart() {
     assert_eq!(per_cpu.cpu_p95, Some(200));
     assert_eq!((release.cpu_p95, release.cpu_recent), (Some(100), Some(1100)));
     assert_eq!((sidecar.oom_kills, sidecar.oom_limit), (Some(1), Some(500_000_000)));
+    assert_eq!((outage.oom_kills, outage.oom_limit), (Some(1), None));
     assert_eq!((early.oom_kills, moved.oom_kills), (Some(1), Some(0)));
 }
