@@ -242,3 +242,15 @@ fn a_whole_float_equals_the_integer_that_helm_stores() {
     let installed = format!("ratio: 1\n{RESOURCES}");
     tree("['{{ .Environment.Name }}.yaml']", &files, &installed).without_tools().edit(&["prod.yaml"]);
 }
+
+#[rstest]
+#[case::boolean("set: [{name: debug, value: 'false'}]", "debug: false\n")]
+#[case::integer("set: [{name: port, value: '80'}]", "port: 80\n")]
+#[case::fraction("set: [{name: ratio, value: 0.5}]", "ratio: '0.5'\n")]
+#[case::string("setString: [{name: port, value: 80}]", "port: '80'\n")]
+#[case::escaped_dot("set: [{name: 'labels.example\\.com/team', value: a}]", "labels: {example.com/team: a}\n")]
+fn a_set_entry_has_the_value_that_helm_stores(#[case] entry: &str, #[case] stored: &str) {
+    let values = format!("['{{{{ .Environment.Name }}}}.yaml']\n  {entry}");
+    let files = [("prod.yaml", &*in_prod(RESOURCES)), ("test.yaml", "site: test\n")];
+    tree(&values, &files, &in_prod(&format!("{stored}{RESOURCES}"))).without_tools().edit(&["prod.yaml"]);
+}
