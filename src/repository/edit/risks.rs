@@ -113,7 +113,7 @@ impl Risks {
         if let Some((field, release)) = own.and_then(|release| release.unknown_target.zip(own)) {
             let root = &release.environment.root;
             self.unverified.get_or_insert_with(|| {
-                format!("a template function in {root} gives the release's {field}, so it may have several targets")
+                format!("kapr cannot read the release's {field} from {root}, so it may have several targets")
             });
         }
         let mut affected = verifier.affected_environments(edits, edited);

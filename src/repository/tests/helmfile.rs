@@ -222,6 +222,14 @@ fn a_release_with_several_targets_is_refused(#[case] script: &str) {
 #[case::other_helmfile("", "namespace: shop", "helmfile -f db.yaml -n other apply\n", None)]
 #[case::context("", "namespace: shop", "helmfile --kube-context \"$CTX\" apply\n", Some("line 1 of up.sh"))]
 #[case::namespace("", "namespace: {{ requiredEnv \"NS\" }}", "", Some("the release's namespace"))]
+#[case::any_environment(
+    "environments:\n  {{ .Environment.Name }}: {}\n---\n",
+    "",
+    "",
+    Some("the release's environment")
+)]
+#[case::included_environments("{{ readFile \"all.yaml\" }}\n---\n", "", "", Some("the release's environment"))]
+#[case::untracked_base("bases: [../all.yaml]\n---\n", "", "", Some("the release's environment"))]
 #[case::default_context("helmDefaults:\n  kubeContext: {{ env \"C\" }}\n", "", "", Some("the release's context"))]
 #[ignore = "needs helm"]
 fn a_release_with_an_unknown_target_is_not_verified(
@@ -253,4 +261,12 @@ fn a_set_entry_has_the_value_that_helm_stores(#[case] entry: &str, #[case] store
     let values = format!("['{{{{ .Environment.Name }}}}.yaml']\n  {entry}");
     let files = [("prod.yaml", &*in_prod(RESOURCES)), ("test.yaml", "site: test\n")];
     tree(&values, &files, &in_prod(&format!("{stored}{RESOURCES}"))).without_tools().edit(&["prod.yaml"]);
+}
+
+#[test]
+fn a_helmfile_that_accepts_any_environment_has_one_for_each_file() {
+    let header = "environments:\n  {{ .Environment.Name }}: {}\n---\n";
+    let files = [("sites/test.yaml", "site: test\n"), ("sites/prod.yaml", "# Production\n")];
+    let fields = "values: [web.yaml, 'sites/{{ .Environment.Name }}.yaml']";
+    single(header, fields, &files).without_tools().edit(&["sites/prod.yaml"]);
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 
 pub(crate) use self::release::{Layer, Release};
 use self::state::Reader;
+use crate::manifest::gotmpl::PLACEHOLDER;
 use crate::repository::files::{Snapshot, base_name};
 use crate::repository::render::build::{HelmfileEnvironment, HelmfileRelease};
 
@@ -65,7 +66,7 @@ fn environments<'a>(snapshot: Snapshot<'a>, root: &str) -> Vec<Reader<'a>> {
             HelmfileEnvironment { root: root.to_owned(), name: name.to_owned(), variable: variable.cloned() };
         Reader::read(snapshot, environment)
     };
-    let names = read(DEFAULT_ENVIRONMENT, None).environment_names;
+    let (names, may_have_others) = environment_names(read(DEFAULT_ENVIRONMENT, None), &read(PLACEHOLDER, None));
     let variants = |name: &str| {
         let reader = read(name, None);
         let variables = reader.variable_values.iter().take(MAX_VARIANTS);
@@ -80,7 +81,26 @@ fn environments<'a>(snapshot: Snapshot<'a>, root: &str) -> Vec<Reader<'a>> {
         }
         readers.extend(defaults);
     }
+    for release in readers.iter_mut().flat_map(|reader| &mut reader.releases).filter(|_| may_have_others) {
+        release.unknown_target.get_or_insert("environment");
+    }
     readers
+}
+
+/// The environments of a helmfile, and whether it may have others. If it does not list them, they are the names for
+/// which it has a file. `unnamed`: the helmfile, read with an unknown name for the environment.
+fn environment_names(default: Reader<'_>, unnamed: &Reader<'_>) -> (BTreeSet<String>, bool) {
+    let mut names = default.environment_names;
+    let is_list_unread = default.has_computed_environment || default.has_unread_part && names.is_empty();
+    if !is_list_unread && !unnamed.has_computed_environment {
+        return (names, false);
+    }
+    names.retain(|name| name != DEFAULT_ENVIRONMENT || unnamed.environment_names.contains(name));
+    let with_files = &unnamed.variable_values - &default.variable_values;
+    let may_have_others =
+        is_list_unread || with_files.is_empty() && names.is_empty() || with_files.len() > MAX_VARIANTS;
+    names.extend(with_files.into_iter().take(MAX_VARIANTS));
+    (names, may_have_others)
 }
 
 /// The default environment exists even if only others are `declared`, but is often not meant to be used. This drops

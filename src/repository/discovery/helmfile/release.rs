@@ -70,7 +70,7 @@ pub(crate) struct Release {
     pub manifests: Option<String>,
     /// The environment is the undeclared default one, and nothing in the helmfile is meant for it.
     pub may_be_unused: bool,
-    /// The field that says where the release goes, if a template function decides it.
+    /// The field that says where the release goes, if a template function or an unread file decides it.
     pub unknown_target: Option<&'static str>,
     /// A values file that Helmfile requires is not tracked.
     pub(super) lacks_file: bool,

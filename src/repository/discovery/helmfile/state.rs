@@ -74,14 +74,27 @@ pub(super) struct Reader<'a> {
     pub variable_values: BTreeSet<String>,
     pub visited: BTreeSet<String>,
     pub unreadable: BTreeSet<String>,
+    /// A template action gives the name of an environment.
+    pub has_computed_environment: bool,
+    /// A base or an included file was not read, and may declare environments.
+    pub has_unread_part: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn read(snapshot: Snapshot<'a>, environment: HelmfileEnvironment) -> Self {
         let (releases, environment_names, variable_values, visited, unreadable) = Default::default();
         let root = environment.root.clone();
-        let mut reader =
-            Self { snapshot, environment, releases, environment_names, variable_values, visited, unreadable };
+        let mut reader = Self {
+            snapshot,
+            environment,
+            releases,
+            environment_names,
+            variable_values,
+            visited,
+            unreadable,
+            has_computed_environment: false,
+            has_unread_part: false,
+        };
         reader.read_helmfile(&root, Helmfile::default(), &[]);
         reader
     }
@@ -93,7 +106,10 @@ impl<'a> Reader<'a> {
         let (state, name) = (Arc::new(helmfile.state.clone()), self.environment.name.clone());
         let declared = helmfile.parts.iter().filter_map(|part| part.document["environments"].as_object());
         let declared = declared.flat_map(serde_json::Map::keys).cloned().collect::<BTreeSet<_>>();
-        let has_environment = declared.is_empty() || declared.contains(&name) || name == DEFAULT_ENVIRONMENT;
+        let is_computed = declared.iter().any(|name| name.contains(PLACEHOLDER));
+        self.has_computed_environment |= is_computed;
+        let has_environment =
+            declared.is_empty() || is_computed || declared.contains(&name) || name == DEFAULT_ENVIRONMENT;
         self.environment_names.extend(declared.into_iter().filter(|name| !name.contains(PLACEHOLDER)));
         let parents = [parents, &[file]].concat();
         for part in &helmfile.parts {
@@ -122,11 +138,14 @@ impl<'a> Reader<'a> {
         let source = self.snapshot.text(file).unwrap_or_default();
         self.visited.insert(file.to_owned());
         helmfile.state.files.insert(file.to_owned());
+        self.has_unread_part |= source.lines().any(|line| line.starts_with("{{") && line.contains("readFile"));
         for range in part_ranges(&source) {
             let Some(mut part) = self.part(file, &source, range.clone(), &helmfile.state) else { continue };
             let values_before = helmfile.state.values.clone();
             for base in items(&part.document["bases"]).iter().filter(|_| depth < MAX_DEPTH) {
-                for base in self.files(&helmfile.directory, string(base)) {
+                let bases = self.files(&helmfile.directory, string(base));
+                self.has_unread_part |= bases.is_empty();
+                for base in bases {
                     self.read_parts(&base, helmfile, depth + 1);
                 }
             }
