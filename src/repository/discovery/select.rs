@@ -76,7 +76,7 @@ impl<'a> Lookup<'a> {
             Some(Ok(selected)) => self.confirm(selected, unverified_reason.clone()),
             Some(Err(error @ (PlacementError::Ambiguous { .. } | PlacementError::NotRead { .. }))) => Err(error),
             // The release may also have been installed without the helmfile.
-            Some(Err(error)) => unowned().map_err(|_| error),
+            Some(Err(error)) => unowned().map(|selected| self.with_helmfile_doubt(selected)).map_err(|_| error),
             None => unowned(),
         }
     }

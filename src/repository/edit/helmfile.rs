@@ -6,10 +6,11 @@ use serde_json::Value;
 
 use super::locations::{EditLocation, Preference};
 use crate::core::model::resources::{ResourceKey, Resources};
+use crate::manifest::gotmpl::PLACEHOLDER;
 use crate::manifest::path::{Segment, Shape, segments};
 use crate::repository::discovery::helmfile::{self, Layer, Release};
 use crate::repository::discovery::select::Lookup;
-use crate::repository::files::{Snapshot, child};
+use crate::repository::files::{Snapshot, base_name, child};
 use crate::repository::json::{self, JsonPath, key, string};
 use crate::repository::render::build::{Build, ChartSource, HelmBuild, HelmfileRelease};
 use crate::source::diagnostic::InputError;
@@ -95,6 +96,14 @@ pub(super) enum Effect {
     Unknown(String),
 }
 
+/// Whether `file` belongs to a chart with the name of the release's, whose directory is unknown.
+fn may_use_chart(Snapshot { files, .. }: Snapshot<'_>, release: &Release, file: &str) -> bool {
+    let path = string(&release.identity["Chart"]);
+    path.contains(PLACEHOLDER)
+        && (files.is_default_values(file) || files.is_chart_template(file))
+        && files.chart_of(file).is_some_and(|chart| base_name(chart) == base_name(path))
+}
+
 /// The releases that an edit of `file` may change, except the workload's own.
 pub(super) fn affected_releases<'a>(
     lookup: &Lookup<'a>,
@@ -115,10 +124,18 @@ pub(super) fn affected_releases<'a>(
         })
     };
     let mut readers = catalog.helmfiles.releases.iter().collect::<Vec<_>>();
-    readers.retain(|release| release.reads(file) || reads_in_chart(release) || reads_in_manifests(release));
+    readers.retain(|release| {
+        release.reads(file)
+            || reads_in_chart(release)
+            || reads_in_manifests(release)
+            || may_use_chart(old_tree, release, file)
+    });
     if let Some(id) = leaf.helmfile() {
         readers.retain(|release| !release.is(id));
-    } else if let Some(own) = readers.iter().position(|release| release.name() == lookup.release_name()) {
+    } else if let Some(own) = readers
+        .iter()
+        .position(|release| release.name() == lookup.release_name() && lookup.is_in_own_namespace(release))
+    {
         // The source was found without the helmfile. If that has the release, one of its environments is this one.
         readers.remove(own);
     }
@@ -132,6 +149,9 @@ pub(super) fn affected_releases<'a>(
         let (old_values, new_values) = (old.values(old_tree), new.values(new_tree));
         if old_values.merged != new_values.merged || reads_in_manifests(release) {
             return Some(Effect::Changed);
+        }
+        if may_use_chart(old_tree, release, file) {
+            return Some(Effect::Unknown("a template function gives the path of its chart".to_owned()));
         }
         // In a template, the edited lines may be behind a condition that is unknown in this environment.
         let is_hidden = |layer: &Layer| {

@@ -270,3 +270,24 @@ fn a_helmfile_that_accepts_any_environment_has_one_for_each_file() {
     let fields = "values: [web.yaml, 'sites/{{ .Environment.Name }}.yaml']";
     single(header, fields, &files).without_tools().edit(&["sites/prod.yaml"]);
 }
+
+#[test]
+fn a_release_of_the_same_name_in_another_namespace_is_another_environment() {
+    let refusal = single("", "values: [web.yaml]\n  namespace: other", &[]).without_tools().refusal();
+    assert!(refusal.starts_with("editing web.yaml would also change release web"), "{refusal}");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_release_of_the_same_name_with_other_values_is_named() {
+    let reason = single("", "values: [web.yaml, {site: test}]", &[]).edit(&["web.yaml"]).unverified.unwrap();
+    assert!(reason.contains("may be another environment"), "{reason}");
+}
+
+#[test]
+#[ignore = "needs helm"]
+fn a_chart_in_an_unknown_directory_may_be_the_edited_one() {
+    let helmfile = "releases:\n- {name: web, chart: ./chart}\n- {name: api, chart: '{{ env \"CHARTS\" }}/chart'}\n";
+    let refusal = tree("[]", &[("helmfile.yaml.gotmpl", helmfile)], "").refusal();
+    assert!(refusal.contains("would also change an input of release api"), "{refusal}");
+}

@@ -29,13 +29,29 @@ impl<'a> Lookup<'a> {
         if self.live.release_name().is_none() && !is_from_template() {
             return Vec::new();
         }
-        let namespace = self.live.release_namespace().unwrap_or(&self.workload.namespace);
         let mut releases = self.catalog.helmfiles.releases.iter().collect::<Vec<_>>();
-        releases.retain(|release| {
-            fits(release.name(), self.release_name()) && release.namespace().is_none_or(|own| fits(own, namespace))
-        });
+        releases.retain(|release| fits(release.name(), self.release_name()) && self.is_in_own_namespace(release));
         prefer(&mut releases, |release| release.name() == self.release_name());
         releases
+    }
+
+    /// Whether `release` may be installed in the namespace of the workload's release.
+    pub(crate) fn is_in_own_namespace(&self, release: &Release) -> bool {
+        let namespace = self.live.release_namespace().unwrap_or(&self.workload.namespace);
+        release.namespace().is_none_or(|own| fits(own, namespace))
+    }
+
+    /// For a source that was found without the helmfile, because no environment has the installed values. A release
+    /// that reads the same values may be this one with newer values, or another one.
+    pub(crate) fn with_helmfile_doubt(&self, mut selected: CandidateSource) -> CandidateSource {
+        let Build::Helm(helm) = &selected.resolved.leaf else { return selected };
+        let shares_values =
+            |release: &&Release| helm.files.last().map_or(release.chart == helm.chart, |file| release.reads(file));
+        if let Some(release) = self.helmfile_releases().into_iter().find(shares_values) {
+            let reason = format!("{} does not match the cluster, so it may be another environment", release.label());
+            selected.unverified_reason.get_or_insert(reason);
+        }
+        selected
     }
 
     /// `None` if no helmfile has the workload's release, or none of those releases reads the named file.
