@@ -185,7 +185,7 @@ fn arguments(words: &[String]) -> impl Iterator<Item = &str> {
     let mut is_value = false;
     words.iter().map(String::as_str).filter(move |word| {
         if word.starts_with('-') || *word == "|" {
-            is_value = word.starts_with("--set") || *word == "--kubeconfig";
+            is_value = word.starts_with("--set") || word.starts_with("--state-values-set") || *word == "--kubeconfig";
         }
         !is_value && !word.starts_with("/dev/")
     })

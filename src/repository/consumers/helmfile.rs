@@ -1,8 +1,8 @@
 //! The `helmfile` commands of a script. kapr renders each environment, but only a command says which clusters and
-//! namespaces it goes to.
+//! namespaces it goes to. Also the commands that a helmfile itself runs.
 
-use super::statement::{PARAMETER, Statement, Text, VARIABLE};
-use crate::repository::files::{base_name, child, join};
+use super::statement::{PARAMETER, Statement, Text, VARIABLE, indent};
+use crate::repository::files::{base_name, child, is_yaml, join};
 
 const VERBS: [&str; 2] = ["apply", "sync"];
 
@@ -14,7 +14,7 @@ pub(super) struct Command {
     pub index: usize,
     /// `None` for the default environment.
     pub environment: Option<String>,
-    /// The command names a cluster or a namespace.
+    /// The command names a cluster or a namespace, or sets state values that may choose one.
     pub has_target: bool,
 }
 
@@ -59,7 +59,9 @@ fn command(text: &Text, mut statement: Statement, root: &str) -> Option<Command>
         }
     }
     let targets = ["-n", "--namespace", "--kube-context", "--kubeconfig", "KUBECONFIG"];
-    let has_target = statement.words.iter().any(|word| targets.contains(&word.as_str()))
+    let sets_state = statement.words.iter().any(|word| word.starts_with("--state-values"));
+    let has_target = sets_state
+        || statement.words.iter().any(|word| targets.contains(&word.as_str()))
         || ["use-context", "kubectx"].iter().any(|word| text.text.contains(word));
     Some(Command { statement, index, environment: environment.filter(|name| name != "default"), has_target })
 }
@@ -67,4 +69,42 @@ fn command(text: &Text, mut statement: Statement, root: &str) -> Option<Command>
 /// Whether Helmfile finds this path in its working directory.
 fn is_default_name(path: &str) -> bool {
     path.starts_with("helmfile.d/") || path.starts_with("helmfile.") && !path.contains('/')
+}
+
+/// What kapr does not read in a helmfile, as a script with the same line numbers: each hook as a command, and the files
+/// that template functions refer to as Helm values.
+pub(super) fn as_script(text: &str) -> String {
+    let mut script = vec![String::new(); text.lines().count()];
+    // The indentation of the open `hooks` list, and the first line and indentation of its last hook.
+    let (mut list, mut hook) = (None::<usize>, None::<(usize, usize)>);
+    for (index, line) in text.lines().enumerate() {
+        let (depth, content) = (indent(line), line.trim().trim_start_matches("- "));
+        if content.is_empty() || content.starts_with('#') {
+            continue;
+        }
+        if content.starts_with("hooks:") {
+            (list, hook) = (Some(depth), None);
+        } else if list.is_some_and(|outer| depth > outer || content.starts_with("{{")) {
+            if line.trim_start().starts_with("- ") && hook.is_none_or(|(_, own)| depth <= own) {
+                hook = Some((index, depth));
+            }
+            let is_setting = ["events:", "showlogs:", "name:"].iter().any(|key| content.starts_with(key));
+            if let Some((start, own)) = hook.filter(|_| !is_setting) {
+                // The lines of an inline script are commands of their own.
+                let is_inline_script = depth > own && !line.trim_start().starts_with(['-', '"', '\'', '[']);
+                let words = content
+                    .trim_start_matches("command:")
+                    .trim_start_matches("args:")
+                    .trim_end_matches(['|', '>', '-']);
+                script[if is_inline_script { index } else { start }].extend([" ", words]);
+            }
+        } else {
+            list = None;
+            let has_function = ["readFile ", "printf ", "exec "].iter().any(|name| content.contains(name));
+            for path in content.split('"').filter(|part| has_function && is_yaml(part)) {
+                script[index].extend(["helm --values ", &path.replace("%s", "*"), "; "]);
+            }
+        }
+    }
+    script.join("\n")
 }

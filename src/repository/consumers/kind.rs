@@ -1,5 +1,6 @@
 //! Which tracked files may be consumers. The others are rendered, or cannot write or deploy anything.
 
+use super::helmfile;
 use crate::repository::discovery::catalog::Catalog;
 use crate::repository::discovery::release::is_manifest;
 use crate::repository::files::{base_name, is_kustomization};
@@ -58,13 +59,15 @@ pub(super) fn read(catalog: &Catalog, file: &str) -> Option<(Kind, String)> {
     let has_name = |list: &str| list.split_whitespace().any(|known| name.starts_with(known));
     let is_in = |directories: &[&str]| file.split('/').any(|directory| directories.contains(&directory));
     let is_script = has_extension(SCRIPT_EXTENSIONS) || has_name(SCRIPT_NAMES) || file.contains("/workflows/");
-    let is_rendered =
-        files.is_chart_template(file) || files.is_default_values(file) || catalog.helmfiles.state_files.contains(file);
+    let is_rendered = files.is_chart_template(file) || files.is_default_values(file);
     let is_data = has_extension(INERT_EXTENSIONS) && !is_script || is_in(&["node_modules"]);
     if is_data || is_rendered || files.link_target(file).is_some() {
         return None;
     }
     let text = files.text(file).map(str::to_owned).or_else(|| String::from_utf8(files.contents(file).ok()?).ok())?;
+    if catalog.helmfiles.state_files.contains(file) {
+        return Some((Kind::Script, helmfile::as_script(&text)));
+    }
     // A script may have any name, and be in any directory.
     if (has_name(INERT_NAMES) || is_in(&INERT_DIRECTORIES)) && !is_script && !text.starts_with("#!") {
         return None;

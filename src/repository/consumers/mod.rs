@@ -87,7 +87,10 @@ impl Consumers {
         let edited = EditedFile::new(lookup, selected, file, differs);
         let names = edited.names();
         let mut uses = Vec::new();
-        for text in self.texts.iter().filter(|text| text.file != file && !edited.own_inputs.contains(&text.file)) {
+        // The text of a helmfile has only what is not rendered.
+        let is_rendered =
+            |file: &String| edited.own_inputs.contains(file) && !lookup.catalog.helmfiles.state_files.contains(file);
+        for text in self.texts.iter().filter(|text| text.file != file && !is_rendered(&text.file)) {
             for statement in text.statements(&names) {
                 uses.extend(edited.usage(text, &statement).map(|(usage, destination)| {
                     (Consumer { file: text.file.clone(), line: statement.line + 1, usage }, destination)
@@ -212,13 +215,20 @@ impl<'a> EditedFile<'a> {
         let deployment = |command: helmfile::Command| {
             let statement = &command.statement;
             let has_own_name = command.environment.as_deref().unwrap_or(DEFAULT_ENVIRONMENT) == own.name;
-            if !command.has_target || !has_own_name && !command.has_variable_environment() {
+            if !has_own_name && !command.has_variable_environment() {
                 return None;
             }
             let consumer = |usage| Consumer { file: text.file.clone(), line: statement.line + 1, usage };
             // A variable that chooses the values may choose the target with them.
             let has_own_values = has_own_name && own.variable.as_ref().is_none_or(|own| statement.words.contains(own));
             let destination = Destination::of(text, statement, command.index, true);
+            // Without a flag, the job that runs the command may choose the cluster.
+            if !command.has_target {
+                let is_other =
+                    command.environment.is_none() && has_own_values && destination.is_other_than(&self.own_destination);
+                let usage = if destination.is_repeated { Usage::DeploysElsewhere } else { Usage::MayDeploy };
+                return is_other.then(|| (consumer(usage), None));
+            }
             if !has_own_values || destination.is_disposable {
                 return Some((consumer(Usage::MayDeploy), None));
             }

@@ -215,7 +215,7 @@ impl Text {
 }
 
 /// The column of a line's content. The dash of a list item counts as indentation.
-fn indent(line: &str) -> usize {
+pub(super) fn indent(line: &str) -> usize {
     let content = line.trim_start();
     line.len() - content.strip_prefix("- ").unwrap_or(content).len()
 }

@@ -90,6 +90,10 @@ fn a_file_that_something_writes_is_refused(#[case] file: &str, #[case] text: &st
 #[case::other_apply("up.sh", "ko apply -n other -f k8s/web.yaml\n")]
 #[case::among_documents("docs/publish", "#!/bin/sh\nkubectl apply -n other -f k8s/web.yaml\n")]
 #[case::unknown_tool("ship.toml", "[eu]\ncluster = \"eu-staging\"\nfiles = [\"k8s/web.yaml\"]\n")]
+#[case::helmfile_hook(
+    "helmfile.yaml",
+    "releases:\n- name: db\n  chart: a/db\n  hooks:\n  - command: kubectl\n    args: [apply, -n, other, -f, k8s]\n"
+)]
 fn a_file_that_something_deploys_elsewhere_is_refused(#[case] file: &str, #[case] text: &str) {
     assert_refused(file, text, "appears to deploy k8s/web.yaml to another environment");
 }
@@ -120,6 +124,11 @@ fn a_file_that_something_deploys_elsewhere_is_refused(#[case] file: &str, #[case
 #[case::pipe("up.sh", "grep -v debug k8s/web.yaml | ./ship\n", false)]
 #[case::image_tag("bump.sh", "yq -i \".spec.image = $TAG\" k8s/web.yaml\n", false)]
 #[case::report("cost.py", "total(open(\"k8s/web.yaml\"))\n", false)]
+#[case::helmfile_function(
+    "helmfile.yaml",
+    "releases:\n- name: raw\n  chart: a/raw\n  values:\n  - text: {{ readFile \"k8s/web.yaml\" | quote }}\n",
+    true
+)]
 fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] may_deploy: bool) {
     let mut tree = tree(file, text);
     tree.options.strict = true;

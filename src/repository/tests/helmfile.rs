@@ -230,6 +230,7 @@ fn a_release_with_several_targets_is_refused(#[case] script: &str) {
 )]
 #[case::included_environments("{{ readFile \"all.yaml\" }}\n---\n", "", "", Some("the release's environment"))]
 #[case::untracked_base("bases: [../all.yaml]\n---\n", "", "", Some("the release's environment"))]
+#[case::state_values("", "namespace: shop", "helmfile --state-values-set zone=b apply\n", Some("line 1 of up.sh"))]
 #[case::default_context("helmDefaults:\n  kubeContext: {{ env \"C\" }}\n", "", "", Some("the release's context"))]
 #[ignore = "needs helm"]
 fn a_release_with_an_unknown_target_is_not_verified(
@@ -290,4 +291,19 @@ fn a_chart_in_an_unknown_directory_may_be_the_edited_one() {
     let helmfile = "releases:\n- {name: web, chart: ./chart}\n- {name: api, chart: '{{ env \"CHARTS\" }}/chart'}\n";
     let refusal = tree("[]", &[("helmfile.yaml.gotmpl", helmfile)], "").refusal();
     assert!(refusal.contains("would also change an input of release api"), "{refusal}");
+}
+
+#[test]
+fn a_job_that_runs_helmfile_in_several_environments_is_refused() {
+    let job = "jobs:\n  cd:\n    strategy:\n      matrix:\n        site: [a, b]\n    environment: ${{ matrix.site }}\n    \
+        steps:\n    - run: helmfile apply\n";
+    let refusal = single("", "values: [web.yaml]", &[(".github/workflows/cd.yml", job)]).without_tools().refusal();
+    assert!(refusal.ends_with("cd.yml appears to deploy web.yaml to another environment"), "{refusal}");
+}
+
+#[test]
+fn a_hook_that_writes_the_values_is_refused() {
+    let fields = "values: [web.yaml]\n  hooks:\n  - events: [prepare]\n    command: ./tool\n    args:\n    - --output\n    - web.yaml";
+    let refusal = single("", fields, &[]).without_tools().refusal();
+    assert_eq!(refusal, "line 6 of helmfile.yaml.gotmpl appears to overwrite web.yaml");
 }
