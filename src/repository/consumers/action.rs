@@ -69,6 +69,7 @@ pub(super) fn action(text: &Text, statement: &Statement, index: usize, is_ancest
     let is_label = words.iter().find(|word| **word != "-").is_some_and(|word| is_in("name: description: desc:", word));
     if is_label
         || text.kind == Kind::Script
+            && !line(statement.line).starts_with("default:")
             && text.headings(statement.line).into_iter().chain([statement.line]).any(is_trigger)
     {
         return Action::Checks;
@@ -89,7 +90,7 @@ pub(super) fn action(text: &Text, statement: &Statement, index: usize, is_ancest
     let deploys =
         DEPLOY_COMMANDS.iter().any(|(tool, verbs)| has(tool) && has(verbs)) || runs_deploy_script && !only_checks;
     if deploys && !is_check {
-        return if is_ancestor && !has("-R --recursive") { Action::Checks } else { Action::Deploys };
+        return if is_ancestor && !has("-R --recursive kapp") { Action::Checks } else { Action::Deploys };
     }
     // A step of a workflow that is configured with fields instead of a command.
     let is_deploy_step = |index| {
@@ -105,15 +106,24 @@ pub(super) fn action(text: &Text, statement: &Statement, index: usize, is_ancest
         Kind::Other => has_destination(text, statement),
         Kind::Manifest => false,
     };
-    // Rendered output that is kept may be deployed later.
-    let keeps_output =
-        words.windows(2).any(|pair| is_in("> -o --output --output-dir", pair[0]) && pair[1] != "/dev/null");
     if is_configured && !is_ancestor {
         Action::Deploys
-    } else if only_checks && !(keeps_output && has("template build kustomize")) {
+    } else if only_checks && !keeps_manifests(&words) {
         Action::Checks
     } else {
         Action::Reads
+    }
+}
+
+/// Whether rendered or filtered manifests go to a file or a variable, from which they may be deployed later.
+fn keeps_manifests(words: &[&str]) -> bool {
+    let has = |list: &str| words.iter().any(|word| is_in(list, base_name(word)));
+    let is_output = |pair: &[&str]| is_in("> append -o --output --output-dir", pair[0]) && pair[1] != "/dev/null";
+    let mut outputs = words.windows(2).filter(|pair| is_output(pair));
+    if has("template build kustomize") {
+        words.contains(&"$") || outputs.next().is_some()
+    } else {
+        has("grep --dry-run") && outputs.any(|pair| is_yaml(pair[1]))
     }
 }
 

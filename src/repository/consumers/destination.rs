@@ -82,7 +82,7 @@ impl Destination {
             let is_setting = is_in(&[NAMESPACE_KEYS, CLUSTER_KEYS, KUBECONFIG_KEYS, ENVIRONMENT_KEYS], first);
             if is_setting
                 || index < statement.line
-                    && ["use-context", "kubectx", "KUBECONFIG="].iter().any(|word| line.contains(word))
+                    && ["use-context", "set-context", "kubectx", "KUBECONFIG="].iter().any(|word| line.contains(word))
             {
                 destination.read(&variants, is_fixed);
             }
@@ -106,8 +106,10 @@ impl Destination {
             destination.stages = paths.chain(titles).flat_map(stages_of_title).collect();
         }
         let has_one_purpose = !text.is_makefile() && destination.cluster.is_none() && destination.environment.is_none();
-        destination.is_disposable =
-            DISPOSABLE.iter().any(|sign| label.contains(sign) || has_one_purpose && text.text.contains(sign));
+        // End-to-end tests also run against a permanent environment, such as staging.
+        let is_permanent = destination.stages.iter().any(|stage| *stage != "test");
+        let is_in_text = |sign: &str| has_one_purpose && text.text.contains(sign) && !(sign == "e2e" && is_permanent);
+        destination.is_disposable = DISPOSABLE.iter().any(|sign| label.contains(sign) || is_in_text(sign));
         // Flux installs this release, so it is not the one that is being edited.
         destination.is_repeated |= text.text.contains("kind: HelmRelease");
         destination

@@ -14,7 +14,7 @@ pub(super) fn output(command: &str, unknown: char) -> Vec<String> {
             (1..words.len()).flat_map(|index| found_below(&words, index)).collect()
         }
         // For a directory, `ls` prints names without it.
-        Some("ls") => {
+        Some("ls" | "wildcard") => {
             let arguments = words.iter().take_while(|word| *word != "|");
             arguments.filter(|word| word.contains('*') || is_yaml(word)).cloned().collect()
         }

@@ -7,6 +7,7 @@ mod helmfile;
 mod kind;
 mod listing;
 mod paths;
+mod shell;
 mod stages;
 mod statement;
 
@@ -160,7 +161,7 @@ impl<'a> EditedFile<'a> {
         } else if routes.iter().all(|(path, _)| path != folder(file)) && !files.is_chart(folder(file)) {
             routes.push((folder(file).to_owned(), Route::Directory));
         }
-        routes.extend(ancestors(file).skip(1).map(|directory| (directory.to_owned(), Route::Ancestor)));
+        routes.extend(ancestors(file).chain([""]).skip(1).map(|directory| (directory.to_owned(), Route::Ancestor)));
         let inputs = selected.resolved.builds().flat_map(|build| catalog.inputs(build).ordered.clone());
         // A chart's directory may also hold the scripts that deploy it.
         let is_modelled = |input: &String| {
@@ -263,7 +264,11 @@ impl<'a> EditedFile<'a> {
         if other_build == Some(false) {
             return None;
         }
-        if certainty == Match::Possible || destination.is_disposable {
+        // `.` is the root only if the command does not run in another directory.
+        let is_vague = *route == Route::Ancestor
+            && !statement.words[reference.index].contains(char::is_alphanumeric)
+            && text.directories().len() > 1;
+        if certainty == Match::Possible || is_vague || destination.is_disposable {
             return Some((Usage::MayDeploy, None));
         }
         let is_elsewhere =

@@ -3,9 +3,9 @@
 use super::kind::Kind;
 use super::listing::{found_below, has_exclusions};
 use super::statement::{PARAMETER, Statement, Text, VARIABLE};
-use crate::repository::files::{Files, is_yaml, join};
+use crate::repository::files::{Files, folder, is_yaml, join};
 
-const WILDCARDS: [char; 4] = ['*', '%', VARIABLE, PARAMETER];
+const WILDCARDS: [char; 5] = ['*', '?', '%', VARIABLE, PARAMETER];
 
 /// The words after which a name without a slash is a path.
 const PATH_WORDS: &str = "-f -k -R --filename --kustomize --recursive --path --chart --output-dir -o build kustomize chart \
@@ -43,15 +43,23 @@ impl Reference {
         let found = find.map(|start| found_below(&statement.words[start..], index - start)).unwrap_or_default();
         let is_argument = PATH_WORDS.split_whitespace().any(|known| known == previous) && text.kind != Kind::Manifest
             || statement.helm.is_some_and(|helm| helm < index) && !previous.starts_with('-')
-            || !found.is_empty();
+            || !found.is_empty()
+            || text.kind == Kind::Script && may_be_directory(statement, index);
         let literal = path.trim_end_matches(".yaml").trim_end_matches(".yml").trim_end_matches(".json");
         let has_name = literal.contains(char::is_alphanumeric);
         let is_here =
             !path.contains([VARIABLE, PARAMETER]) && (is_argument || literal.contains('*') && literal != path);
-        if path.contains("://") || path.starts_with('-') || previous.ends_with("-name") || !(has_name || is_here) {
+        // The script's own directory, or its files.
+        let own = path.strip_prefix(VARIABLE).and_then(|rest| rest.strip_prefix("/."));
+        if let Some(rest) = own.filter(|rest| !has_name && is_argument && !rest.contains([VARIABLE, PARAMETER])) {
+            let patterns = join(folder(&text.file), &format!(".{rest}")).into_iter().collect();
+            return Some(Self { index, is_fixed: true, patterns, suffix: None, outer_path: None, is_filtered: false });
+        }
+        let is_url = path.contains("://");
+        if is_url && !is_yaml(path) || path.starts_with('-') || previous.ends_with("-name") || !(has_name || is_here) {
             return None;
         }
-        let is_absolute = path.starts_with(['/', '~']);
+        let is_absolute = is_url || path.starts_with(['/', '~']);
         let is_outside = is_absolute || path.starts_with(VARIABLE);
         let is_active = matches!(text.kind, Kind::Script | Kind::DeployTool);
         if !path.contains('/') && !is_yaml(path) && !is_argument {
@@ -68,6 +76,7 @@ impl Reference {
         let patterns = paths.iter().filter(|_| !is_absolute).flat_map(in_directories).collect();
         let is_in_variable_directory =
             text.directories().iter().any(|directory| directory.contains([VARIABLE, PARAMETER]));
+        let in_checkout = text.below_checkout(path).map(|rest| format!("{VARIABLE}/{rest}"));
         Some(Self {
             index,
             is_fixed: statement.fixed_words.contains(word)
@@ -75,7 +84,7 @@ impl Reference {
                 && !relative.contains([VARIABLE, PARAMETER]),
             patterns,
             suffix: suffix.map(|suffix| suffix.trim_start_matches(['.', '/']).to_owned()),
-            outer_path: paths.into_iter().next().filter(|_| is_outside && is_active),
+            outer_path: paths.into_iter().next().filter(|_| is_outside && is_active).or(in_checkout),
             is_filtered,
         })
     }
@@ -88,7 +97,7 @@ impl Reference {
 
     /// Whether an absolute path is `path` in a checkout, as opposed to a temporary copy or a longer tracked path.
     pub(super) fn is_in_checkout(&self, path: &str, files: &Files) -> bool {
-        let is_permanent = |own: &String| !own.starts_with(VARIABLE) && !own.contains("/tmp/");
+        let is_permanent = |own: &String| !own.starts_with(VARIABLE) && !own.contains("/tmp/") && !own.contains("://");
         let is_tracked = |tail: &&str| glob(tail, path) || files.has(tail) || files.under(tail).next().is_some();
         self.outer_path.as_ref().is_some_and(is_permanent)
             && (path.contains('/') || !is_yaml(path))
@@ -117,6 +126,18 @@ impl Reference {
         let names = files.texts().map(|(file, _)| file);
         names.filter(|file| self.patterns.iter().any(|pattern| glob(pattern, file))).map(str::to_owned).collect()
     }
+}
+
+/// Whether a plain word is passed to another script, or to a command or call that takes a directory.
+fn may_be_directory(statement: &Statement, index: usize) -> bool {
+    let (before, word) = (&statement.words[..index], &statement.words[index]);
+    let is_script = |word: &String| matches!(word.rsplit_once('.'), Some((_, "sh" | "py")));
+    let takes_directory =
+        |word: &String| ["cp", "rsync", "Path", "pathlib.Path", "os.listdir", "os.walk"].contains(&word.as_str());
+    // The first argument of a script is often a subcommand, such as `deploy`.
+    word.starts_with(char::is_alphanumeric)
+        && !word.contains(WILDCARDS)
+        && (before.iter().rev().skip(1).take(4).any(is_script) || before.iter().rev().take(2).any(takes_directory))
 }
 
 /// A wildcard matches within one name, and `**` any number of directories.

@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::kind::Kind;
-use super::listing;
+use super::{listing, shell};
 use crate::repository::files::{base_name, folder, join};
 
 /// Stands for a variable with an unknown value.
@@ -82,7 +82,13 @@ impl Text {
                 && ["kubectl", "helm ", "kustomize", "kubernetes", "deploy ", "cluster", "namespace"]
                     .iter()
                     .any(|word| text.contains(word));
-        Self { file: file.to_owned(), kind, text: text.to_owned(), mentions_deploying, parsed: OnceCell::new() }
+        let is_for_windows = matches!(file.rsplit('.').next(), Some("ps1" | "bat" | "cmd"));
+        let text = if is_for_windows {
+            text.replace('\\', "/").replace(" `\r\n", " \\\n").replace(" `\n", " \\\n")
+        } else {
+            text.to_owned()
+        };
+        Self { file: file.to_owned(), kind, text, mentions_deploying, parsed: OnceCell::new() }
     }
 
     pub(super) fn lines(&self) -> &[String] {
@@ -91,6 +97,13 @@ impl Text {
 
     pub(super) fn directories(&self) -> &BTreeSet<String> {
         &self.parsed().directories
+    }
+
+    /// A path without the directory that a workflow checks the repository out into.
+    pub(super) fn below_checkout<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let (first, rest) = path.trim_start_matches("./").split_once('/')?;
+        let is_named = self.parsed().variables.get("path")?.iter().any(|name| name.trim_start_matches("./") == first);
+        (is_named && self.text.contains("actions/checkout")).then_some(rest)
     }
 
     pub(super) fn is_makefile(&self) -> bool {
@@ -126,13 +139,16 @@ impl Text {
                 }
                 continue;
             }
-            let all = self.expand(text).iter().map(|text| words(text)).collect::<Vec<_>>();
-            let sets = all.iter().map(|words| words.iter().collect::<BTreeSet<_>>());
-            let fixed_words = sets.reduce(|left, right| &left & &right).unwrap_or_default();
-            let fixed_words = Rc::new(fixed_words.into_iter().cloned().collect::<BTreeSet<_>>());
-            let mut seen = BTreeSet::new();
-            let commands = all.iter().flat_map(|words| words.split(is_separator)).filter(|words| seen.insert(*words));
-            statements.extend(commands.map(|words| Statement::new(line, words.to_vec(), fixed_words.clone())));
+            for text in [text.as_str()].into_iter().chain(shell::substituted_commands(text)) {
+                let all = self.expand(text).iter().map(|text| words(text)).collect::<Vec<_>>();
+                let sets = all.iter().map(|words| words.iter().collect::<BTreeSet<_>>());
+                let fixed_words = sets.reduce(|left, right| &left & &right).unwrap_or_default();
+                let fixed_words = Rc::new(fixed_words.into_iter().cloned().collect::<BTreeSet<_>>());
+                let mut seen = BTreeSet::new();
+                let commands =
+                    all.iter().flat_map(|words| words.split(is_separator)).filter(|words| seen.insert(*words));
+                statements.extend(commands.map(|words| Statement::new(line, words.to_vec(), fixed_words.clone())));
+            }
         }
         // Fleet deploys the directory of its file.
         if base_name(&self.file).starts_with("fleet.y") {
@@ -198,6 +214,7 @@ impl Text {
             }
             let starts = ["", folder(&self.file)];
             parsed.directories.extend(starts.map(str::to_owned));
+            let mut previous = String::new();
             let changes_directory =
                 |line: &&String| line.contains("cd ") || line.contains("dir") || line.contains("pushd");
             for line in
@@ -207,7 +224,12 @@ impl Text {
                 let targets =
                     words.windows(2).filter(|pair| ["cd", "pushd", "working-directory:", "dir:"].contains(&&*pair[0]));
                 let paths = targets.map(|pair| pair[1].trim_start_matches([VARIABLE, '/']));
-                parsed.directories.extend(paths.flat_map(|path| starts.map(|start| join(start, path))).flatten());
+                for path in paths {
+                    parsed.directories.extend(starts.iter().filter_map(|start| join(start, path)));
+                    // It may also be relative to the previous one.
+                    parsed.directories.extend(join(&previous, path));
+                    previous = join("", path).unwrap_or_default();
+                }
             }
             parsed
         })
@@ -234,9 +256,18 @@ fn logical_lines(text: &str, is_makefile: bool) -> Vec<String> {
         }
         let is_flag =
             content.starts_with('-') && !content.starts_with("- ") && !content.starts_with("---") && !is_makefile;
+        // The arguments of a call, one or more on each line.
+        let is_argument = |open: &str| {
+            content.starts_with(['"', '\''])
+                && open.ends_with(['[', ','])
+                && open.len() <= MAX_VALUE_BYTES
+                && open.rfind('(') > open.rfind([')', ']', '{'])
+        };
         match lines.get_mut(first) {
             Some(open)
-                if open.ends_with(['\\', '|', '(']) && !open.ends_with(": |") && !open.ends_with("- |") || is_flag =>
+                if open.ends_with(['\\', '|', '(']) && !open.ends_with(": |") && !open.ends_with("- |")
+                    || is_flag
+                    || is_argument(open) =>
             {
                 open.truncate(open.trim_end_matches('\\').len());
                 open.extend([" ", line.trim_start()]);
@@ -260,6 +291,7 @@ pub(super) fn words(line: &str) -> Vec<String> {
         line = line.replace("\", \"", "/").replace("', '", "/").replace(", \"", &below_variable);
     }
     let line = line.replace(['"', '\''], "").replace(">>", " append ").replace("=>", " ").replace("->", " ");
+    let line = shell::expand_braces(line).replace(" -Rf ", " -R -f ");
     // With any other value, such as `none` or a variable, the command may deploy.
     let line = ["client", "server", "true"]
         .iter()
@@ -327,7 +359,7 @@ fn is_parameter(name: &str) -> bool {
 }
 
 /// The first variable in a line: its range and its name.
-fn find_variable(line: &str, is_program: bool) -> Option<(Range<usize>, &str)> {
+pub(super) fn find_variable(line: &str, is_program: bool) -> Option<(Range<usize>, &str)> {
     line.match_indices(['$', '{']).find_map(|(start, _)| {
         let rest = &line[start..];
         let brackets = [("${{", '{', '}'), ("{{", '{', '}'), ("${", '{', '}'), ("$(", '(', ')'), ("{", '{', '}')];
@@ -378,14 +410,21 @@ fn expand(line: &str, variables: &BTreeMap<String, Vec<String>>, is_program: boo
         let tool = ["kubectl", "helm", "kustomize"].into_iter().find(|tool| name.eq_ignore_ascii_case(tool));
         let default = line[range.clone()].split_once(":-").map(|(_, rest)| rest.trim_end_matches('}'));
         let is_environment = || chosen.keys().any(|outer| is_parameter(outer));
-        if let Some(command) = line[range.clone()].strip_prefix("$(").filter(|_| ["ls", "find"].contains(&name)) {
+        if let Some(command) =
+            line[range.clone()].strip_prefix("$(").filter(|_| ["ls", "find", "wildcard"].contains(&name))
+        {
             values = listing::output(command, VARIABLE);
         } else if let Some(value) = chosen.get(name).map(String::as_str).or(tool) {
             values = vec![value.to_owned()];
         } else if let Some(default) = default.filter(|_| name.parse::<u8>().is_ok() && !is_environment()) {
             // An optional argument, as in `NS=${1:-shop}`, says where the script usually deploys.
             values = vec![default.to_owned(), VARIABLE.to_string()];
+        } else if shell::is_script_directory(&line[range.clone()]) {
+            values = vec![format!("{VARIABLE}/.")];
         } else if values.is_empty() {
+            // The default may be given here, or in `NAME=${NAME:-default}`.
+            let definitions = variables.get(name).into_iter().flatten().map(String::as_str);
+            values.extend(definitions.chain([&line[range.clone()]]).find_map(shell::default_path).map(str::to_owned));
             values.push(if is_parameter(name) { PARAMETER } else { VARIABLE }.to_string());
         }
         let room = MAX_EXPANSIONS.saturating_sub(pending.len() + done.len()).max(1);

@@ -94,6 +94,21 @@ fn a_file_that_something_writes_is_refused(#[case] file: &str, #[case] text: &st
     "helmfile.yaml",
     "releases:\n- name: db\n  chart: a/db\n  hooks:\n  - command: kubectl\n    args: [apply, -n, other, -f, k8s]\n"
 )]
+#[case::recursive_root("up.sh", "kubectl apply -n other -Rf .\n")]
+#[case::braces("up.sh", "cat k8s/{db,web}.yaml | kubectl apply -n other -f -\n")]
+#[case::question_mark("up.sh", "kubectl apply -n other -f k8s/*.y?ml\n")]
+#[case::backslashes("up.ps1", "kubectl apply -n other -f .\\k8s\\web.yaml\n")]
+#[case::second_cd("up.sh", "cd src\ncd ../k8s\nkubectl apply -n other -f web.yaml\n")]
+#[case::script_directory("k8s/up.sh", "kubectl apply -n other -f \"$(dirname \"$0\")\"\n")]
+#[case::default_path("up.sh", "FILE=${FILE:-k8s/web.yaml}\nkubectl apply -n other -f $FILE\n")]
+#[case::substitution("up.sh", "out=$(envsubst < k8s/web.yaml | kubectl apply -n other -f -)\n")]
+#[case::wildcard("Makefile", "ALL := $(wildcard k8s/*.yaml)\nup:\n\tkubectl apply -n other -f $(ALL)\n")]
+#[case::set_context("up.sh", "kubectl config set-context --current --namespace other\nkubectl apply -f k8s\n")]
+#[case::tests_on_staging("up.sh", "kubectl apply -n staging -f k8s\nnpm run e2e\n")]
+#[case::call_on_several_lines(
+    "up.py",
+    "run([\n  \"kubectl\", \"apply\",\n  \"-n\", \"other\",\n  \"-f\", \"k8s\",\n])\n"
+)]
 fn a_file_that_something_deploys_elsewhere_is_refused(#[case] file: &str, #[case] text: &str) {
     assert_refused(file, text, "appears to deploy k8s/web.yaml to another environment");
 }
@@ -129,6 +144,21 @@ fn a_file_that_something_deploys_elsewhere_is_refused(#[case] file: &str, #[case
     "releases:\n- name: raw\n  chart: a/raw\n  values:\n  - text: {{ readFile \"k8s/web.yaml\" | quote }}\n",
     true
 )]
+#[case::kept_in_variable("up.sh", "all=$(sed s/a/b/ k8s/web.yaml)\necho \"$all\" | kubectl apply -f -\n", true)]
+#[case::filtered_copy("up.sh", "grep -v debug k8s/web.yaml > /tmp/a.yaml\nkubectl apply -f /tmp/a.yaml\n", true)]
+#[case::copied_directory("up.sh", "cp -r k8s /tmp/all\nkubectl apply -f /tmp/all\n", true)]
+#[case::argument_of_script("up.sh", "./ship.sh eu k8s\n", false)]
+#[case::url("up.sh", "kubectl apply -n other -f https://example.invalid/shop/main/k8s/web.yaml\n", true)]
+#[case::input_default(
+    ".github/workflows/deploy.yml",
+    "on:\n  workflow_call:\n    inputs:\n      file:\n        default: k8s/web.yaml\n",
+    true
+)]
+#[case::checkout_path(
+    ".github/workflows/cd.yml",
+    "steps:\n- uses: actions/checkout@v4\n  with:\n    path: src\n- run: kubectl apply -f src/k8s/web.yaml\n",
+    true
+)]
 fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] may_deploy: bool) {
     let mut tree = tree(file, text);
     tree.options.strict = true;
@@ -148,6 +178,8 @@ fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] m
 #[case::find_other_files("up.sh", "find k8s -name 'db*' | xargs kubectl apply -n other -f\n")]
 #[case::find_and_lint("lint.sh", "find . -name '*.yaml' | xargs yamllint\n")]
 #[case::same_word("settings.yaml", "name: k8s\nnamespace: other\n")]
+#[case::other_files_in_braces("up.sh", "cat k8s/{db,cache}.yaml | kubectl apply -n other -f -\n")]
+#[case::other_script_directory("db/up.sh", "kubectl apply -n other -R -f \"$(dirname \"$0\")\"\n")]
 fn an_irrelevant_reference_leaves_the_edit_verified(#[case] file: &str, #[case] text: &str) {
     assert_eq!(tree(file, text).edit(&["k8s/web.yaml"]).unverified, None);
 }
