@@ -2,7 +2,7 @@
 
 use super::destination::has_destination;
 use super::kind::Kind;
-use super::statement::{PARAMETER, Statement, Text, VARIABLE};
+use super::statement::{PARAMETER, Statement, Text, VARIABLE, words};
 use crate::repository::files::{base_name, is_yaml};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -50,8 +50,11 @@ const DEPLOY_COMMANDS: [(&str, &str); 9] = [
     ("werf", "converge"),
 ];
 
-const WRITING_CALLS: [&str; 7] =
-    ["write_text", "write_bytes", "writeFile", "WriteFile", "File.write", "Set-Content", "Out-File"];
+const WRITING_CALLS: [&str; 8] =
+    ["write_text", "write_bytes", "writeFile", "WriteFile", "File.write", "os.Create", "Set-Content", "Out-File"];
+
+/// How far back the origin of a temporary file is looked for.
+const MAX_LINES_TO_COPY: usize = 100;
 
 fn is_in(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|known| known == word)
@@ -61,7 +64,7 @@ fn is_in(list: &str, word: &str) -> bool {
 pub(super) fn action(text: &Text, statement: &Statement, index: usize, is_ancestor: bool) -> Action {
     let words = statement.words.iter().map(String::as_str).collect::<Vec<_>>();
     let has = |list: &str| words.iter().any(|word| is_in(list, base_name(word)));
-    if let Some(action) = write(text, &words, index) {
+    if let Some(action) = write(text, statement.line, &words, index) {
         return action;
     }
     let line = |index: usize| text.lines().get(index).map_or("", |line| line.trim().trim_start_matches("- "));
@@ -143,7 +146,7 @@ fn is_check_command(command: &[&str]) -> bool {
     has(LINTERS) || is_in(CHECK_COMMANDS, program(command)) || runs_tool && has(CHECK_VERBS)
 }
 
-fn write(text: &Text, words: &[&str], index: usize) -> Option<Action> {
+fn write(text: &Text, line: usize, words: &[&str], index: usize) -> Option<Action> {
     let has = |list: &str| words.iter().any(|word| is_in(list, base_name(word)));
     let previous = index.checked_sub(1).map_or("", |previous| words[previous]);
     let command = words[..index].rsplit(|word| *word == "|").next().unwrap_or_default();
@@ -156,17 +159,25 @@ fn write(text: &Text, words: &[&str], index: usize) -> Option<Action> {
         |word: &&str| ["-i", "-pi", "-Ei", "-ri", "--in-place", "--inplace"].iter().any(|flag| word.starts_with(flag));
     let is_piped_on = command.iter().any(|word| is_in("kubectl helm oc", base_name(word)));
     if previous == "append" || expression.iter().any(is_in_place) && !is_piped_on {
-        // Only the expression counts, and not the names of the files.
         let parts = if previous == "append" { words } else { expression };
-        let is_expression = |word: &&&str| **word != words[index] && !is_yaml(word);
-        let text = parts.iter().filter(is_expression).map(|word| word.to_lowercase()).collect::<Vec<_>>();
-        let sets_resources = |word: &String| {
-            is_in("load eval-all ea --from-file", word)
-                || ["cpu", "memory", "resources", "requests", "limits"].iter().any(|key| word.contains(key))
-        };
-        return Some(if text.iter().any(sets_resources) { Action::Writes } else { Action::Amends });
+        return Some(if sets_resources(parts, words[index]) { Action::Writes } else { Action::Amends });
     }
-    let is_copy = runs("cp mv rsync shutil.copy shutil.copyfile") && index + 1 == words.len();
+    let is_last = words.get(index + 1).is_none_or(|next| is_in("> 2 &", next));
+    let is_copy = (runs("cp mv rsync shutil.copy shutil.copyfile") || program(command) == "install") && is_last;
+    if is_copy && is_amended_copy(text, line, previous, words[index]) {
+        return Some(Action::Amends);
+    }
+    if program(command) == "git"
+        && runs("checkout")
+        && command.windows(2).any(|pair| pair[0].contains('/') && pair[1] == "--")
+    {
+        return Some(Action::Downloads);
+    }
+    let is_rule = text.is_makefile()
+        && index == 0
+        && words[0].strip_suffix(':').is_some_and(is_yaml)
+        && !words[0].contains(['%', VARIABLE, PARAMETER])
+        && !text.lines().get(line + 1).is_some_and(|recipe| recipe.contains("curl ") || recipe.contains("wget "));
     let opens_to_write =
         words.iter().any(|word| word.ends_with("open")) && words[index..].iter().any(|word| is_in("w wb w+", word));
     let is_call_target =
@@ -175,12 +186,13 @@ fn write(text: &Text, words: &[&str], index: usize) -> Option<Action> {
         || previous == "filename" && text.kind == Kind::DeployTool
         || runs("tee sponge")
         || WRITING_CALLS.iter().any(is_call_target);
-    if !is_output && !is_copy && !opens_to_write {
+    if !is_output && !is_copy && !opens_to_write && !is_rule {
         return None;
     }
     // A script that creates a file under a name of the caller's choice is scaffolding, and runs once.
     let is_scaffolding = words[index].contains([VARIABLE, PARAMETER]) && (is_copy || has("cat"));
-    let is_into_directory = is_copy && !words[index].contains(".y") && !words[index].contains(".json");
+    let is_into_directory =
+        is_copy && !runs("--delete") && !words[index].contains(".y") && !words[index].contains(".json");
     Some(if is_scaffolding || is_into_directory {
         Action::Amends
     } else if has("curl wget") {
@@ -188,6 +200,27 @@ fn write(text: &Text, words: &[&str], index: usize) -> Option<Action> {
     } else {
         Action::Writes
     })
+}
+
+/// Whether a command that edits `path` may change the resources. The names of files do not count.
+fn sets_resources(command: &[&str], path: &str) -> bool {
+    command.iter().filter(|word| **word != path && !is_yaml(word)).map(|word| word.to_lowercase()).any(|word| {
+        is_in("load eval-all ea --from-file", &word)
+            || ["cpu", "memory", "resources", "requests", "limits"].iter().any(|key| word.contains(key))
+    })
+}
+
+/// Whether the lines up to `line` make `copy` from `path` and keep its resources: a backup, or an edit of another field.
+fn is_amended_copy(text: &Text, line: usize, copy: &str, path: &str) -> bool {
+    let makes_copy = |command: &[String]| {
+        let command = command.iter().map(String::as_str).collect::<Vec<_>>();
+        let from_path = command.iter().skip_while(|word| **word != path).copied().collect::<Vec<_>>();
+        from_path.windows(2).any(|pair| pair == [">", copy] || pair == [path, copy]) && !sets_resources(&command, path)
+    };
+    let earlier = text.lines().iter().take(line + 1).rev().take(MAX_LINES_TO_COPY);
+    let mut earlier = earlier.flat_map(|line| text.expand(line)).map(|line| words(&line));
+    copy.strip_prefix(path) == Some(".bak")
+        || earlier.any(|line| line.split(|word| is_in("&& ;", word)).any(makes_copy))
 }
 
 /// The positions of the values files in a helm command.

@@ -196,6 +196,9 @@ impl<'a> EditedFile<'a> {
                     }
                     _ if *route == Route::Ancestor || certainty == Match::Possible && *route != Route::File => continue,
                     Action::Writes if certainty == Match::Certain => Usage::Writes,
+                    Action::Amends if certainty == Match::Certain && self.is_copied_into(statement, index, path) => {
+                        Usage::Writes
+                    }
                     Action::Downloads if certainty == Match::Certain => Usage::Downloads,
                     // A script that renders another overlay is accounted for if the overlay does not change.
                     _ if matches!(route, Route::Kustomization(file) if self.other_overlay(file) == Some(false)) => {
@@ -208,6 +211,15 @@ impl<'a> EditedFile<'a> {
             }
         }
         uses.into_iter().max_by_key(|(usage, _)| *usage)
+    }
+
+    /// Whether a file with the edited one's name is copied into its `directory`, which is the word at `index`.
+    fn is_copied_into(&self, statement: &Statement, index: usize, directory: &str) -> bool {
+        let (file, before) = (&self.routes[0].0, &statement.words[..index]);
+        directory == folder(file)
+            && statement.words[index].trim_end_matches('/').ends_with(directory)
+            && before.iter().any(|word| word == "cp" || word == "mv")
+            && before.iter().any(|word| base_name(word) == base_name(file) && !word.ends_with(file.as_str()))
     }
 
     /// The commands that send this workload's Helmfile environment to a cluster or namespace of their choice.

@@ -27,7 +27,7 @@ fn assert_refused(file: &str, text: &str, want: &str) {
 #[case::in_place("up.sh", "sed -i 's/cpu: .*/cpu: 1/' k8s/*.yaml\n", "appears to overwrite")]
 #[case::in_place_with_bars("up.sh", "sed -i 's|memory: .*|memory: 1Gi|' k8s/web.yaml\n", "appears to overwrite")]
 #[case::copy("up.sh", "cd k8s\ncp ../template.txt web.yaml\n", "appears to overwrite")]
-#[case::rule("Makefile", "k8s/web.yaml: web.cue\n\t./tool $< >$@\n", "line 2")]
+#[case::rule("Makefile", "k8s/web.yaml: web.cue\n\t./tool $< >$@\n", "line 1")]
 #[case::python("gen.py", "path = \"k8s/web.yaml\"\nwith open(path, \"w\") as out:\n    dump(out)\n", "line 2")]
 #[case::path_parts("gen.py", "(root / \"k8s\" / \"web.yaml\").write_text(text)\n", "appears to overwrite")]
 #[case::node("gen.mjs", "fs.writeFileSync('k8s/web.yaml', text)\n", "appears to overwrite")]
@@ -38,6 +38,14 @@ fn assert_refused(file: &str, text: &str, want: &str) {
     "yq -i eval-all 'select(fi==0) * select(fi==1)' k8s/web.yaml large.yaml\n",
     "appears to overwrite"
 )]
+#[case::copy_into_directory("up.sh", "cp build/web.yaml k8s/\n", "appears to overwrite")]
+#[case::quiet_copy("up.sh", "cp build/a.yaml k8s/web.yaml 2>/dev/null\n", "appears to overwrite")]
+#[case::install("up.sh", "install -m 644 build/a.yaml k8s/web.yaml\n", "appears to overwrite")]
+#[case::mirror("up.sh", "rsync -a --delete build/ k8s/\n", "appears to overwrite")]
+#[case::checkout("up.sh", "git checkout upstream/main -- k8s/web.yaml\n", "appears to overwrite")]
+#[case::target("Makefile", "k8s/web.yaml: web.cue\n\t./tool\n", "appears to overwrite")]
+#[case::go("gen.go", "out, err := os.Create(\"k8s/web.yaml\")\n", "appears to overwrite")]
+#[case::temporary_output("up.sh", "./tool >new && mv new k8s/web.yaml\n", "appears to overwrite")]
 fn a_file_that_something_writes_is_refused(#[case] file: &str, #[case] text: &str, #[case] want: &str) {
     assert_refused(file, text, want);
 }
@@ -159,6 +167,8 @@ fn a_file_that_something_deploys_elsewhere_is_refused(#[case] file: &str, #[case
     "steps:\n- uses: actions/checkout@v4\n  with:\n    path: src\n- run: kubectl apply -f src/k8s/web.yaml\n",
     true
 )]
+#[case::edit_through_copy("bump.sh", "sed s/TAG/$TAG/ k8s/web.yaml >new && mv new k8s/web.yaml\n", false)]
+#[case::restored_backup("bump.sh", "cp k8s/web.yaml saved\n./check\nmv saved k8s/web.yaml\n", false)]
 fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] may_deploy: bool) {
     let mut tree = tree(file, text);
     tree.options.strict = true;
