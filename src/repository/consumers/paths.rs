@@ -55,8 +55,14 @@ impl Reference {
             let patterns = join(folder(&text.file), &format!(".{rest}")).into_iter().collect();
             return Some(Self { index, is_fixed: true, patterns, suffix: None, outer_path: None, is_filtered: false });
         }
+        // A name such as `$APP.yaml` may be any file of its directory.
+        let is_any_name = !has_name && !is_here && literal != path && ["-f", "--values"].contains(&previous);
         let is_url = path.contains("://");
-        if is_url && !is_yaml(path) || path.starts_with('-') || previous.ends_with("-name") || !(has_name || is_here) {
+        if is_url && !is_yaml(path)
+            || path.starts_with('-')
+            || previous.ends_with("-name")
+            || !(has_name || is_here || is_any_name)
+        {
             return None;
         }
         let is_absolute = is_url || path.starts_with(['/', '~']);
@@ -67,7 +73,7 @@ impl Reference {
         }
         let suffix = path.strip_prefix([VARIABLE, PARAMETER]).and_then(|rest| rest.strip_prefix('/'));
         let relative = suffix.filter(|_| path.starts_with(VARIABLE)).unwrap_or(path);
-        let is_filtered = !found.is_empty() && has_exclusions(&statement.words);
+        let is_filtered = is_any_name || !found.is_empty() && has_exclusions(&statement.words);
         let paths = if found.is_empty() { vec![path.to_owned()] } else { found };
         let in_directories = |own: &String| {
             let own = &own[(path.len() - relative.len()).min(own.len())..];
@@ -83,7 +89,7 @@ impl Reference {
                 && !is_in_variable_directory
                 && !relative.contains([VARIABLE, PARAMETER]),
             patterns,
-            suffix: suffix.map(|suffix| suffix.trim_start_matches(['.', '/']).to_owned()),
+            suffix: suffix.filter(|_| has_name).map(|suffix| suffix.trim_start_matches(['.', '/']).to_owned()),
             outer_path: paths.into_iter().next().filter(|_| is_outside && is_active).or(in_checkout),
             is_filtered,
         })

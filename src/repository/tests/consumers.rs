@@ -169,6 +169,7 @@ fn a_file_that_something_deploys_elsewhere_is_refused(#[case] file: &str, #[case
 )]
 #[case::edit_through_copy("bump.sh", "sed s/TAG/$TAG/ k8s/web.yaml >new && mv new k8s/web.yaml\n", false)]
 #[case::restored_backup("bump.sh", "cp k8s/web.yaml saved\n./check\nmv saved k8s/web.yaml\n", false)]
+#[case::variable_name("k8s/up.sh", "kubectl apply -f \"$APP.yaml\"\n", true)]
 fn any_other_consumer_is_named(#[case] file: &str, #[case] text: &str, #[case] may_deploy: bool) {
     let mut tree = tree(file, text);
     tree.options.strict = true;
