@@ -1,16 +1,21 @@
 //! The next step after a refusal. Flags are advised only after a search with them has succeeded.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::discovery::distance::prefer;
 use super::discovery::release::is_manifest;
+use super::discovery::select::Lookup;
 use super::error::PlacementError;
 use super::files::{base_name, is_kustomization};
+use super::json::differences;
 use super::live::LiveSource;
+use super::render::build::Build;
 use super::{PlacementOptions, Repository};
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadRef;
 
 /// The most files that are tried.
-const MAX_CHOICES: usize = 4;
+const MAX_CHOICES: usize = 16;
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Advice {
@@ -40,6 +45,9 @@ impl Repository {
         let releases = lookup.helmfile_releases();
         let own_files = || releases.iter().filter_map(|release| lookup.distinguishing_file(release)).collect();
         let files: Option<Vec<String>> = match error {
+            PlacementError::Ambiguous { files, .. } if live.owner().is_none() && live.release_name().is_none() => {
+                Some(closest_first(&lookup, files))
+            }
             PlacementError::Ambiguous { files, .. } | PlacementError::SplitValues { files, .. } => Some(files.clone()),
             PlacementError::Unconfirmed { .. } if !releases.is_empty() => {
                 let last = releases.iter().find_map(|release| release.values_files().next_back());
@@ -87,4 +95,23 @@ impl Repository {
         let (file, values_file) = if is_values { (None, Some(file.to_owned())) } else { (Some(file.to_owned()), None) };
         PlacementOptions { file, values_file, ..options.clone() }
     }
+}
+
+/// The matching `files` of a workload without an owner, ordered by how much of their render differs from the cluster.
+/// Adds any base or other copy that is as close as the first, because it may have been applied directly.
+fn closest_first(lookup: &Lookup<'_>, files: &[String]) -> Vec<String> {
+    let catalog = lookup.catalog;
+    let sources = |file: &str| catalog.readers(file).map(str::to_owned).chain(catalog.roots(file));
+    let all = lookup.definitions().into_iter().flat_map(sources).collect::<BTreeSet<_>>();
+    let with_distance = |file: String| {
+        let output = catalog.renderer.render(lookup.snapshot, &Build::of_file(&file), None);
+        let rendered = &output.objects[lookup.workload_index(&output.objects)?];
+        Some((file, differences(&rendered["spec"], &lookup.live.workload["spec"]).len()))
+    };
+    let distances = all.into_iter().filter_map(with_distance).collect::<BTreeMap<_, _>>();
+    let best = files.iter().filter_map(|file| distances.get(file)).min();
+    let others = distances.keys().filter(|file| !files.contains(file) && distances.get(*file) <= best);
+    let mut files = files.iter().chain(others).cloned().collect::<Vec<_>>();
+    files.sort_by_key(|file| distances.get(file).copied().unwrap_or(usize::MAX));
+    files
 }

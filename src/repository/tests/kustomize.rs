@@ -194,3 +194,13 @@ fn an_overlay_behind_a_plugin_gets_its_own_patch() {
     let rendered = render_prod(&tree);
     assert_eq!(rendered[0]["spec"]["template"]["spec"]["containers"][1]["resources"]["requests"]["cpu"], "250m");
 }
+
+#[test]
+#[ignore = "needs kubectl"]
+fn a_base_that_may_have_been_applied_directly_is_advised() {
+    let overlay = "resources: [../base]\nimages: [{name: web, newTag: v2}]\n";
+    let mut tree = WorkTree::new(&BASE).with(&[("eu/kustomization.yaml", overlay), ("us/kustomization.yaml", overlay)]);
+    tree.live.workload = json_documents(WEB).remove(0);
+    let first = tree.advice().choices.unwrap().remove(0);
+    assert_eq!((first.file.as_deref(), first.allow_shared), (Some("base/kustomization.yaml"), true));
+}

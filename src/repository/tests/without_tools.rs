@@ -218,6 +218,16 @@ fn an_alias_as_a_key_is_followed() {
 }
 
 #[test]
+fn every_matching_copy_is_advised_and_the_closest_comes_first() {
+    let older = WEB.replace("image: web", "image: web:old");
+    let copies = ["a.yaml", "b.yaml", "c.yaml", "d.yaml"].map(|file| (file, older.as_str()));
+    let mut tree = tree(&copies).with(&[("e.yaml", WEB)]);
+    tree.live.workload = json_documents(WEB).remove(0);
+    let files = tree.advice().choices.unwrap().into_iter().map(|choice| choice.file.unwrap());
+    assert_eq!(files.collect::<Vec<_>>(), ["e.yaml", "a.yaml", "b.yaml", "c.yaml", "d.yaml"]);
+}
+
+#[test]
 fn only_flags_that_work_are_advised() {
     let generated = format!("# Do not edit.\n{WEB}");
     let choices = tree(&[("a/web.yaml", WEB), ("b/web.yaml", &generated)]).advice().choices.unwrap();
