@@ -123,6 +123,10 @@ pub(crate) async fn run(args: &ExportArgs, kube: &KubeFlags, output: &OutputFlag
     if args.format == Format::Kustomize && items.iter().any(|item| item.template.is_none()) {
         write_stderr("Note: kustomize moves patched containers to the front; pass --manifest FILE to keep the order\n");
     }
+    let may_have_sidecar = |item: &ExportItem| item.template.is_none() && item.recommendation.containers().len() > 1;
+    if is_merge_patch && items.iter().any(may_have_sidecar) {
+        write_stderr("Note: without --manifest FILE, native sidecars are patched as regular containers\n");
+    }
     let applicable =
         if args.format == Format::Ssa { applicable(session, kube, output, &items).await } else { BTreeSet::new() };
     print(&render(args.format, &items, &values_paths, &namesakes, &applicable))?;

@@ -52,3 +52,11 @@ fn a_values_path_for_an_unknown_container_is_a_usage_error() {
         ["export", "deploy/web", "--set=log=limits.memory=32Mi", "--format=helm-values", "--values-path=logs=a.b"];
     TestDir::new().run(&args).assert_error(2, &["no recommendation has a container \"logs\""]);
 }
+
+#[test]
+fn a_patch_without_the_template_says_that_it_knows_no_sidecars() {
+    let workdir = TestDir::new();
+    let line = "export deploy/web --format=strategic --set=app=requests.cpu=1 --set=proxy=requests.cpu=1";
+    let output = workdir.run(&line.split(' ').collect::<Vec<_>>());
+    assert!(output.stderr.contains("native sidecars are patched as regular containers"), "{output:?}");
+}
