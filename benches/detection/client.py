@@ -40,7 +40,7 @@ class Client:
     async def generate(self):
         due = time.monotonic()
         for number in itertools.count():
-            due += self.rng.expovariate(REQUESTS_PER_SECOND)
+            due += self.rng.expovariate(REQUESTS_PER_SECOND * self.workload.replicas)
             await asyncio.sleep(due - time.monotonic())
             task = asyncio.create_task(self.send(number, self.workload.traffic(self.rng)))
             self.in_flight.add(task)

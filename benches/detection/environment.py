@@ -12,11 +12,15 @@ import subprocess
 import sys
 import time
 
-from workloads import REPLICAS
-
-LOOKBACK_SECONDS = 30
-# The node refreshes its counters every 2 to 4 s and is scraped every 5 s, so a tenth of the default window is enough.
-ANALYSIS_FLAGS = ["--analyze=auto", f"--lookback={LOOKBACK_SECONDS}s", "--collection-lag=5s", "--analysis-timeout=60s"]
+# The shortest window that preflight accepts with the default collection lag.
+LOOKBACK_SECONDS = 120
+# The timeout leaves room for one more window after an inconclusive one.
+ANALYSIS_FLAGS = ["--analyze=auto", f"--lookback={LOOKBACK_SECONDS}s", "--analysis-timeout=130s"]
+# Leaves a full baseline window after the pods have started and Prometheus has discovered them.
+WARM_UP_SECONDS = LOOKBACK_SECONDS + 35
+# What new workloads leave free on the node, for trial pods and rollbacks.
+RESERVE = {"cpu": "160m", "memory": "3Gi"}
+UNITS = {"": 1, "m": 0.001, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30}
 
 
 async def execute(*command, stdin=""):
@@ -37,6 +41,12 @@ async def kubectl(*arguments, manifest=None):
     result = await execute("kubectl", *arguments, stdin=json.dumps(manifest))
     if result.returncode:
         raise RuntimeError(f"kubectl {' '.join(arguments)}: {result.stderr.strip()}")
+    return result.stdout
+
+
+def amount(quantity: str) -> float:
+    number = quantity.rstrip("mKMGi")
+    return int(number) * UNITS[quantity[len(number):]]
 
 
 async def run_concurrently(limit, jobs):
@@ -68,8 +78,9 @@ class Environment:
         self.binary_digest = hashlib.sha256(pathlib.Path(binary).read_bytes()).hexdigest()[:12]
         self.prometheus_url = os.environ["PROMETHEUS_URL"]
         self.pods = collections.defaultdict(dict)  # By namespace and name.
-        # Starting a pod costs far more CPU than serving, so only two workloads start at once.
-        self.starting = asyncio.Semaphore(2)
+        # Starting a pod costs far more CPU than serving, so workloads start one at a time.
+        self.starting = asyncio.Lock()
+        self.replicas: dict[str, int] = {}  # By namespace.
 
     @staticmethod
     def join_node_cgroup():
@@ -121,18 +132,33 @@ class Environment:
     async def wait_until_ready(self, namespace, seconds):
         """Returns whether all replicas became ready in time."""
         deadline = time.monotonic() + seconds
-        while len(self.ready_pods(namespace)) < REPLICAS and time.monotonic() < deadline:
+        while len(self.ready_pods(namespace)) < self.replicas[namespace] and time.monotonic() < deadline:
             await asyncio.sleep(0.5)
-        return len(self.ready_pods(namespace)) >= REPLICAS
+        return len(self.ready_pods(namespace)) >= self.replicas[namespace]
+
+    async def wait_for_room(self, requests: dict[str, str], replicas: int) -> None:
+        """Waits until the real node can take these pods and still has its reserve."""
+        allocatable = json.loads(await kubectl("get", "node", "localhost", "-o=json"))["status"]["allocatable"]
+
+        def fits(resource: str) -> bool:
+            used = sum(amount(pod["spec"]["containers"][0]["resources"]["requests"][resource])
+                       for pods in self.pods.values() for pod in pods.values() if pod["spec"].get("nodeName") == "localhost")
+            return not used or used + replicas * amount(requests[resource]) + amount(RESERVE[resource]) <= amount(allocatable[resource])
+
+        while not all(map(fits, RESERVE)):
+            await asyncio.sleep(1)
 
     @contextlib.asynccontextmanager
-    async def deploy(self, prefix, workload, values=None, node_selector=None):
+    async def deploy(self, prefix, workload, values=None, node_selector=None, keep_reserve: bool = True):
         """Creates the workload in a new namespace and yields the namespace's name. The pods may not be ready yet."""
         namespace = f"{prefix}-{secrets.token_hex(3)}"
         items = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}},
                  workload.deployment(self.results / "programs", values, node_selector)]
+        self.replicas[namespace] = workload.replicas
         try:
             async with self.starting:
+                if keep_reserve:
+                    await self.wait_for_room(workload.resources(values)["requests"], workload.replicas)
                 await kubectl("create", "-n", namespace, "-f", "-", manifest={"apiVersion": "v1", "kind": "List", "items": items})
                 await self.wait_until_ready(namespace, 10)
             yield namespace

@@ -5,11 +5,9 @@ import functools
 import json
 
 from client import Client
-from environment import ANALYSIS_FLAGS, LOOKBACK_SECONDS, execute, kubectl, run_concurrently
+from environment import ANALYSIS_FLAGS, WARM_UP_SECONDS, execute, kubectl, run_concurrently
 
 STARTUP_SECONDS = 30
-# Leaves a full baseline window after the pods have started and Prometheus has discovered them.
-WARM_UP_SECONDS = LOOKBACK_SECONDS + 15
 
 
 def failure_harm(observed, reference):
@@ -101,7 +99,8 @@ async def kapr_defaults(environment, case):
 
 
 async def kapr_auto(environment, case):
-    flags = [*ANALYSIS_FLAGS, "--verify-startup", f"--prometheus-url={environment.prometheus_url}", "--pause=10s", "--resize-timeout=60s"]
+    flags = [*ANALYSIS_FLAGS, "--verify-startup", f"--prometheus-url={environment.prometheus_url}", "--steps=1,100%", "--pause=10s",
+             "--resize-timeout=60s"]
     return await kapr_rollout(environment, case, flags)
 
 

@@ -13,28 +13,22 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
-from datetime import datetime
 
 from client import Client
-from environment import ANALYSIS_FLAGS, LOOKBACK_SECONDS, execute, load_results, run_concurrently
+from environment import ANALYSIS_FLAGS, LOOKBACK_SECONDS, WARM_UP_SECONDS, execute, load_results, run_concurrently
 from workloads import WORKLOADS
 
 # Workload, CPU limit in millicores, and memory limit in MiB. Two are always throttled, and "invoices" always has errors.
 RECORDED = [("catalog", 500, 256), ("catalog", 40, 256), ("exporter", 250, 128), ("orders", 100, 192), ("invoices", 400, 192),
-            ("billing", 500, 384)]
-SETTLE_SECONDS = LOOKBACK_SECONDS + 10  # From a resize to its first measurement.
-WARM_UP_SECONDS = 30
-RETRY_SECONDS = 100  # Reserved at the end of the recording for confirmations and retries.
-WINDOWS_PER_BATCH = 16
-PARALLEL_BATCHES = 24
+            ("billing", 500, 384), ("gateway", 250, 128), ("inventory", 500, 768)]
+# Reserved at the end of the recording: the settle gate, and a confirmation or the retries.
+ROLLOUT_SECONDS = 330
+RUNS_PER_BATCH = 6
+PARALLEL_BATCHES = 64
 
 
-def limits(cpu, memory):
-    return f"limits.cpu={cpu}m,limits.memory={memory}Mi"
-
-
-def resources(cpu, memory):
-    return f"requests.cpu=10m,requests.memory=64Mi,{limits(cpu, memory)}"
+def resources(cpu: int, memory: int, extra: int = 0) -> str:
+    return f"requests.cpu={10 + extra}m,requests.memory=64Mi,limits.cpu={cpu + extra}m,limits.memory={memory + extra}Mi"
 
 
 def pod_identities(environment, namespace):
@@ -69,23 +63,19 @@ class Proxy:
 
     upstream: str
     names: dict  # The recorded namespace, pod names and UIDs, by those that the rollout sees.
-    window_end: int
+    start: int  # The recorded time of the first query. From there, the recording plays in real time.
     first_query: float = None
-    first_measurement: float = None
-
-    def recorded_time(self, at):
-        """Preflight and the baseline precede the window. The first measurement is the window, and later ones follow it."""
-        self.first_query = self.first_query or at
-        if at < self.first_query + SETTLE_SECONDS - 1:
-            return self.window_end - SETTLE_SECONDS
-        self.first_measurement = self.first_measurement or at
-        return self.window_end + at - self.first_measurement
+    early_checks: set[float] = dataclasses.field(default_factory=set)  # The times of queries for less than the full window.
 
     def query(self, form):
         if "time" not in form:
             return 200, self.post(form)[1]
         at = float(form["time"])
-        recorded_at = self.recorded_time(at)
+        self.first_query = self.first_query or at
+        recorded_at = self.start + at - self.first_query
+        window = re.search(r"\[(\d+)s\]", form["query"])
+        if window and int(window[1]) < LOOKBACK_SECONDS:
+            self.early_checks.add(at)
         status, body = self.post({**form, "query": rename(form["query"], self.names), "time": f"{recorded_at:.3f}"})
         response = json.loads(rename(body, {recorded: name for name, recorded in self.names.items()}))
         for series in response.get("data", {}).get("result", []):
@@ -115,31 +105,29 @@ def rename(text, names):
 
 
 async def replay_window(environment, namespace, recording, index, values):
-    # The recorded pods take turns as the canary.
+    # In each window, the recorded pods take turns as the canary.
     rotation = index % len(recording["pods"])
     recorded_pods = recording["pods"][rotation:] + recording["pods"][:rotation]
     names = {namespace: recording["namespace"]}
     for identity, recorded_identity in zip(pod_identities(environment, namespace), recorded_pods):
         names.update(zip(identity, recorded_identity))
     workload = WORKLOADS[recording["workload"]]
-    proxy = Proxy(environment.prometheus_url, names, window_ends(recording)[index])
+    proxy = Proxy(environment.prometheus_url, names, start_times(recording)[index])
     async with await asyncio.start_server(proxy.serve, "127.0.0.1") as server:
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         flags = [*ANALYSIS_FLAGS, f"--prometheus-url={url}", "--steps=1", "--pause=10s"]
         run = await environment.rollout(namespace, workload, values, flags)
     if run["exitCode"] not in (0, 3):
         await execute(environment.binary, "abort", f"deployment/{workload.name}", "-n", namespace, "--yes")
-    measured_at = [datetime.fromisoformat(event["look"]["at"]).timestamp() for event in run["events"] if event["kind"] == "Looked"]
-    if not measured_at:
+    if not any(event["kind"] == "Looked" for event in run["events"]):
         raise RuntimeError(f"exit code {run['exitCode']} before any measurement: {run['stderr'].strip()}")
-    if abs(measured_at[0] - (proxy.first_measurement or 0)) > 1:
-        raise RuntimeError("preflight took so long that the rollout measured another window")
-    return {"names": names, **run}
+    return {"names": names, "earlyChecks": len(proxy.early_checks), **run}
 
 
-def window_ends(recording):
-    first = recording["start"] + WARM_UP_SECONDS + LOOKBACK_SECONDS + SETTLE_SECONDS
-    return range(first, recording["end"] - RETRY_SECONDS, LOOKBACK_SECONDS)
+def start_times(recording: dict) -> list[int]:
+    """The recorded time at which each rollout starts: one for each window and pod."""
+    starts = range(recording["start"] + WARM_UP_SECONDS, recording["end"] - ROLLOUT_SECONDS, LOOKBACK_SECONDS)
+    return [start for start in starts for _ in recording["pods"]]
 
 
 def window_name(recording, index):
@@ -149,17 +137,17 @@ def window_name(recording, index):
 async def replay_batch(environment, recording, indexes):
     """Replays windows one after another on one simulated workload, which costs far less than a workload for each."""
     workload, cpu, memory = WORKLOADS[recording["workload"]], recording["cpu"], recording["memory"]
-    # Each rollout lowers both limits by one unit towards the recorded ones, so that `auto` selects every evaluator.
-    initial = resources(cpu + len(indexes), memory + len(indexes))
-    async with environment.deploy("replay", workload, initial, {"type": "fleet"}) as namespace:
+    # Each rollout lowers the CPU request and both limits by one unit towards the recorded ones, so that `auto` selects every evaluator.
+    initial = resources(cpu, memory, len(indexes))
+    async with environment.deploy("replay", workload, initial, {"type": "fleet"}, keep_reserve=False) as namespace:
         if not await environment.wait_until_ready(namespace, 300):
             raise RuntimeError("the simulated pods did not become ready")
-        await asyncio.sleep(SETTLE_SECONDS)  # A pod that is younger than the window has no baseline.
+        await asyncio.sleep(WARM_UP_SECONDS)  # A pod that is younger than the window has no baseline.
         complete = True
         for index, remaining in zip(indexes, reversed(range(len(indexes)))):
-            name, values = window_name(recording, index), limits(cpu + remaining, memory + remaining)
+            name, values = window_name(recording, index), resources(cpu, memory, remaining)
             complete &= await environment.run_cached(
-                "replay", name, window_ends(recording)[index], True, replay_window, namespace, recording, index, values)
+                "replay", name, start_times(recording)[index], True, replay_window, namespace, recording, index, values)
         return complete
 
 
@@ -168,7 +156,7 @@ async def replay(environment, rerun):
     cached = {} if rerun else {name: run["inputs"] for name, run in load_results(environment.results, "replay").items()}
     jobs = []
     for recording in json.loads((environment.results / "recording.json").read_text()):
-        indexes = [index for index, end in enumerate(window_ends(recording)) if cached.get(window_name(recording, index)) != end]
-        jobs += [functools.partial(replay_batch, environment, recording, indexes[start:start + WINDOWS_PER_BATCH])
-                 for start in range(0, len(indexes), WINDOWS_PER_BATCH)]
+        indexes = [index for index, at in enumerate(start_times(recording)) if cached.get(window_name(recording, index)) != at]
+        jobs += [functools.partial(replay_batch, environment, recording, indexes[start:start + RUNS_PER_BATCH])
+                 for start in range(0, len(indexes), RUNS_PER_BATCH)]
     return all(await run_concurrently(PARALLEL_BATCHES, jobs))

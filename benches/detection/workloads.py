@@ -4,8 +4,7 @@ import dataclasses
 import pathlib
 import shutil
 
-REPLICAS = 3
-REQUESTS_PER_SECOND = 5 * REPLICAS
+REQUESTS_PER_SECOND = 5  # For each replica.
 PORT = 8080
 
 
@@ -41,6 +40,7 @@ class Workload:
     speaks_http: bool = True
     # How long the ground truth observes it: long enough for its slowest memory cycle.
     observation_seconds: int = 120
+    replicas: int = 3
 
     def resources(self, values=None):
         """The container's resources, with `values` in the syntax of `--set` applied."""
@@ -71,7 +71,7 @@ class Workload:
                 {"name": f"host-{index}", "hostPath": {"path": path}} for index, path in enumerate(mounts.values())]}
         labels = {"app": self.name}
         return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": self.name}, "spec": {
-            "replicas": REPLICAS, "progressDeadlineSeconds": 60, "selector": {"matchLabels": labels},
+            "replicas": self.replicas, "progressDeadlineSeconds": 60, "selector": {"matchLabels": labels},
             "template": {"metadata": {"labels": labels}, "spec": pod}}}
 
 
@@ -100,3 +100,5 @@ WORKLOADS = {workload.name: workload for workload in [
     Workload("gateway", NGINX.split(), web_traffic(heavy=0.04), "128Mi"),
     Workload("downloads", ["sh", "-c", f"{WRITE_DOWNLOADS} && exec {NGINX}"], download_traffic, "256Mi"),
 ]}
+WORKLOADS.update({f"single-{name}": dataclasses.replace(WORKLOADS[name], name=f"single-{name}", replicas=1)
+                  for name in ("catalog", "exporter", "orders", "gateway")})
