@@ -1,9 +1,12 @@
 """Prints the cached results as Markdown tables."""
 
 import collections
-import math
+import json
+import pathlib
 import statistics
+from datetime import datetime
 
+import neighbor
 from cases import CASES
 from environment import load_results
 from methods import first_measurement, harm, needs_confirmation
@@ -42,13 +45,26 @@ def cause(run):
     return ", ".join(failed) or (rollbacks[0]["cause"]["reason"] if rollbacks else "")
 
 
+def seconds_to_rollback(run: dict) -> int | None:
+    """From the start of the first resize until the rollback has ended. None if there was no resize or no rollback."""
+    if not (events(run, "StepStarted") and events(run, "RollbackStarted") and events(run, "Result")):
+        return None
+    resized, ended = (datetime.fromisoformat(events(run, kind)[0]["at"]) for kind in ("StepStarted", "Result"))
+    return round((ended - resized).total_seconds())
+
+
+def is_severe(run: dict) -> bool:
+    return any(event["look"].get("severe") for event in events(run, "Looked"))
+
+
 def cell(run):
     if run is None:
         return "not run"
     if outcome(run) == "passed":
         return "passed"
-    details = [cause(run), f"{run['exposed']} exposed"]
-    return f"{outcome(run)} ({'; '.join(filter(None, details))})"
+    seconds = seconds_to_rollback(run)
+    details = [cause(run), is_severe(run) and "severe", "exposed" in run and f"{run['exposed']} exposed", seconds and f"{seconds} s"]
+    return f"{outcome(run)} ({'; '.join(filter(None, details))})" if any(details) else outcome(run)
 
 
 def summary(harmful, harmless):
@@ -68,9 +84,12 @@ def summary(harmful, harmless):
 
 
 def ground_truths(results):
-    """The harm of each measured case; None if it is harmless."""
+    """The harm of each case; None if it is harmless. Cached measurements replace the published ones of truth.json."""
     truth, confirmations, harms = load_results(results, "truth"), load_results(results, "confirm"), {}
+    published = json.loads(pathlib.Path(__file__).with_name("truth.json").read_text())
     for case in CASES:
+        if case.name in published:
+            harms[case] = published[case.name]
         if not {case.name, case.reference().name} <= truth.keys():
             continue
         measurement = first_measurement(truth, case)
@@ -96,12 +115,20 @@ def print_detection(results):
     print_table(["harmless change", "kind", *COLUMNS.values()], ([case.name, case.kind, *cells(case)] for case in harmless))
 
 
-def upper_bound(failures, trials):
-    """The one-sided 95 % Clopper-Pearson upper bound of a rate."""
-    def cumulative(rate):
-        return sum(math.comb(trials, count) * rate**count * (1 - rate)**(trials - count) for count in range(failures + 1))
+def print_other_parts(results: pathlib.Path) -> None:
+    cuts = {name: run for result in load_results(results, "neighbor").values() for name, run in result["runs"].items()}
+    print_table(["request cut", "jobs, cut / unchanged", "harm", "result"], (
+        [name, f"{run['jobs']} / {run['referenceJobs']:g}", neighbor.harm(run) or "none", cell(run)] for name, run in sorted(cuts.items())))
+    print_table(["VictoriaMetrics", "result"], ([name, cell(run)] for name, run in load_results(results, "victoria").items()))
 
-    return next(rate for rate in (step / 10000 for step in range(10001)) if cumulative(rate) <= 0.05 or rate == 1)
+    harmful = {case.name for case, found in ground_truths(results).items() if found}
+    runs = [run for name, run in load_results(results, "auto").items() if name in harmful] + list(filter(neighbor.harm, cuts.values()))
+    times = collections.defaultdict(list)
+    for run in runs:
+        if (seconds := seconds_to_rollback(run)) is not None:
+            times["severe harm" if is_severe(run) else events(run, "RollbackStarted")[0]["cause"]["reason"]].append(seconds)
+    print_table(["seconds from resize to rollback", "runs", "shortest", "median", "longest"], (
+        [reason, len(seconds), min(seconds), round(statistics.median(seconds)), max(seconds)] for reason, seconds in times.items()))
 
 
 def print_replay(results):
@@ -117,15 +144,15 @@ def print_replay(results):
     for title, counts, always in [("recording", by_recording, ["passed", "inconclusive", "failed"]),
                                   ("first measurement", by_evaluator, ["Pass", "Inconclusive", "Fail"])]:
         labels = list(dict.fromkeys([*always, *(label for counter in counts.values() for label in counter)]))
-        print_table([title, "windows", *labels],
+        print_table([title, "comparisons", *labels],
                     ([name, counter.total(), *(counter[label] for label in labels)] for name, counter in counts.items()))
-    decided = total["passed"] + total["failed"]
-    print(f"False failures: {total['failed']} of {decided} decided comparisons, "
-          f"at most {100 * upper_bound(total['failed'], decided):.2f} % with 95 % confidence.\n")
+    checks = [run["earlyChecks"] for run in runs.values()]
+    print(f"Early checks: {sum(checks)}, at least {min(checks)} per comparison. Severe failures: {sum(map(is_severe, runs.values()))}.\n")
 
 
 def print_conditions(results):
-    parts = {part: runs for part in ("truth", "confirm", *COLUMNS, "replay") if (runs := list(load_results(results, part).values()))}
+    names = ("truth", "confirm", *COLUMNS, "victoria", "replay", "neighbor")
+    parts = {part: runs for part in names if (runs := list(load_results(results, part).values()))}
     print_table(["part", "runs", "minutes", "median load average", "binaries"], (
         [part, len(runs), round((max(run["ended"] for run in runs) - min(run["started"] for run in runs)) / 60),
          round(statistics.median(run["load"] for run in runs)), " ".join(sorted({run["binary"] for run in runs}))]
@@ -134,5 +161,6 @@ def print_conditions(results):
 
 def print_report(results):
     print_detection(results)
+    print_other_parts(results)
     print_replay(results)
     print_conditions(results)
