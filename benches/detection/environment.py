@@ -24,9 +24,8 @@ UNITS = {"": 1, "m": 0.001, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30}
 
 
 async def execute(*command, stdin=""):
-    # Commands yield to the client, which runs in this process.
     process = await asyncio.create_subprocess_exec(
-        "nice", *command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+        *command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     try:
         stdout, stderr = await process.communicate(stdin.encode())
     except asyncio.CancelledError:
@@ -87,7 +86,6 @@ class Environment:
         """Gives this process the node's CPU priority, so that other work on the machine does not show as latency."""
         cgroup = pathlib.Path(os.environ["KAPR_TEST_CLUSTER"], "system-cgroup").read_text().strip()
         pathlib.Path(cgroup, "cgroup.procs").write_text(str(os.getpid()))
-        os.nice(-10)
 
     async def run_cached(self, part, name, inputs, rerun, function, *arguments):
         """Stores the result of `function`, unless one exists for the same inputs. Returns whether there is a result."""

@@ -34,7 +34,7 @@ def parse_arguments():
     parser.add_argument("--case", action="append", metavar="GLOB", help="run only these cases; may be repeated")
     parser.add_argument("--rerun", action="store_true", help="replace cached results")
     parser.add_argument("--parallel", type=int, default=10, help="cases to run at once (default: 10)")
-    parser.add_argument("--minutes", type=int, default=38, help="length of the recording (default: 38)")
+    parser.add_argument("--minutes", type=int, default=33, help="length of the recording (default: 33)")
     arguments = parser.parse_args()
     for part in set(arguments.parts) - set(PARTS):
         parser.error(f"unknown part {part}; choose from {', '.join(PARTS)}")
@@ -64,8 +64,7 @@ async def run_on_cluster(parts, results, arguments):
     # Cancellation deletes the namespaces, which stops the pods.
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asyncio.current_task().cancel)
     environment = Environment(results, os.environ["KAPR_BENCH_BINARY"])
-    if parts != ["replay"]:
-        environment.join_node_cgroup()
+    environment.join_node_cgroup()
     watcher = asyncio.create_task(environment.watch_pods())
     complete = True
     for part in parts:

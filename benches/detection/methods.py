@@ -99,7 +99,7 @@ async def kapr_defaults(environment, case):
 
 
 async def kapr_auto(environment, case):
-    flags = [*ANALYSIS_FLAGS, "--verify-startup", f"--prometheus-url={environment.prometheus_url}", "--steps=1,100%", "--pause=10s",
+    flags = [*ANALYSIS_FLAGS, "--verify-startup", f"--prometheus-url={environment.prometheus_url}", "--steps=1", "--pause=10s",
              "--resize-timeout=60s"]
     return await kapr_rollout(environment, case, flags)
 
