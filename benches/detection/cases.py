@@ -67,4 +67,7 @@ CASES = [
     *changes("requests at typical usage", "requests", ("single-catalog", (15, 32))),
 ]
 
+# What `--sample` runs: every third change of three replicas, and all single replicas.
+SAMPLE = [case for index, case in enumerate(CASES) if index % 3 == 0 or case.workload.replicas == 1]
+
 REFERENCES = list(dict.fromkeys(case.reference() for case in CASES))

@@ -20,6 +20,8 @@ ANALYSIS_FLAGS = ["--analyze=auto", f"--lookback={LOOKBACK_SECONDS}s", "--analys
 WARM_UP_SECONDS = LOOKBACK_SECONDS + 35
 # What new workloads leave free on the node, for trial pods and rollbacks.
 RESERVE = {"cpu": "160m", "memory": "3Gi"}
+# With more pods on two shared cores, probes and scrapes time out.
+MAX_PODS = 45
 UNITS = {"": 1, "m": 0.001, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30}
 
 
@@ -138,12 +140,14 @@ class Environment:
         """Waits until the real node can take these pods and still has its reserve."""
         allocatable = json.loads(await kubectl("get", "node", "localhost", "-o=json"))["status"]["allocatable"]
 
+        def running() -> list[dict]:
+            return [pod for pods in self.pods.values() for pod in pods.values() if pod["spec"].get("nodeName") == "localhost"]
+
         def fits(resource: str) -> bool:
-            used = sum(amount(pod["spec"]["containers"][0]["resources"]["requests"][resource])
-                       for pods in self.pods.values() for pod in pods.values() if pod["spec"].get("nodeName") == "localhost")
+            used = sum(amount(pod["spec"]["containers"][0]["resources"]["requests"][resource]) for pod in running())
             return not used or used + replicas * amount(requests[resource]) + amount(RESERVE[resource]) <= amount(allocatable[resource])
 
-        while not all(map(fits, RESERVE)):
+        while len(running()) + replicas > MAX_PODS or not all(map(fits, RESERVE)):
             await asyncio.sleep(1)
 
     @contextlib.asynccontextmanager

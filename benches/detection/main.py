@@ -14,7 +14,7 @@ import neighbor
 import replay
 import report
 import victoria
-from cases import CASES, REFERENCES
+from cases import CASES, REFERENCES, SAMPLE
 from environment import Environment, load_results, run_concurrently
 from methods import METHODS, first_measurement, needs_confirmation
 
@@ -32,9 +32,10 @@ def parse_arguments():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: all but neighbor, which runs alone)")
     parser.add_argument("--case", action="append", metavar="GLOB", help="run only these cases; may be repeated")
+    parser.add_argument("--sample", action="store_true", help="run only every third case, and the single replicas")
     parser.add_argument("--rerun", action="store_true", help="replace cached results")
     parser.add_argument("--parallel", type=int, default=10, help="cases to run at once (default: 10)")
-    parser.add_argument("--minutes", type=int, default=33, help="length of the recording (default: 33)")
+    parser.add_argument("--minutes", type=int, default=21, help="length of the recording (default: 21)")
     arguments = parser.parse_args()
     for part in set(arguments.parts) - set(PARTS):
         parser.error(f"unknown part {part}; choose from {', '.join(PARTS)}")
@@ -47,6 +48,8 @@ async def run_method(environment, method, arguments):
     """Runs the selected cases that have no cached result. Returns whether all of them produced one."""
     cases = [case for case in (REFERENCES + CASES if method == "truth" else CASES)
              if any(fnmatch.fnmatch(case.name, pattern) for pattern in arguments.case or ["*"])]
+    if arguments.sample:
+        cases = [case for case in cases if case in SAMPLE + REFERENCES]
     parallel = arguments.parallel
     if method == "confirm":
         truth = load_results(environment.results, "truth")

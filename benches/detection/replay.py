@@ -73,8 +73,8 @@ class Proxy:
         at = float(form["time"])
         self.first_query = self.first_query or at
         recorded_at = self.start + at - self.first_query
-        window = re.search(r"\[(\d+)s\]", form["query"])
-        if window and int(window[1]) < LOOKBACK_SECONDS:
+        window = re.search(r"\[(\d+)(m?s)\]", form["query"])
+        if window and int(window[1]) / (1000 if window[2] == "ms" else 1) < LOOKBACK_SECONDS:
             self.early_checks.add(at)
         status, body = self.post({**form, "query": rename(form["query"], self.names), "time": f"{recorded_at:.3f}"})
         response = json.loads(rename(body, {recorded: name for name, recorded in self.names.items()}))
@@ -125,13 +125,13 @@ async def replay_window(environment, namespace, recording, index, values):
 
 
 def start_times(recording: dict) -> list[int]:
-    """The recorded time at which each rollout starts: one for each window and pod."""
-    starts = range(recording["start"] + WARM_UP_SECONDS, recording["end"] - ROLLOUT_SECONDS, LOOKBACK_SECONDS)
+    """The recorded time at which each rollout starts: one for each window and pod. Successive windows overlap by half."""
+    starts = range(recording["start"] + WARM_UP_SECONDS, recording["end"] - ROLLOUT_SECONDS, LOOKBACK_SECONDS // 2)
     return [start for start in starts for _ in recording["pods"]]
 
 
 def window_name(recording, index):
-    return f"{recording['workload']}-{recording['cpu']}m-{index:03}"
+    return f"{recording['workload']}-{recording['cpu']}m-{recording['start']}.{index:03}"
 
 
 async def replay_batch(environment, recording, indexes):
