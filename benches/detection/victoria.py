@@ -1,4 +1,4 @@
-"""A harmful and a harmless change with kapr's default windows, against a VictoriaMetrics that scrapes the node like its Helm chart."""
+"""Harmful and harmless changes with kapr's default windows, against a VictoriaMetrics that scrapes the node like its Helm chart."""
 
 import asyncio
 import json
@@ -12,7 +12,8 @@ from cases import CASES, Case
 from environment import Environment, kubectl
 from methods import under_load
 
-CASE_NAMES = ("orders-15m", "orders-300m")
+# The low CPU limits can fail a liveness probe before any query. Only metrics show the OOM kills of orders-80mi.
+CASE_NAMES = ("orders-15m", "catalog-30m", "orders-80mi", "orders-300m")
 WARM_UP_SECONDS = 390  # The default window, discovery, a scrape and the ingestion delay.
 
 
@@ -23,7 +24,7 @@ async def scrape_config() -> dict:
     cadvisor = {"job_name": "cadvisor", "scheme": "https", "metrics_path": "/metrics/cadvisor", "honor_timestamps": False, **access,
                 "static_configs": [{"targets": [f"127.0.0.1:{port}"]}],
                 "metric_relabel_configs": [{"action": "labeldrop", "regex": "id|name|uid"}]}
-    keep = {"pod_node_name": "localhost", "pod_container_port_name": "metrics", "pod_label_app": "orders"}
+    keep = {"pod_node_name": "localhost", "pod_container_port_name": "metrics", "pod_label_app": "orders|catalog"}
     labels = {"namespace": "namespace", "pod_name": "pod", "pod_container_name": "container"}
     pods = {"job_name": "pods",
             "kubernetes_sd_configs": [{"role": "pod", "api_server": kubeconfig["clusters"][0]["cluster"]["server"], **access}],
@@ -40,7 +41,7 @@ async def run_case(environment: Environment, case: Case, url: str) -> dict:
 
 
 async def run(environment: Environment, rerun: bool) -> bool:
-    """Runs the cases that have no cached result. Returns whether both produced one."""
+    """Runs the cases that have no cached result. Returns whether all produced one."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         address = f"127.0.0.1:{listener.getsockname()[1]}"
     with tempfile.TemporaryDirectory() as directory:
