@@ -44,10 +44,9 @@ impl Repository {
         let lookup = self.lookup(workload, live, desired, options);
         let releases = lookup.helmfile_releases();
         let own_files = || releases.iter().filter_map(|release| lookup.distinguishing_file(release)).collect();
+        let is_unowned = live.owner().is_none() && live.release_name().is_none();
         let files: Option<Vec<String>> = match error {
-            PlacementError::Ambiguous { files, .. } if live.owner().is_none() && live.release_name().is_none() => {
-                Some(closest_first(&lookup, files))
-            }
+            PlacementError::Ambiguous { files, .. } if is_unowned => Some(closest_first(&lookup, files)),
             PlacementError::Ambiguous { files, .. } | PlacementError::SplitValues { files, .. } => Some(files.clone()),
             PlacementError::Unconfirmed { .. } if !releases.is_empty() => {
                 let last = releases.iter().find_map(|release| release.values_files().next_back());
@@ -57,6 +56,7 @@ impl Repository {
                         .unwrap_or_else(|| last.into_iter().map(str::to_owned).collect()),
                 )
             }
+            PlacementError::Unconfirmed { .. } if is_unowned => Some(closest_first(&lookup, &[])),
             PlacementError::Shared { .. }
             | PlacementError::SideEffect { .. }
             | PlacementError::Consumed { .. }
@@ -98,7 +98,8 @@ impl Repository {
 }
 
 /// The matching `files` of a workload without an owner, ordered by how much of their render differs from the cluster.
-/// Adds any base or other copy that is as close as the first, because it may have been applied directly.
+/// Adds any base or other copy that is as close as the first, because it may have been applied directly. Without
+/// `files`, these are the closest of all.
 fn closest_first(lookup: &Lookup<'_>, files: &[String]) -> Vec<String> {
     let catalog = lookup.catalog;
     let sources = |file: &str| catalog.readers(file).map(str::to_owned).chain(catalog.roots(file));
@@ -109,7 +110,7 @@ fn closest_first(lookup: &Lookup<'_>, files: &[String]) -> Vec<String> {
         Some((file, differences(&rendered["spec"], &lookup.live.workload["spec"]).len()))
     };
     let distances = all.into_iter().filter_map(with_distance).collect::<BTreeMap<_, _>>();
-    let best = files.iter().filter_map(|file| distances.get(file)).min();
+    let best = files.iter().filter_map(|file| distances.get(file)).min().or_else(|| distances.values().min());
     let others = distances.keys().filter(|file| !files.contains(file) && distances.get(*file) <= best);
     let mut files = files.iter().chain(others).cloned().collect::<Vec<_>>();
     files.sort_by_key(|file| distances.get(file).copied().unwrap_or(usize::MAX));

@@ -116,6 +116,7 @@ fn a_base_that_was_applied_directly_is_not_mistaken_for_its_overlay(#[case] fiel
     let mut tree = WorkTree::new(&BASE).with(&[("prod/kustomization.yaml", &kustomization)]);
     tree.live.workload = tree.render("kubectl kustomize base").remove(0);
     assert!(tree.refusal().ends_with("the live workload is closer to base/kustomization.yaml"));
+    assert_eq!(tree.advice().choices.unwrap()[0].file.as_deref(), Some("base/kustomization.yaml"));
     tree.options.file = Some("base".to_owned());
     assert!(tree.refusal().ends_with("would also change prod/kustomization.yaml"));
     (tree.live.workload, tree.options.file) = (render_prod(&tree).remove(0), None);
