@@ -140,10 +140,12 @@ fn may_be_directory(statement: &Statement, index: usize) -> bool {
     let is_script = |word: &String| matches!(word.rsplit_once('.'), Some((_, "sh" | "py")));
     let takes_directory =
         |word: &String| ["cp", "rsync", "Path", "pathlib.Path", "os.listdir", "os.walk"].contains(&word.as_str());
-    // The first argument of a script is often a subcommand, such as `deploy`.
+    // As the first argument of a script, these are subcommands.
+    let is_verb = ["apply", "build", "deploy", "install", "release", "test"].contains(&word.as_str());
     word.starts_with(char::is_alphanumeric)
         && !word.contains(WILDCARDS)
-        && (before.iter().rev().skip(1).take(4).any(is_script) || before.iter().rev().take(2).any(takes_directory))
+        && (before.iter().rev().take(5).skip(usize::from(is_verb)).any(is_script)
+            || before.iter().rev().take(2).any(takes_directory))
 }
 
 /// A wildcard matches within one name, and `**` any number of directories.

@@ -196,6 +196,12 @@ fn an_irrelevant_reference_leaves_the_edit_verified(#[case] file: &str, #[case] 
 }
 
 #[test]
+fn a_directory_as_the_first_argument_of_a_script_is_named() {
+    let placement = tree("up.sh", "./apply.sh k8s\n").edit(&["k8s/web.yaml"]);
+    assert!(placement.unverified.unwrap().ends_with(" of up.sh"));
+}
+
+#[test]
 fn a_minified_program_is_read_in_pieces() {
     let code = (0..20_000).map(|n| format!("v{n}=f({{k{n}:a.b}});")).collect::<Vec<_>>().concat();
     assert_eq!(tree("app.js", &format!("{code}load('x.yaml')")).edit(&["k8s/web.yaml"]).unverified, None);
