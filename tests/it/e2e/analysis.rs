@@ -325,7 +325,7 @@ fn prometheus_is_reached_through_the_api_server(
     let service = format!("--prometheus-service={}:{port}", start_relay(&ns));
     start(&ns, &busy_deployment(2, "400m"), 2, WARMUP_SECONDS);
     let via = format!("--prometheus-via={via}");
-    let flags = [&ANALYSIS_FLAGS[..], &[&service, &via, "--steps=1"]].concat();
+    let flags = [&ANALYSIS_FLAGS[..], &[&service, &via, "--analyze=cpu-throttling", "--steps=1"]].concat();
     let output = ns.rollout("web", "app=limits.memory=20Mi", &flags).expect(0);
     assert_eq!(verdicts(&measurements_in(&output.events())), ["Pass"]);
 }
