@@ -105,7 +105,7 @@ fn select(
 fn list(kind: &str, entries: BTreeMap<&str, Value>) -> Value {
     let items = entries.into_iter().map(|(name, mut entry)| {
         make_paths_absolute(&mut entry);
-        // Whoever spent this copy could not save its successor, which would log the user out.
+        // A refresh through the copy would lose the rotated token, and so log the user out.
         if let Some(Value::Object(oidc)) = entry.pointer_mut("/auth-provider/config") {
             oidc.remove(REFRESH_TOKEN);
         }
