@@ -93,6 +93,11 @@ impl CommandError {
         }
     }
 
+    /// Whether this is a refusal that lowering the values of another workload could remove.
+    pub(crate) fn is_lack_of_room(&self) -> bool {
+        self.error.downcast_ref().is_some_and(PreflightError::is_lack_of_room)
+    }
+
     /// The outcome of a workload whose command ended with this error.
     pub(crate) const fn outcome(&self) -> Outcome {
         match self.exit {
@@ -185,7 +190,7 @@ impl From<StoreError> for CommandError {
 impl From<PreflightError> for CommandError {
     fn from(error: PreflightError) -> Self {
         let (hints, block) = (preflight::hints(&error), preflight::manifest(&error));
-        Self { hints, block, ..Self::refused(error.to_string()) }
+        Self { hints, block, ..Self::new(Exit::Refused, anyhow::Error::msg(error)) }
     }
 }
 

@@ -51,7 +51,8 @@ fn file_bytes(file: &str) -> Result<Vec<u8>, MetricsErrorKind> {
     std::fs::read(file).map_err(|error| MetricsErrorKind::Settings(format!("cannot read {file}: {error}")))
 }
 
-/// For `--prometheus-insecure-skip-tls-verify`.
+/// For `--prometheus-insecure-skip-tls-verify`. A signature by an unverified key proves nothing, and checking it would
+/// refuse the X.509 v1 certificates that rustls cannot parse.
 #[derive(Debug)]
 struct AnyCertificate;
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
-use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
@@ -56,8 +55,11 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
     let wave_by_member = options.waves.map_or_else(|| vec![0; workloads.len()], |waves| waves.assign(&contexts));
     // A cluster is identified by the index of its first workload.
     let cluster = |context| contexts.iter().position(|other| other == context).unwrap_or_default();
-    let slots =
-        wave_by_member.iter().zip(&contexts).map(|(&wave, context)| ScheduleSlot { wave, cluster: cluster(context) });
+    let slots = workloads.iter().enumerate().map(|(member, surveyed)| ScheduleSlot {
+        wave: wave_by_member[member],
+        cluster: cluster(&contexts[member]),
+        awaits_room: surveyed.lacks_room,
+    });
     let mut scheduler =
         FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.resolve(workloads.len()));
     screen.report_now(&FleetEvent::Started(start_event));
@@ -113,8 +115,6 @@ async fn schedule(
     shutdown: &Shutdown,
     outcomes: &mut [Option<WorkloadOutcome>],
 ) {
-    // The number of running workloads that may make room for others, and whether the failure budget is exceeded.
-    let (making_room, _) = watch::channel((0_usize, false));
     let (mut running, mut is_budget_reported, mut current_wave) = (FuturesUnordered::new(), false, None);
     let last_wave = wave_by_member.iter().max().copied().unwrap_or_default();
     loop {
@@ -133,14 +133,9 @@ async fn schedule(
             let fleet = workloads.iter().zip(&*outcomes);
             let fleet = fleet.map(|(other, ended)| (&other.member, ended.as_ref().map(|ended| &ended.outcome)));
             let blocker = gate.blocker(&workloads[member].member, &fleet);
-            let (lacks_room, mut others) = (workloads[member].lacks_room, making_room.subscribe());
-            making_room.send_modify(|(count, _)| *count += usize::from(!lacks_room));
             running.push(async move {
-                let may_start =
-                    !lacks_room || others.wait_for(|(count, _)| *count == 0).await.is_ok_and(|state| !state.1);
                 let outcome = match blocker {
                     Some(outcome) => Ok(outcome),
-                    None if !may_start => Ok(WorkloadOutcome::new(Outcome::NotTried, "")),
                     None => run_member(&workloads[member], reporter, shutdown).await,
                 };
                 (member, outcome.unwrap_or_else(|error| failed(&error)))
@@ -148,8 +143,6 @@ async fn schedule(
         }
         let Some((member, outcome)) = running.next().await else { break };
         scheduler.ended(member, outcome.outcome.clone());
-        let made_room = usize::from(!workloads[member].lacks_room);
-        making_room.send_modify(|state| *state = (state.0 - made_room, scheduler.is_budget_exceeded()));
         screen.report_now(&FleetEvent::Ended { member, outcome: outcome.clone() });
         outcomes[member] = Some(outcome);
         if scheduler.is_budget_exceeded() && !is_budget_reported {
@@ -191,7 +184,7 @@ async fn run_member(
             Ok(Preflight::Unchanged) => return Ok(unchanged()),
             Ok(Preflight::Unhealthy(problem)) => return Ok(unhealthy(&problem)),
             Ok(Preflight::NothingToDo(reason)) => return Ok(nothing_to_do(&reason)),
-            Err(error) if error.exit == Exit::Refused && Instant::now() < room_deadline => {
+            Err(error) if error.is_lack_of_room() && Instant::now() < room_deadline => {
                 tokio::time::sleep(OUTAGE_RETRY_INTERVAL).await;
             }
             // Otherwise only an unexpected error, such as an API server outage, is retried.

@@ -86,7 +86,6 @@ pub(super) fn await_room(workloads: &mut [Surveyed<'_>], is_in_order: bool) {
 
 enum SurveyResult {
     Pending { frees_room: bool },
-    LacksRoom(CommandError),
     NothingToDo(WorkloadOutcome),
     NotFound(CommandError),
 }
@@ -109,16 +108,14 @@ pub(super) async fn survey<'a>(
             Operation::Rollout(args, spec) => survey_rollout(session, (args, depth), spec, history, &mut member).await,
             Operation::Control(request, _) => survey_control(session, *request, &mut member).await,
         };
-        let lacks_room = matches!(result, Ok(SurveyResult::LacksRoom(_)));
+        let lacks_room = result.as_ref().is_err_and(CommandError::is_lack_of_room);
         let frees_room = matches!(result, Ok(SurveyResult::Pending { frees_room: true }));
         let (outcome, error) = match result {
             Ok(SurveyResult::Pending { .. }) => (None, None),
             Ok(SurveyResult::NothingToDo(outcome)) => (Some(outcome), None),
             Ok(SurveyResult::NotFound(_)) if clusters.sessions.len() > 1 => return None,
             Err(error) if error.exit == Exit::Unexpected => (Some(not_tried(&error)), Some(error)),
-            Ok(SurveyResult::NotFound(error) | SurveyResult::LacksRoom(error)) | Err(error) => {
-                (Some(failed(&error)), Some(error))
-            }
+            Ok(SurveyResult::NotFound(error)) | Err(error) => (Some(failed(&error)), Some(error)),
         };
         Some(Surveyed { target, member, outcome, error, lacks_room, frees_room })
     };
@@ -154,7 +151,6 @@ async fn survey_rollout(
         args.credential_guard(session, spec, &|_| {}).metrics(&report.analysis(spec), &member.workload)?;
     }
     match report.errors(spec).into_iter().min_by_key(PreflightError::is_lack_of_room) {
-        Some(first) if first.is_lack_of_room() => Ok(SurveyResult::LacksRoom(first.into())),
         Some(first) => Err(first.into()),
         None if report.has_work(spec) => {
             Ok(SurveyResult::Pending { frees_room: !report.lowered_values(spec).is_empty() })

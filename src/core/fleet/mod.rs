@@ -13,7 +13,7 @@ pub(crate) use event::{FleetEvent, FleetItem, FleetMember, FleetStarted, FleetTo
 pub use waves::Waves;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -123,6 +123,8 @@ pub struct ScheduleSlot {
     pub wave: usize,
     /// Concurrency is limited per cluster, so an unresponsive cluster does not block the others.
     pub cluster: usize,
+    /// It lacks quota or capacity that others may free, so it starts after the rest of its wave in its cluster.
+    pub awaits_room: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -154,9 +156,14 @@ impl FleetScheduler {
         for (slot, _) in self.members.iter().filter(|(_, state)| *state == MemberState::Running) {
             *running_by_cluster.entry(slot.cluster).or_default() += 1;
         }
+        let may_free_room = |(slot, state): &&(ScheduleSlot, MemberState)| {
+            slot.wave == wave && !slot.awaits_room && !matches!(state, MemberState::Finished(_))
+        };
+        let freeing = self.members.iter().filter(may_free_room).map(|(slot, _)| slot.cluster).collect::<BTreeSet<_>>();
         let may_start = |(slot, state): &(ScheduleSlot, MemberState)| {
             let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
-            slot.wave == wave && *state == MemberState::Pending && running < self.parallel
+            let awaits_room = slot.awaits_room && freeing.contains(&slot.cluster);
+            slot.wave == wave && *state == MemberState::Pending && running < self.parallel && !awaits_room
         };
         let next = self.members.iter().position(may_start)?;
         self.members[next].1 = MemberState::Running;
@@ -247,7 +254,7 @@ mod tests {
 
     #[test]
     fn a_wave_starts_after_the_previous_one_finishes() {
-        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
+        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, ..ScheduleSlot::default() });
         let (parallel, max_failed) = (2, 0);
         let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
         assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(0), Some(1), None]);
@@ -261,7 +268,7 @@ mod tests {
 
     #[test]
     fn a_workload_that_awaits_approval_blocks_only_later_waves() {
-        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, cluster: 0 });
+        let slots = [0, 0, 1].map(|wave| ScheduleSlot { wave, ..ScheduleSlot::default() });
         let (parallel, max_failed) = (1, 0);
         let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
         for (member, outcome) in [(0, PAUSED), (1, DONE)] {
@@ -290,11 +297,23 @@ mod tests {
 
     #[test]
     fn an_unresponsive_cluster_does_not_block_others() {
-        let slots = [0, 0, 0, 1, 1].map(|cluster| ScheduleSlot { wave: 0, cluster });
+        let slots = [0, 0, 0, 1, 1].map(|cluster| ScheduleSlot { cluster, ..ScheduleSlot::default() });
         let (parallel, max_failed) = (2, 0);
         let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
         let started = std::iter::from_fn(|| fleet.start_next()).collect::<Vec<_>>();
         assert_eq!(started, [0, 1, 3, 4]);
+    }
+
+    #[rstest]
+    #[case::freed(DONE, Some(0))]
+    #[case::budget_exceeded(Outcome::Failed, None)]
+    fn a_workload_that_awaits_room_starts_last_in_its_cluster(#[case] outcome: Outcome, #[case] next: Option<usize>) {
+        let slot = |(cluster, awaits_room)| ScheduleSlot { wave: 0, cluster, awaits_room };
+        let (parallel, max_failed) = (2, 0);
+        let mut fleet = FleetScheduler::new([(0, true), (0, false), (1, false)].map(slot), parallel, max_failed);
+        assert_eq!([fleet.start_next(), fleet.start_next(), fleet.start_next()], [Some(1), Some(2), None]);
+        fleet.ended(1, outcome);
+        assert_eq!(fleet.start_next(), next);
     }
 
     proptest! {
@@ -307,7 +326,7 @@ mod tests {
             max_failed in 0_usize..4,
             completions in prop::collection::vec((any::<prop::sample::Index>(), prop::bool::weighted(0.2)), 30),
         ) {
-            let slots = waves.iter().map(|wave| ScheduleSlot { wave: *wave, cluster: 0 });
+            let slots = waves.iter().map(|wave| ScheduleSlot { wave: *wave, ..ScheduleSlot::default() });
             let mut fleet = FleetScheduler::new(slots, parallel, max_failed);
             let (mut running, mut failed) = (Vec::new(), 0);
             let mut started = Vec::new();

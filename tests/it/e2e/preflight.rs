@@ -41,20 +41,41 @@ fn fractional_bytes_are_refused_until_rounded(#[values(V1_38)] version: Version)
 #[ignore = "needs a cluster: tests/e2e.sh"]
 fn a_quota_must_fit_all_pods(#[values(V1_38)] version: Version) {
     let ns = TestNamespace::open(version, "quota");
-    ns.apply(&json!({
-        "apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "team"},
-        "spec": {"hard": {"requests.cpu": "150m"}},
-    }));
     ns.start(&deployment("web", 5), 5);
-    wait_for("the quota to count the pods", || {
-        (ns.get(&["resourcequota/team"])["status"]["used"]["requests.cpu"] == "100m").then_some(())
-    });
+    apply_cpu_quota(&ns, "150m", "100m");
     let expected = "ResourceQuota team has capacity for 2 of 5 pods";
     let planned = ns.kapr(&["plan", "deploy/web", "--set=app=requests.cpu=40m"]).expect(0);
     assert!(planned.stdout.contains(expected), "{}", planned.stdout);
     let refused = ns.rollout("web", "app=requests.cpu=40m", &[]).expect(7);
     assert!(refused.stderr.contains(expected), "{}", refused.stderr);
     assert_untouched(&ns, "web");
+}
+
+#[rstest]
+#[ignore = "needs a cluster: tests/e2e.sh"]
+fn an_increase_waits_for_the_quota_that_a_decrease_frees(#[values(V1_38)] version: Version) {
+    let ns = TestNamespace::open(version, "freed-quota");
+    let documents = [("grows", "30m"), ("shrinks", "10m")].map(|(name, cpu)| {
+        ns.start(&deployment(name, 1), 1);
+        let containers = json!([{"name": "app", "requests": {"cpu": cpu}}]);
+        let spec = json!({"workload": {"kind": "Deployment", "name": name}, "containers": containers});
+        format!("---\n{}\n", json!({"apiVersion": "kapr.dev/v1alpha1", "kind": "Recommendation", "spec": spec}))
+    });
+    apply_cpu_quota(&ns, "40m", "40m");
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, documents.concat()).unwrap();
+    let file = file.path().to_str().unwrap();
+    ns.kapr(&["rollout", "-f", file, "--parallel=2", "--pause=0s", "--min-ready=1s", "--yes"]).expect(0);
+    ns.assert_all_at("grows", "requests.cpu", "30m");
+}
+
+/// Creates the quota `team`, and waits until it counts the pods.
+fn apply_cpu_quota(ns: &TestNamespace, hard: &str, used: &str) {
+    let spec = json!({"hard": {"requests.cpu": hard}});
+    ns.apply(&json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "team"}, "spec": spec}));
+    wait_for("the quota to count the pods", || {
+        (ns.get(&["resourcequota/team"])["status"]["used"]["requests.cpu"] == used).then_some(())
+    });
 }
 
 /// A policy that sets the CPU request to 50m in every resize in this namespace.
