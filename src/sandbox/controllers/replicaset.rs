@@ -44,8 +44,10 @@ pub(super) fn sync(state: &mut SandboxState, key: &Key) {
     set_nonzero(&mut status, "readyReplicas", counts.ready);
     set_nonzero(&mut status, "availableReplicas", counts.ready);
     if let Some(message) = create_error {
-        status["conditions"] = json!([{"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
+        // The first failure is kept. Each has another pod name, and writing it would trigger the next sync at once.
+        let failure = json!([{"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate",
             "message": message, "lastTransitionTime": state.clock.timestamp()}]);
+        status["conditions"] = set["status"].get("conditions").cloned().unwrap_or(failure);
     }
     write_status(state, &REPLICA_SETS, key, status);
     state.queue_owner(&set);
