@@ -114,7 +114,9 @@ pub(crate) fn format_auth_error(error: &AuthError) -> String {
         AuthError::AuthExecRun { cmd, out } => {
             let detail = String::from_utf8_lossy(&out.stderr);
             let last = detail.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or("no output");
-            format!("credential plugin \"{cmd}\" failed ({}): {}", out.status, one_line(last))
+            // Its arguments may hold a secret.
+            let program = cmd.split_whitespace().next().unwrap_or_default();
+            format!("credential plugin \"{program}\" failed ({}): {}", out.status, one_line(last))
         }
         AuthError::AuthExecStart(source) => format!("the credential plugin cannot be started: {source}"),
         AuthError::ReadTokenFile(source, path) => format!("token file {} cannot be read: {source}", path.display()),
@@ -141,6 +143,10 @@ pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
     let mut last = error;
     while let Some(cause) = last.source() {
         last = cause;
+    }
+    if let Some(cause) = super::client::tls::likely_cause(last) {
+        // The braces hold algorithm identifiers as bytes.
+        return format!("{}; {cause}", last.to_string().split(" {").next().unwrap_or_default());
     }
     match last.downcast_ref::<std::io::Error>().and_then(std::io::Error::raw_os_error) {
         // "Connection refused (os error 111)" becomes "connection refused".

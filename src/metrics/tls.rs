@@ -9,7 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 use super::error::MetricsErrorKind;
-use crate::cluster::client::tls::{certificates, verifier};
+use crate::cluster::client::tls::{certificates, config_with, verifier};
 use crate::core::analysis::source::PrometheusSource;
 
 /// A client certificate and its key, in PEM.
@@ -38,9 +38,7 @@ pub(super) fn config(source: &PrometheusSource) -> Result<Option<ClientConfig>, 
         }
         None => return Ok(None),
     };
-    let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().map_err(tls_error)?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
+    let builder = config_with(verifier).map_err(tls_error)?;
     let Some((certificate, key)) = identity(source)? else { return Ok(Some(builder.with_no_client_auth())) };
     let chain = certificates(&certificate).ok_or_else(|| missing("certificate in the client certificate file"))?;
     let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| missing("private key in the client key file"))?;

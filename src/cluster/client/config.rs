@@ -112,6 +112,7 @@ fn in_cluster(
     let namespace = kubeconfig::context_namespace(loaded, options).or_else(|| environment.pod_namespace());
     config.default_namespace = namespace.unwrap_or_else(|| "default".to_owned());
     config.proxy_url = proxy::choose(&config.cluster_url, None, environment)?;
+    config.auth_info = kubeconfig::impersonation(loaded, options)?;
     credentials::override_user(&mut config.auth_info, options);
     credentials::validate_user(&config.auth_info, "the flags")?;
     if options.token.is_none() {

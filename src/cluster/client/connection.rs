@@ -143,8 +143,8 @@ async fn make_client(
     Ok(built.map_err(|error| config::connect_error(&error, resolved))?.with_valid_until(expires_at))
 }
 
-/// The callback that builds a client with fresh credentials. It pins the initial context, so that
-/// `kubectl config use-context` in another terminal cannot move a run to another cluster.
+/// The callback that builds a client with fresh credentials. It pins the initial context and user, so that
+/// `kubectl config` in another terminal cannot give a run another cluster or identity.
 fn client_rebuilder(
     options: &ConnectOptions,
     environment: &Environment,
@@ -159,18 +159,18 @@ fn client_rebuilder(
         let (options, environment, hooks, initial) =
             (options.clone(), environment.clone(), hooks.clone(), Arc::clone(&initial));
         Box::pin(async move {
-            // A temporary kubeconfig may have been removed since. Its plugin still runs, as in kubectl.
-            if !initial.files.iter().all(|file| file.exists()) {
-                return make_client(&initial, &environment, &hooks).await;
-            }
-            let resolved = config::resolve(&options, &environment)?;
-            if resolved.server_url != initial.server_url {
-                return Err(ConnectError::ServerChanged {
-                    original: initial.server_url.clone(),
-                    now: resolved.server_url,
-                });
-            }
-            make_client(&resolved, &environment, &hooks).await
+            let resolved = match config::resolve(&options, &environment) {
+                Ok(now) if now.server_url == initial.server_url => Some(now).filter(|now| now.user == initial.user),
+                Ok(now) if initial.files.iter().all(|file| file.exists()) => {
+                    return Err(ConnectError::ServerChanged {
+                        original: initial.server_url.clone(),
+                        now: now.server_url,
+                    });
+                }
+                // The context or a temporary kubeconfig has been removed. Its plugin still runs, as in kubectl.
+                Ok(_) | Err(_) => None,
+            };
+            make_client(resolved.as_ref().unwrap_or(&initial), &environment, &hooks).await
         })
     })
 }

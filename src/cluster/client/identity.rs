@@ -32,8 +32,9 @@ pub(super) fn take(user: &mut AuthInfo, owner: &str) -> Result<Option<CertifiedK
         tls::certificates(&chain).ok_or_else(|| bad_data("client certificate", owner, "holds no PEM certificate"))?;
     let bad_key = |reason| bad_data("client key", owner, reason);
     let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| bad_key("holds no unencrypted PEM key"))?;
-    let key = rustls::crypto::ring::sign::any_supported_type(&key)
-        .map_err(|_| bad_key("is not supported: use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519"))?;
+    let key = rustls::crypto::ring::sign::any_supported_type(&key).map_err(|_| {
+        bad_key("is not supported: use RSA with 2048 to 4096 bits, Ed25519, or P-256 or P-384 with its public key")
+    })?;
     let identity = CertifiedKey::new(chain, key);
     match identity.keys_match() {
         Err(Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(bad_key("does not match its certificate")),

@@ -13,8 +13,9 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use tokio::sync::Mutex;
 
-use super::kubeconfig::file::Lock;
+use super::kubeconfig::tokens::StoredTokens;
 use super::middleware::Hook;
+use super::tls;
 use crate::cluster::errors;
 use crate::core::url::without_credentials;
 use crate::http_client;
@@ -71,13 +72,12 @@ async fn renew(
     entry: Option<&(PathBuf, String)>,
     warn: Option<&Hook<str>>,
 ) -> Result<Tokens, String> {
-    let lock = match entry {
-        Some((path, name)) => Some((Lock::acquire(path).await, path, name)),
+    let stored = match entry {
+        Some((path, name)) => Some(StoredTokens::lock(path, name).await),
         None => None,
     };
-    if let Some((Ok(lock), _, name)) = &lock {
-        let [id, refresh] =
-            ["id-token", "refresh-token"].map(|key| lock.auth_provider_value(name, key).unwrap_or_default());
+    if let Some(stored) = &stored {
+        let [id, refresh] = ["id-token", "refresh-token"].map(|key| stored.get(key).unwrap_or_default());
         // An older token in the file is one that this process could not replace.
         if !id.is_empty() && (is_valid(&id) || expiry(&id) > expiry(&tokens.id)) {
             tokens = Tokens { id, refresh };
@@ -92,13 +92,13 @@ async fn renew(
     let refreshed = refresh(config, &tokens.refresh).await;
     let tokens = refreshed.map_err(|reason| format!("cannot refresh its oidc id-token: {reason}"))?;
     let values = [("id-token", &*tokens.id), ("refresh-token", &*tokens.refresh)];
-    if let Some((lock, path, name)) = lock
-        && let Err(error) = lock.and_then(|lock| lock.update_auth_provider(name, &values))
+    if let Some(stored) = &stored
+        && let Err(error) = stored.set(&values).await
         && let Some(warn) = warn
     {
         warn(&format!(
             "cannot save the refreshed oidc tokens in {}: {error}; you may have to log in again",
-            path.display()
+            stored.path.display()
         ));
     }
     Ok(tokens)
@@ -151,8 +151,9 @@ fn client(config: &ProviderConfig, issuer: &str) -> Result<reqwest::Client, Stri
         builder = builder.no_proxy();
     }
     if let Some(pem) = authority {
-        let certificates = reqwest::Certificate::from_pem_bundle(&pem);
-        builder = builder.tls_certs_only(certificates.map_err(|_| "the issuer's certificate authority is not PEM")?);
+        let trusted = tls::certificates(&pem).ok_or("the issuer's certificate authority is not PEM")?;
+        let config = tls::verifier(trusted).and_then(tls::config_with).map_err(|error| error.to_string())?;
+        builder = builder.tls_backend_preconfigured(config.with_no_client_auth());
     }
     builder.build().map_err(|error| errors::root_cause(&error))
 }

@@ -53,7 +53,8 @@ fn parse(proxy: &str, origin: &'static str) -> Result<Uri, ConnectError> {
 /// The decoded `user:password` of a proxy address, for basic authentication.
 pub(crate) fn basic_credentials(proxy: &Uri) -> Option<Vec<u8>> {
     let (user_info, _) = proxy.authority()?.as_str().rsplit_once('@')?;
-    Some(percent_decode_str(user_info).collect())
+    let missing_separator = (!user_info.contains(':')).then_some(b':');
+    Some(percent_decode_str(user_info).chain(missing_separator).collect())
 }
 
 /// The decoded user and password of a proxy address. SOCKS sends them separately, so either may contain a colon.
@@ -131,6 +132,7 @@ mod tests {
     #[rstest]
     #[case("http://ann:p%40ss%3Aword@proxy:1", Some("ann:p@ss:word"))]
     #[case("http://ann:100%25%zz%@proxy:1", Some("ann:100%%zz%"))]
+    #[case("http://token@proxy:1", Some("token:"))]
     #[case("http://proxy:1", None)]
     fn credentials_are_decoded(#[case] proxy: &'static str, #[case] expected: Option<&str>) {
         let got = basic_credentials(&Uri::from_static(proxy)).map(|pair| String::from_utf8(pair).unwrap());

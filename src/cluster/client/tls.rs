@@ -3,16 +3,45 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::{WantsClientCert, WebPkiServerVerifier, verify_server_name};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    AlertDescription, CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme,
+};
 
-/// Parses the certificates in a PEM file. `None` if there are none.
+/// Parses the certificates in a PEM file, up to a damaged block. `None` if there are none.
 pub(crate) fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    certificates.ok().filter(|certificates| !certificates.is_empty())
+    let certificates = CertificateDer::pem_slice_iter(pem).map_while(Result::ok).collect::<Vec<_>>();
+    Some(certificates).filter(|certificates| !certificates.is_empty())
+}
+
+/// A client configuration that lacks only the client certificate.
+pub(crate) fn config_with(
+    verifier: Arc<dyn ServerCertVerifier>,
+) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    Ok(builder.with_safe_default_protocol_versions()?.dangerous().with_custom_certificate_verifier(verifier))
+}
+
+/// The usual cause of a handshake failure that kubectl would not have. rustls names it only in its own terms.
+pub(crate) fn likely_cause(mut error: &(dyn std::error::Error + 'static)) -> Option<&'static str> {
+    while let Some(inner) = error.downcast_ref().and_then(std::io::Error::get_ref) {
+        error = inner;
+    }
+    match error.downcast_ref()? {
+        Error::InvalidCertificate(CertificateError::Other(_)) => Some(
+            "a server certificate must be X.509 v3, and may be a CA only if it is the certificate-authority itself",
+        ),
+        Error::AlertReceived(AlertDescription::HandshakeFailure)
+        | Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        ) => Some("check the server's certificates: P-521 keys and ECDSA with SHA-512 are not supported"),
+        _ => None,
+    }
 }
 
 /// Accepts a server certificate that is signed by one of `trusted` or, as in Go, is itself one of them.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use clap::builder::{PossibleValue, PossibleValuesParser, Resettable, Str, TypedValueParser};
+use clap::builder::{OsStringValueParser, PossibleValue, PossibleValuesParser, Resettable, Str, TypedValueParser};
 use clap::{ArgAction, Args, ValueHint};
 use clap_complete::ArgValueCandidates;
 
@@ -30,7 +30,7 @@ pub struct KubeFlags {
     #[arg(skip)]
     pub is_read_only: bool,
     /// Path to the kubeconfig file to use for CLI requests
-    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = path_or_empty())]
     pub kubeconfig: Option<PathBuf>,
     /// The name of the kubeconfig context to use
     #[arg(long, global = true, hide_short_help = true, value_name = "NAME", add = ArgValueCandidates::new(candidates::contexts))]
@@ -51,17 +51,17 @@ pub struct KubeFlags {
     #[arg(long, global = true, hide_short_help = true, value_name = "TOKEN")]
     pub token: Option<Token>,
     /// Path to a cert file for the certificate authority
-    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = path_or_empty())]
     pub certificate_authority: Option<PathBuf>,
     /// Path to a client certificate file for TLS
-    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = path_or_empty())]
     pub client_certificate: Option<PathBuf>,
     /// Path to a client key file for TLS
-    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(long, global = true, hide_short_help = true, value_name = "FILE", value_hint = ValueHint::FilePath, value_parser = path_or_empty())]
     pub client_key: Option<PathBuf>,
     /// If true, the server's certificate will not be checked for validity. This will make your HTTPS connections
     /// insecure
-    #[arg(long, global = true, hide_short_help = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, global = true, hide_short_help = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = go_boolean())]
     pub insecure_skip_tls_verify: Option<bool>,
     /// Server name to use for server certificate validation. If it is not provided, the hostname used to contact the
     /// server is used
@@ -85,11 +85,25 @@ pub struct KubeFlags {
     #[arg(long, global = true, hide_short_help = true, value_name = "DURATION", default_value = "30s")]
     pub request_timeout: RequestTimeout,
     /// If true, opt-out of response compression for all requests to the server
-    #[arg(long, global = true, hide_short_help = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(long, global = true, hide_short_help = true, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", value_parser = go_boolean())]
     pub disable_compression: Option<bool>,
     /// Name of the manager used to track field ownership. By default, writes to workloads use `kapr`
     #[arg(long, global = true, hide_short_help = true, value_name = "NAME", default_value = FIELD_MANAGER)]
     pub field_manager: String,
+}
+
+/// clap's own parser refuses `--kubeconfig="$UNSET"`, which kubectl accepts.
+fn path_or_empty() -> impl TypedValueParser<Value = PathBuf> {
+    OsStringValueParser::new().map(PathBuf::from)
+}
+
+/// The spellings of Go's `strconv.ParseBool`.
+fn go_boolean() -> impl TypedValueParser<Value = bool> {
+    let values = [
+        PossibleValue::new("true").aliases(["1", "t", "T", "True", "TRUE"]),
+        PossibleValue::new("false").aliases(["0", "f", "F", "False", "FALSE"]),
+    ];
+    PossibleValuesParser::new(values).map(|text| text.starts_with(['1', 't', 'T']))
 }
 
 impl KubeFlags {

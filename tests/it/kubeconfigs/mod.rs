@@ -14,6 +14,7 @@ use kapr::cluster::client::connection::{Connection, Invocation};
 use kapr::cluster::client::environment::Environment;
 use kapr::cluster::errors::format_error;
 use kapr::commands::args::global::KubeFlags;
+use rstest::rstest;
 use serde_json::Value;
 
 use self::fixture::Fixture;
@@ -59,8 +60,8 @@ impl Call {
 
     async fn connect(&self) -> Result<Connection, String> {
         let command = KubeFlags::augment_args(clap::Command::new("kapr").no_binary_name(true));
-        let options =
-            KubeFlags::from_arg_matches(&command.get_matches_from(&self.arguments)).unwrap().connect_options();
+        let matches = command.try_get_matches_from(&self.arguments).map_err(|error| error.to_string())?;
+        let options = KubeFlags::from_arg_matches(&matches).unwrap().connect_options();
         let mut environment =
             Environment::read(|name| self.variables.get(name).cloned(), Some(self.fixture.path("")), false);
         if let Some(pod) = &mut environment.pod {
@@ -177,4 +178,46 @@ async fn a_piped_kubeconfig_can_be_loaded_again() {
     let connection = call.connect().await.unwrap();
     connection.reconnect().await.unwrap();
     assert_eq!(who(&connection).await.unwrap(), "https Bearer t");
+}
+
+#[rstest]
+#[case::new_token("token: t", "token: u", "https Bearer u")]
+#[case::other_user("user: ann", "user: eve", "https Bearer t")]
+#[case::deleted_context("name: c,", "name: d,", "https Bearer t")]
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reconnect_keeps_the_user(#[case] old: &str, #[case] new: &str, #[case] expected: &str) {
+    let file = kubeconfig("server: HTTPS, certificate-authority: ca.crt", "token: t");
+    let edited = file.replace(old, new);
+    let call = Call::prepare(&[file], "").await;
+    let connection = call.connect().await.unwrap();
+    call.fixture.write("config-0", &call.fixture.fill(&edited));
+    connection.reconnect().await.unwrap();
+    assert_eq!(who(&connection).await.unwrap(), expected);
+}
+
+async fn with_expired_oidc_token(issuer: &str) -> Call {
+    let user = format!("auth-provider: {{name: oidc, config: {{{issuer}, id-token: EXPIRED, refresh-token: first}}}}");
+    Call::prepare(&[kubeconfig("server: HTTPS, certificate-authority: ca.crt", &user)], "").await
+}
+
+/// A signal would leave the file behind, and kubectl could no longer write the kubeconfig.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_lock_file_exists_while_the_issuer_is_slow() {
+    let issuer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let call =
+        with_expired_oidc_token(&format!("client-id: a, idp-issuer-url: 'http://{}'", issuer.local_addr().unwrap()))
+            .await;
+    let mut connecting = Box::pin(call.connect());
+    tokio::select! {
+        result = &mut connecting => panic!("the issuer has not answered: {result:?}"),
+        _ = issuer.accept() => assert!(!call.fixture.path("config-0.lock").exists()),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refreshed_tokens_reach_every_link_of_the_kubeconfig() {
+    let call = with_expired_oidc_token("ISSUER").await;
+    std::fs::hard_link(call.fixture.path("config-0"), call.fixture.path("link")).unwrap();
+    call.connect().await.unwrap();
+    assert!(std::fs::read_to_string(call.fixture.path("link")).unwrap().contains("refresh-token: second"));
 }

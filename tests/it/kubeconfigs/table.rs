@@ -60,6 +60,9 @@ pub const ENTRIES: &[(&str, &str, &str, &str, &str)] = &[
     ("unknown_user_flag", TLS, "token: t", "--user eva", "refused: user \"eva\" does not exist; known users: ann, eve"),
     ("empty_flags", TLS, "token: t", "--context= --cluster= --user= --server= --token= --tls-server-name=",
         "https Bearer t"),
+    ("empty_path_flags", TLS, "token: t", "--kubeconfig= --certificate-authority= --client-certificate= --client-key=",
+        "https Bearer t"),
+    ("boolean_as_a_digit", "server: HTTPS", "token: t", "--insecure-skip-tls-verify=1", "https Bearer t"),
     // Server certificate verification.
     ("system_roots", "server: HTTPS", "token: t", "", "refused: certificate"),
     ("server_certificate_as_ca", "server: HTTPS, certificate-authority: server.crt", "token: t", "", "https Bearer t"),
@@ -93,6 +96,11 @@ pub const ENTRIES: &[(&str, &str, &str, &str, &str)] = &[
     ("token_ends_in_a_newline", TLS, r#"token: "t\n""#, "", "https Bearer t | kubectl: refused: "),
     ("token_of_two_lines", TLS, r#"token: "t\nu""#, "", "refused: the token of user \"ann\" contains a line break"),
     ("empty_plugin_fields", TLS, "exec: {V1BETA1, command: cat, args: [DIR/empty-fields.json]}", "", "https Bearer t"),
+    ("text_like_a_huge_number", TLS, "as: é, token: 12e4567, as: 1e999", "", "https Bearer 12e4567 as 1e999"),
+    ("variable_without_a_value", TLS, "exec: {V1BETA1, command: ./login,
+        env: [{name: AWS_PROFILE, value: prod}, {name: AWS_PROFILE}, {name: OTHER, value: null}]}", "", "https Bearer login--0"),
+    ("extension_without_a_body", "server: HTTP, extensions: [{name: a}]", "", "", "http"),
+    ("parent_directory_is_lexical", TLS, "tokenFile: none/../token", "", "https Bearer of-the-file"),
     // The oidc auth provider.
     ("oidc", TLS, "auth-provider: {name: oidc, config: {ISSUER, id-token: FRESH}}", "", "https Bearer FRESH"),
     ("oidc_refresh", TLS, "auth-provider: {name: oidc, config: {ISSUER, id-token: EXPIRED, refresh-token: first}}", "",
@@ -140,6 +148,14 @@ const DEFAULT_NAMESPACE: &str =
     "{current-context: c, contexts: [{name: c, context: {cluster: one, namespace: default}}],
     clusters: [{name: one, cluster: {server: HTTP}}]}";
 const ONLY_A_NAMESPACE: &str = "{current-context: c, contexts: [{name: c, context: {namespace: shop}}]}";
+const ONLY_A_USER: &str =
+    "{current-context: c, contexts: [{name: c, context: {user: ann}}], users: [{name: ann, user: {as: eve}}]}";
+const UNNAMED: &str = "{contexts: [{name: '', context: {namespace: shop}}], users: [{user: {token: t}}],
+    clusters: [{name: '', cluster: {server: HTTPS, certificate-authority: ca.crt}}]}";
+const LATER_DOCUMENTS: &str =
+    "{kind: Config, apiVersion: v1}\n---\nclusters: [{name: two, cluster: {server: HTTP}}]\n---\ntext";
+const STRAY_FIELD: &str = "contexts: [{name: prod, user: eve, context: {cluster: one}}]";
+const REPEATED_NAME: &str = "users: [{name: ann, user: {token: one}}, {name: ann, user: {token: two}}]";
 
 /// A name, the files, the command line, and the result. The files are `DIR/config-N`, and all are in `KUBECONFIG`
 /// unless the command line sets it. `POD=1` mounts a service account of the namespace `runners`, and `HOME=1` puts the
@@ -156,6 +172,10 @@ pub const FILES: &[(&str, &[&str], &str, &str)] = &[
         "refused: context \"prd\" does not exist; known contexts: bare, dev, nothing, nowhere, plain, prod"),
     ("unknown_cluster", &[VALID], "--cluster three",
         "refused: cluster \"three\" does not exist; known clusters: one, two"),
+    ("unnamed_entries", &[UNNAMED], "POD=1", "https Bearer t -n shop"),
+    ("later_documents_do_not_override", &[LATER_DOCUMENTS, VALID], "", "https Bearer t"),
+    ("stray_field", &[STRAY_FIELD, VALID], "", "http"),
+    ("repeated_name", &[REPEATED_NAME, VALID], "", "https Bearer one | kubectl: refused: "),
     // Which files are read.
     ("home", &[VALID], "HOME=1 KUBECONFIG= --certificate-authority DIR/ca.crt", "https Bearer t"),
     ("variable_before_home", &[VALID, NAMESPACED], "HOME=1 KUBECONFIG=DIR/config-1", "http -n shop"),
@@ -182,6 +202,9 @@ pub const FILES: &[(&str, &[&str], &str, &str)] = &[
     ("server_flag_in_a_pod", &[], "POD=1 --server HTTP", "http -n runners"),
     ("impersonation_in_a_pod", &[], "POD=1 --as eve",
         "https Bearer of-the-pod as eve -n runners | kubectl: http as eve at /default-server -n runners"),
+    ("impersonating_user_in_a_pod", &[ONLY_A_USER], "POD=1",
+        "https Bearer of-the-pod as eve -n runners | kubectl: http as eve at /default-server -n runners"),
+    ("unknown_user_in_a_pod", &[], "POD=1 --user eva", "refused: user \"eva\" does not exist"),
     ("missing_cluster_in_a_pod", &[BROKEN], "POD=1",
         "refused: cluster \"gone\" does not exist | kubectl: https Bearer of-the-pod -n runners"),
 ];

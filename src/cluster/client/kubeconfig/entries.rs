@@ -1,7 +1,7 @@
 //! The named contexts, clusters and users of a kubeconfig. An entry is parsed only when it is used.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -11,11 +11,12 @@ use crate::cluster::client::error::ConnectError;
 use crate::core::did_you_mean::nearest;
 
 /// An item of a kubeconfig's `contexts`, `clusters` or `users`.
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 pub(crate) struct NamedEntry {
-    pub name: String,
-    #[serde(alias = "context", alias = "cluster", alias = "user")]
-    pub entry: Option<Value>,
+    name: Option<String>,
+    pub context: Option<Value>,
+    pub cluster: Option<Value>,
+    pub user: Option<Value>,
 }
 
 /// Unparsed entries of one kind, by name.
@@ -39,10 +40,21 @@ const MAX_LISTED_NAMES: usize = 12;
 
 impl KubeconfigEntries {
     /// Adds the entries of `file`, except those whose name is already defined.
-    pub(crate) fn add(&mut self, entries: Option<Vec<NamedEntry>>, file: &Path) {
-        for NamedEntry { name, entry } in entries.into_iter().flatten() {
-            self.0.entry(name).or_insert(Entry { content: entry.unwrap_or_default(), file: file.to_owned() });
+    pub(crate) fn add(
+        &mut self,
+        entries: Option<Vec<NamedEntry>>,
+        content: fn(NamedEntry) -> Option<Value>,
+        file: &Path,
+    ) {
+        for mut entry in entries.into_iter().flatten() {
+            let name = entry.name.take().unwrap_or_default();
+            self.0.entry(name).or_insert(Entry { content: content(entry).unwrap_or_default(), file: file.to_owned() });
         }
+    }
+
+    /// As in client-go, an unset name selects the entry without a name, if there is one.
+    pub(super) fn or_unnamed(&self, name: Option<String>) -> Option<String> {
+        name.or_else(|| self.0.contains_key("").then(String::new))
     }
 
     /// The names, sorted.
@@ -106,7 +118,7 @@ fn normalize(content: Value, directory: &Path) -> Value {
     fields.retain(|_, value| !value.is_null() && value != "");
     for name in ["certificate-authority", "client-certificate", "client-key", "tokenFile"] {
         if let Some(Value::String(path)) = fields.get_mut(name) {
-            *path = directory.join(&path).display().to_string();
+            *path = resolve_path(directory, path);
         }
     }
     for name in ["certificate-authority-data", "client-certificate-data", "client-key-data"] {
@@ -127,9 +139,33 @@ fn normalize(content: Value, directory: &Path) -> Value {
     if let Some(Value::String(command)) = fields.get_mut("exec").and_then(|exec| exec.get_mut("command"))
         && command.contains(std::path::MAIN_SEPARATOR)
     {
-        *command = directory.join(&command).display().to_string();
+        *command = resolve_path(directory, command);
+    }
+    if let Some(Value::Array(variables)) = fields.get_mut("exec").and_then(|exec| exec.get_mut("env")) {
+        for variable in variables.iter_mut().filter(|variable| variable.is_object() && variable["value"].is_null()) {
+            variable["value"] = "".into();
+        }
+    }
+    if let Some(Value::Array(extensions)) = fields.get_mut("extensions") {
+        extensions.retain(|extension| !extension["extension"].is_null());
     }
     Value::Object(fields)
+}
+
+/// As in Go, `..` in a relative path removes the component before it, even if that is a symbolic link.
+fn resolve_path(directory: &Path, path: &str) -> String {
+    if Path::new(path).is_absolute() {
+        return path.to_owned();
+    }
+    let (joined, mut resolved) = (directory.join(path), PathBuf::new());
+    for component in std::path::absolute(&joined).unwrap_or(joined).components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(component);
+        }
+    }
+    resolved.display().to_string()
 }
 
 #[cfg(test)]
@@ -140,7 +176,8 @@ mod tests {
     fn a_truncated_list_starts_with_the_closest_name() {
         let mut entries = KubeconfigEntries::default();
         let names = (0..40).map(|i| format!("team-{i:02}")).chain(["prod-eu".to_owned(), "prod-us".to_owned()]);
-        entries.add(Some(names.map(|name| NamedEntry { name, entry: None }).collect()), Path::new("config"));
+        let named = names.map(|name| NamedEntry { name: Some(name), ..NamedEntry::default() });
+        entries.add(Some(named.collect()), |entry| entry.context, Path::new("config"));
         let known = entries.known_names(Some("prd-eu"));
         assert!(known.starts_with("prod-eu, ") && known.ends_with(" and 30 more"), "{known}");
     }

@@ -1,14 +1,12 @@
-//! Reading and rewriting one kubeconfig file.
+//! Reading one kubeconfig file.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 use serde_saphyr::DuplicateKeyPolicy;
 
 use crate::cluster::client::error::ConnectError;
@@ -27,8 +25,8 @@ fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
     Ok(pipes[path].clone())
 }
 
-/// Reads the YAML documents of a file, usually one.
-pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>, ConnectError> {
+/// Reads the YAML documents of a file, usually one. An invalid one after the first is `None`.
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<Option<T>>, ConnectError> {
     let bytes = read_bytes(path).map_err(|source| match source.kind() {
         ErrorKind::NotFound => ConnectError::KubeconfigMissing { path: path.to_owned() },
         // Windows reports a directory as "access denied".
@@ -43,8 +41,7 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>, ConnectEr
             source: ErrorKind::InvalidData.into(),
         });
     }
-    let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins };
-    serde_saphyr::read_with_options(&mut bytes.as_slice(), options).collect::<Result<_, _>>().map_err(|error| {
+    parse(bytes).map_err(|error| {
         // Keep only the first line: the others quote the file, which may contain a token.
         let text = error.to_string();
         let reason = text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned();
@@ -52,66 +49,25 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>, ConnectEr
     })
 }
 
-/// `PATH.lock`, which kubectl also holds while it writes a kubeconfig.
-pub(in crate::cluster::client) struct Lock {
-    path: PathBuf,
-    _file: tempfile::TempPath,
-}
-
-impl Lock {
-    /// Waits a few seconds for another process.
-    pub(in crate::cluster::client) async fn acquire(path: &Path) -> io::Result<Self> {
-        if !path.is_file() {
-            return Err(io::Error::other("it is not a regular file"));
+fn parse<T: DeserializeOwned>(mut bytes: Vec<u8>) -> Result<Vec<Option<T>>, serde_saphyr::Error> {
+    loop {
+        // The user's own file needs no size limit.
+        let options = serde_saphyr::options! { duplicate_keys: DuplicateKeyPolicy::LastWins, budget: None };
+        let mut documents =
+            serde_saphyr::read_with_options(&mut bytes.as_slice(), options).collect::<Vec<_>>().into_iter();
+        match documents.next().transpose() {
+            Ok(first) => return Ok(std::iter::once(first).chain(documents.map(Result::ok)).collect()),
+            Err(error) => bytes = with_number_quoted(&bytes, &error).ok_or(error)?,
         }
-        let mut lock = std::path::absolute(path)?.into_os_string();
-        lock.push(".lock");
-        let deadline = tokio::time::Instant::now() + Duration::from_secs(5);
-        while let Err(error) = fs::File::create_new(&lock) {
-            if error.kind() != ErrorKind::AlreadyExists || tokio::time::Instant::now() >= deadline {
-                return Err(error);
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        let path = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-        Ok(Self { path, _file: tempfile::TempPath::try_from_path(lock)? })
-    }
-
-    /// A key in the `config` of a user's auth provider.
-    pub(in crate::cluster::client) fn auth_provider_value(&self, user: &str, key: &str) -> Option<String> {
-        let documents = read::<Value>(&self.path).ok()?;
-        let entry = documents.first()?["users"].as_array()?.iter().find(|entry| entry["name"] == user)?;
-        entry["user"]["auth-provider"]["config"][key].as_str().map(str::to_owned)
-    }
-
-    /// Sets such keys. Like kubectl, it drops comments.
-    pub(in crate::cluster::client) fn update_auth_provider(
-        &self,
-        user: &str,
-        values: &[(&str, &str)],
-    ) -> io::Result<()> {
-        rewrite(&self.path, user, values)
     }
 }
 
-fn rewrite(path: &Path, user: &str, values: &[(&str, &str)]) -> io::Result<()> {
-    let documents = read::<Value>(path).map_err(io::Error::other)?;
-    let [mut document] = <[Value; 1]>::try_from(documents).map_err(|_| io::Error::other("it has several documents"))?;
-    let users = document.get_mut("users").and_then(Value::as_array_mut);
-    let entry = users.and_then(|users| users.iter_mut().find(|entry| entry["name"] == user));
-    let config = entry.and_then(|entry| entry.pointer_mut("/user/auth-provider/config")?.as_object_mut());
-    let config = config.ok_or_else(|| io::Error::other("the user has changed"))?;
-    config.extend(values.iter().map(|(key, value)| ((*key).to_owned(), Value::from(*value))));
-    // Replace the file atomically, so that a crash cannot lose the other entries.
-    let mut file = tempfile::NamedTempFile::new_in(path.parent().unwrap_or(Path::new(".")))?;
-    file.write_all(serde_saphyr::to_string(&document).map_err(io::Error::other)?.as_bytes())?;
-    let metadata = path.metadata()?;
-    file.as_file().set_permissions(metadata.permissions())?;
-    #[cfg(unix)]
-    {
-        use std::os::unix::fs::{MetadataExt as _, fchown};
-        // Under sudo, the file must remain the user's. Others may not change the owner, and need not.
-        let _ = fchown(file.as_file(), Some(metadata.uid()), Some(metadata.gid()));
-    }
-    file.persist(path).map(drop).map_err(|error| error.error)
+/// kubectl writes a name such as the commit `12e4567` without quotes, because it is too large for a number. The parser
+/// has no option to keep such text.
+fn with_number_quoted(bytes: &[u8], error: &serde_saphyr::Error) -> Option<Vec<u8>> {
+    let serde_saphyr::Error::NonFiniteFloat { value, location } = error.without_snippet() else { return None };
+    let text = std::str::from_utf8(bytes).ok()?;
+    let (start, _) = text.char_indices().nth(usize::try_from(location.span().offset()).ok()?)?;
+    let rest = text[start..].strip_prefix(value.as_str())?;
+    Some(format!("{}'{value}'{rest}", &text[..start]).into_bytes())
 }

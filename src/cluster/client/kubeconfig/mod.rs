@@ -3,7 +3,8 @@
 
 pub(crate) mod child;
 pub(crate) mod entries;
-pub(super) mod file;
+mod file;
+pub(super) mod tokens;
 
 use std::path::{Path, PathBuf};
 
@@ -11,6 +12,7 @@ use kube::config::{AuthInfo, Cluster};
 use serde::Deserialize;
 
 use self::entries::{KubeconfigEntries, NamedEntry};
+use super::credentials::without_credentials;
 use super::environment::Environment;
 use super::error::ConnectError;
 use super::options::ConnectOptions;
@@ -42,20 +44,25 @@ pub(crate) struct SelectedContext {
 ///
 /// Fails if the `--kubeconfig` file is missing, or if any file is unreadable or invalid.
 pub(crate) fn load(options: &ConnectOptions, environment: &Environment) -> Result<MergedKubeconfig, ConnectError> {
-    let mut loaded = MergedKubeconfig::default();
-    if let Some(path) = &options.kubeconfig {
-        loaded.add(path)?;
-        return Ok(loaded);
-    }
-    let candidates = match &environment.kubeconfig {
-        Some(paths) => paths.clone(),
-        None => environment.home.iter().map(|home| home.join(".kube").join("config")).collect(),
+    let mut files = match (&options.kubeconfig, &environment.kubeconfig) {
+        (Some(path), _) => vec![path.clone()],
+        (None, Some(paths)) => paths.clone(),
+        (None, None) => environment.home.iter().map(|home| home.join(".kube").join("config")).collect(),
     };
     // Keep a path whose existence cannot be checked, so that reading it reports the error.
-    for path in candidates.iter().filter(|path| path.try_exists().unwrap_or(true)) {
-        loaded.add(path)?;
+    files.retain(|path| options.kubeconfig.is_some() || path.try_exists().unwrap_or(true));
+    let mut documents = Vec::new();
+    for path in &files {
+        let read = file::read::<Document>(path)?.into_iter().enumerate();
+        documents.extend(read.filter_map(|(index, document)| Some((index, document?, path))));
     }
-    Ok(loaded)
+    // kubectl reads only the first document of a file, so a later one must not override any file's first.
+    documents.sort_by_key(|(index, ..)| *index > 0);
+    let mut loaded = MergedKubeconfig::default();
+    for (_, document, path) in documents {
+        loaded.add(document, path);
+    }
+    Ok(MergedKubeconfig { files, ..loaded })
 }
 
 /// The kubeconfig fields that kapr uses.
@@ -69,18 +76,14 @@ struct Document {
 }
 
 impl MergedKubeconfig {
-    /// Merges a file. The first file to set `current-context` or define an entry wins, and the fields of entries with
+    /// Merges a document. The first to set `current-context` or define an entry wins, and the fields of entries with
     /// the same name are not combined. An empty `current-context` counts as unset.
-    fn add(&mut self, path: &Path) -> Result<(), ConnectError> {
-        for document in file::read::<Document>(path)? {
-            let current_context = document.current_context.filter(|name| !name.is_empty());
-            self.current_context = self.current_context.take().or(current_context);
-            self.contexts.add(document.contexts, path);
-            self.clusters.add(document.clusters, path);
-            self.users.add(document.users, path);
-        }
-        self.files.push(path.to_owned());
-        Ok(())
+    fn add(&mut self, document: Document, path: &Path) {
+        let current_context = document.current_context.filter(|name| !name.is_empty());
+        self.current_context = self.current_context.take().or(current_context);
+        self.contexts.add(document.contexts, |entry| entry.context, path);
+        self.clusters.add(document.clusters, |entry| entry.cluster, path);
+        self.users.add(document.users, |entry| entry.user, path);
     }
 }
 
@@ -98,8 +101,10 @@ fn selected_context(
 ) -> Result<(Option<String>, Context), ConnectError> {
     let name = options.context.clone().or_else(|| loaded.current_context.clone());
     let is_required = true;
-    let context = name.as_ref().map(|name| loaded.contexts.find("context", name, is_required)).transpose()?;
-    Ok((name, context.unwrap_or_default()))
+    let context =
+        loaded.contexts.or_unnamed(name.clone()).map(|name| loaded.contexts.find("context", &name, is_required));
+    let Context { cluster, user, namespace } = context.transpose()?.unwrap_or_default();
+    Ok((name, Context { cluster: loaded.clusters.or_unnamed(cluster), user: loaded.users.or_unnamed(user), namespace }))
 }
 
 /// Whether a flag or the context names a cluster. If not, a pod uses its own.
@@ -110,6 +115,13 @@ pub(crate) fn selects_cluster(loaded: &MergedKubeconfig, options: &ConnectOption
 /// The namespace of the selected context, which need not have a cluster.
 pub(crate) fn context_namespace(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Option<String> {
     selected_context(loaded, options).ok()?.1.namespace
+}
+
+/// The impersonation of the selected user, which also applies to a pod's service account.
+pub(crate) fn impersonation(loaded: &MergedKubeconfig, options: &ConnectOptions) -> Result<AuthInfo, ConnectError> {
+    let name = options.user.clone().or(selected_context(loaded, options)?.1.user);
+    let user = name.map(|name| loaded.users.find("user", &name, options.user.is_some())).transpose()?;
+    Ok(without_credentials(user.unwrap_or_default()))
 }
 
 /// Selects the context, cluster and user. Entries must exist, except that `--server` makes the context's cluster
