@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use kube::config::{AuthInfo, Cluster};
 use serde_json::{Value, json};
 
-use super::{MergedKubeconfig, SelectedContext, choose, context_namespace, load, selects_cluster};
+use super::{MergedKubeconfig, SelectedContext, choose, context_namespace, impersonation, load, selects_cluster};
 use crate::cluster::client::config::override_cluster;
 use crate::cluster::client::credentials::override_user;
 use crate::cluster::client::environment::Environment;
@@ -28,6 +28,8 @@ pub(crate) struct ChildKubeconfig {
     pub files: Option<Vec<PathBuf>>,
     pub prefers_copy: bool,
     server: Option<String>,
+    user: Option<String>,
+    namespace: String,
 }
 
 impl ChildKubeconfig {
@@ -37,9 +39,8 @@ impl ChildKubeconfig {
         let stored = [json!(selected.cluster), json!(selected.user)];
         override_cluster(&mut selected.cluster, options);
         override_user(&mut selected.user, options);
-        let own_namespace = selected.namespace.clone().or_else(|| environment.pod_namespace());
-        let own_namespace = own_namespace.as_deref().unwrap_or("default");
-        let namespace = options.namespace.as_deref().unwrap_or(own_namespace);
+        let namespace = options.namespace.clone().or(selected.namespace).or_else(|| environment.pod_namespace());
+        let namespace = namespace.unwrap_or_else(|| "default".to_owned());
 
         let name = selected.context.as_deref().unwrap_or(OWN_NAME);
         let mut copy = json!({"apiVersion": "v1", "kind": "Config", "current-context": name});
@@ -61,17 +62,25 @@ impl ChildKubeconfig {
         contexts.insert(name, context);
         copy["contexts"] = list("context", contexts);
 
-        // A copy stops working when its ID token expires, which is worse than another default namespace.
+        // With the files, `kubectl config use-context` would redirect a running child. But a copy stops working when
+        // its ID token expires.
         let can_refresh = selected.user.auth_provider.is_some_and(|oidc| oidc.config.contains_key(REFRESH_TOKEN));
-        let prefers_copy = !is_same || (namespace != own_namespace && !can_refresh);
+        let prefers_copy = !is_same || !can_refresh;
         let files = is_same.then(|| loaded.files.iter().filter_map(|path| std::path::absolute(path).ok()).collect());
-        Ok(Self { context: selected.context, copy, files, prefers_copy, server: selected.cluster.server })
+        let (server, user) = (selected.cluster.server, selected.user_name);
+        Ok(Self { context: selected.context, copy, files, prefers_copy, server, user, namespace })
     }
 
-    /// The same context as the files have it now, or the first copy if they no longer lead to its server.
+    /// The same context and namespace with the current credentials, or the first copy if the server or user has changed.
     pub(crate) fn reread(&self, options: &ConnectOptions, environment: &Environment) -> Self {
-        let options = ConnectOptions { context: self.context.clone(), ..options.clone() };
-        let current = Self::read(&options, environment).ok().filter(|current| current.server == self.server);
+        let options = ConnectOptions {
+            context: self.context.clone(),
+            namespace: Some(self.namespace.clone()),
+            ..options.clone()
+        };
+        let current = Self::read(&options, environment)
+            .ok()
+            .filter(|current| current.server == self.server && current.user == self.user);
         current.unwrap_or_else(|| Self { files: None, prefers_copy: true, ..self.clone() })
     }
 }
@@ -96,7 +105,10 @@ fn select(
             ..Cluster::default()
         },
         user_name: None,
-        user: AuthInfo { token_file: path("token").filter(|_| options.token.is_none()), ..AuthInfo::default() },
+        user: AuthInfo {
+            token_file: path("token").filter(|_| options.token.is_none()),
+            ..impersonation(loaded, options)?
+        },
         namespace: context_namespace(loaded, options),
     })
 }
@@ -162,16 +174,17 @@ mod tests {
     }
 
     #[test]
-    fn the_files_are_used_while_they_select_the_same_context() {
+    fn only_new_credentials_change_the_selection() {
         let (dir, environment) = (tempfile::tempdir().unwrap(), Environment::default());
-        let options = write(&dir, CONFIG);
-        let first = ChildKubeconfig::read(&options, &environment).unwrap();
-        assert_eq!((&first.files, first.prefers_copy), (&Some(vec![dir.path().join("config")]), false));
-        for changed in [CONFIG.replace("context: a", "context: b"), CONFIG.replace("//one", "//two"), String::new()] {
-            write(&dir, &changed);
-            let child = first.reread(&options, &environment);
+        let first = ChildKubeconfig::read(&write(&dir, CONFIG), &environment).unwrap();
+        assert_eq!((&first.files, first.prefers_copy), (&Some(vec![dir.path().join("config")]), true));
+        let reread = |config: String| first.reread(&write(&dir, &config), &environment);
+        for (old, new) in [("context: a", "context: b"), ("//one", "//two"), ("ann", "bob"), (CONFIG, "")] {
+            let child = reread(CONFIG.replace(old, new));
             assert_eq!((&child.copy, child.files, child.prefers_copy), (&first.copy, None, true));
         }
+        assert_eq!(reread(CONFIG.replacen("user: ann", "user: ann, namespace: other", 1)).copy, first.copy);
+        assert_eq!(reread(CONFIG.replace("s3cret", "new")).copy["users"][0]["user"]["token"], "new");
     }
 
     #[test]
