@@ -9,11 +9,12 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use self::task::{ResponderTaskResult, ResponderTaskRunner};
+use self::task::{EvictionUpdates, ResponderTaskResult, ResponderTaskRunner};
 use crate::clock::Clock;
 use crate::cluster::eviction::assignments::{Assignment, KubeAssignments};
 use crate::cluster::{KubeLifecycle, WatchEvent};
 use crate::core::eviction::objects::EvictionView;
+use crate::core::model::pod::PodUid;
 use crate::core::respond::event::{Event, ResponderTaskState, ResponderTotals};
 use crate::core::respond::task::is_active_responder;
 use crate::core::run::event::Level;
@@ -74,10 +75,9 @@ impl<H: Hook> Responder<'_, H> {
                     let may_start = *shutdown.borrow() == ShutdownPhase::Running;
                     let needs_task = |new: &Assignment| may_start && is_active_responder(&new.eviction, self.name);
                     for assignment in dispatcher.dispatch(change).into_iter().filter(needs_task) {
-                        let (sender, updates) = watch::channel(Some(assignment.eviction.clone()));
-                        dispatcher.running.insert(assignment.eviction.uid.clone(), sender);
+                        let (updates, predecessors) = dispatcher.register(&assignment.eviction);
                         let runner = ResponderTaskRunner { responder: self, on_event, assignment };
-                        tasks.push(runner.run(updates, shutdown.clone()));
+                        tasks.push(runner.run(predecessors, updates, shutdown.clone()));
                     }
                 }
                 Some(ResponderTaskResult { uid, state, pod }) = tasks.next() => {
@@ -95,13 +95,33 @@ impl<H: Hook> Responder<'_, H> {
 /// Routes watch events to the tasks, by Eviction UID.
 #[derive(Default)]
 struct Dispatcher {
-    /// Sends each running task its Eviction, or `None` once that is deleted.
-    running: BTreeMap<Box<str>, watch::Sender<Option<EvictionView>>>,
+    running: BTreeMap<Box<str>, RunningTask>,
     /// Evictions already handled or skipped.
     handled: BTreeSet<Box<str>>,
 }
 
+struct RunningTask {
+    pod: PodUid,
+    /// Sends the task its Eviction, or `None` once that is deleted. It closes when the task ends.
+    updates: watch::Sender<Option<EvictionView>>,
+}
+
 impl Dispatcher {
+    /// Returns the updates for a new task, and a future that ends with the pod's earlier tasks.
+    fn register(&mut self, eviction: &EvictionView) -> (EvictionUpdates, impl Future<Output = ()> + use<>) {
+        let pod = eviction.target.uid.clone();
+        let earlier =
+            self.running.values().filter(|task| task.pod == pod).map(|task| task.updates.clone()).collect::<Vec<_>>();
+        let (updates, receiver) = watch::channel(Some(eviction.clone()));
+        self.running.insert(eviction.uid.clone(), RunningTask { pod, updates });
+        let predecessors = async move {
+            for updates in earlier {
+                updates.closed().await;
+            }
+        };
+        (receiver, predecessors)
+    }
+
     /// Forwards a watch event to the running tasks, and returns the Evictions that have had no task yet.
     fn dispatch(&mut self, change: WatchEvent<Assignment>) -> Vec<Assignment> {
         match change {
@@ -109,7 +129,7 @@ impl Dispatcher {
                 let listed = assignments.iter().map(|assignment| &assignment.eviction.uid).collect::<BTreeSet<_>>();
                 self.handled.retain(|uid| listed.contains(uid));
                 for (_, task) in self.running.iter().filter(|(uid, _)| !listed.contains(uid)) {
-                    task.send_replace(None);
+                    task.updates.send_replace(None);
                 }
                 assignments.into_iter().filter_map(|assignment| self.forward(assignment)).collect()
             }
@@ -117,7 +137,7 @@ impl Dispatcher {
             WatchEvent::Deleted(uid) => {
                 self.handled.remove(&*uid);
                 if let Some(task) = self.running.get(&*uid) {
-                    task.send_replace(None);
+                    task.updates.send_replace(None);
                 }
                 Vec::new()
             }
@@ -128,7 +148,7 @@ impl Dispatcher {
     /// Sends the Eviction to its running task, or returns it if it has had no task yet.
     fn forward(&self, assignment: Assignment) -> Option<Assignment> {
         if let Some(task) = self.running.get(&assignment.eviction.uid) {
-            task.send_replace(Some(assignment.eviction));
+            task.updates.send_replace(Some(assignment.eviction));
             return None;
         }
         (!self.handled.contains(&assignment.eviction.uid)).then_some(assignment)

@@ -28,7 +28,7 @@ const IDLE_WAIT: Duration = Duration::from_hours(1);
 const MAX_FIELD_MANAGER_LEN: usize = 128;
 
 /// A task's Eviction as last observed; `None` once it is deleted.
-type EvictionUpdates = watch::Receiver<Option<EvictionView>>;
+pub(super) type EvictionUpdates = watch::Receiver<Option<EvictionView>>;
 
 /// Runs one responder task.
 pub(super) struct ResponderTaskRunner<'a, H> {
@@ -64,9 +64,12 @@ enum Wakeup {
 impl<H: Hook> ResponderTaskRunner<'_, H> {
     pub(super) async fn run(
         self,
+        predecessors: impl Future<Output = ()>,
         mut updates: EvictionUpdates,
         mut shutdown: watch::Receiver<ShutdownPhase>,
     ) -> ResponderTaskResult {
+        // The hook of a withdrawn eviction may still be undoing its work, which would also undo ours.
+        predecessors.await;
         let mut state = None;
         if let Some(pod) = self.read_pod(&mut shutdown).await {
             state = self.serve(pod, &mut updates, &mut shutdown).await;
@@ -97,7 +100,7 @@ impl<H: Hook> ResponderTaskRunner<'_, H> {
         updates: &mut EvictionUpdates,
         shutdown: &mut watch::Receiver<ShutdownPhase>,
     ) -> Option<ResponderTaskState> {
-        let mut task = ResponderTask::new(self.responder.name, self.assignment.eviction.clone());
+        let mut task = ResponderTask::new(self.responder.name, updates.borrow_and_update().clone()?);
         let mut running = None;
         // `Retrying` also stands for a hook that has not started yet; `has_started` distinguishes the two.
         let (mut state, mut has_started) = (ResponderTaskState::Retrying, false);

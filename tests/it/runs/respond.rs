@@ -27,13 +27,15 @@ const SECOND: &str = "second.acme.io/x";
 struct FakeHook {
     duration: Duration,
     outcome: HookOutcome,
+    /// How long it takes to stop.
+    cleanup: Duration,
     /// Entries of the form `begin POD`, `end POD` or `stop POD`.
     log: Mutex<Vec<String>>,
 }
 
 impl FakeHook {
     fn new(duration: Duration, outcome: HookOutcome) -> Self {
-        Self { duration, outcome, log: Mutex::default() }
+        Self { duration, outcome, cleanup: Duration::ZERO, log: Mutex::default() }
     }
 
     fn record(&self, action: &str, input: &HookInput) {
@@ -52,7 +54,10 @@ impl Hook for FakeHook {
         let _ = output.send(HookLine { text: "half way".to_owned(), local_only: false });
         tokio::select! {
             () = tokio::time::sleep(self.duration) => self.record("end", input),
-            _ = stop => self.record("stop", input),
+            _ = stop => {
+                tokio::time::sleep(self.cleanup).await;
+                self.record("stop", input);
+            }
         }
         HookResult { outcome: self.outcome, message: String::new() }
     }
@@ -119,6 +124,12 @@ async fn request_eviction(sandbox: &Sandbox, pod: &str) {
     sandbox.apply(object).await.unwrap();
 }
 
+async fn set_intent(sandbox: &Sandbox, pod: &str, intent: &str) {
+    let path = format!("/apis/lifecycle.k8s.io/v1alpha1/namespaces/{NAMESPACE}/evictionrequests/{pod}");
+    let body = json!({"spec": {"intent": intent}}).to_string();
+    sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
+}
+
 /// The first Eviction of a pod, or null.
 fn eviction<'a>(view: &'a ClusterSnapshot, pod: &str) -> &'a Value {
     view.get("evictions", NAMESPACE, &format!("pod-1-{pod}")).unwrap_or(&Value::Null)
@@ -183,9 +194,7 @@ async fn a_withdrawal_stops_the_hook() {
         let is_halfway =
             |view: &ClusterSnapshot| eviction(view, &pod)["status"]["responders"][0]["message"] == "half way";
         harness.sandbox.wait_until(MINUTE, is_halfway).await.expect("the line is in the status");
-        let path = format!("/apis/lifecycle.k8s.io/v1alpha1/namespaces/{NAMESPACE}/evictionrequests/{pod}");
-        let body = json!({"spec": {"intent": "Withdrawn"}}).to_string();
-        harness.sandbox.request("PATCH", &path, "application/merge-patch+json", body.into()).await.unwrap();
+        set_intent(&harness.sandbox, &pod, "Withdrawn").await;
         harness.sandbox.wait_until(MINUTE, |view| has_condition(view, &pod, "Failed")).await.expect("canceled");
         eventually("the hook to stop", async || (hook.log.lock().unwrap().len() >= 2).then_some(())).await;
         shutdown_sender.send(ShutdownPhase::Draining).unwrap();
@@ -194,6 +203,25 @@ async fn a_withdrawal_stops_the_hook() {
     assert_eq!((totals.stopped, totals.unfinished), (1, Vec::new()));
     assert_eq!(*hook.log.lock().unwrap(), [format!("begin {pod}"), format!("stop {pod}")]);
     assert!(pod_names(&harness.sandbox).contains(&pod), "the pod must not be evicted");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hook_starts_after_the_cleanup_of_the_one_before() {
+    let harness = setup(1).await;
+    let pod = pod_names(&harness.sandbox).remove(0);
+    let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);
+    let hook = FakeHook { cleanup: Duration::from_secs(8), ..FakeHook::new(MINUTE, HookOutcome::Done) };
+    let scenario = async {
+        request_eviction(&harness.sandbox, &pod).await;
+        eventually("the hook to begin", async || (!hook.log.lock().unwrap().is_empty()).then_some(())).await;
+        set_intent(&harness.sandbox, &pod, "Withdrawn").await;
+        harness.sandbox.wait_until(MINUTE, |view| has_condition(view, &pod, "Failed")).await.expect("canceled");
+        set_intent(&harness.sandbox, &pod, "Eviction").await;
+        eventually("the second hook", async || (hook.log.lock().unwrap().len() >= 3).then_some(())).await;
+        shutdown_sender.send(ShutdownPhase::Draining).unwrap();
+    };
+    tokio::join!(respond(&harness, FIRST, &hook, shutdown), scenario);
+    assert_eq!(*hook.log.lock().unwrap(), ["begin", "stop", "begin", "end"].map(|action| format!("{action} {pod}")));
 }
 
 #[tokio::test(start_paused = true)]
