@@ -282,6 +282,7 @@ pub(crate) fn manifest(error: &PreflightError) -> Option<String> {
 fn missing_permissions(missing: &MissingPermissions) -> String {
     let (names, namespace) = (missing.permissions.join(", "), &missing.namespace);
     match &missing.needed_for {
+        PermissionPurpose::Run if namespace.is_empty() => format!("no permission to {names} in all namespaces"),
         PermissionPurpose::Run => format!("no permission to {names} in namespace {namespace:?}"),
         PermissionPurpose::Adopt => {
             format!("changing the pod template requires missing permissions in namespace {namespace:?}: {names}")

@@ -275,12 +275,12 @@ pub async fn user_name(client: &kube::Client) -> Result<String, OperationError> 
 }
 
 /// Manifests that grant exactly these permissions to `user`: a Role and binding in `namespace`, and a `ClusterRole` and
-/// binding for cluster-wide permissions.
+/// binding for cluster-wide permissions. An empty namespace means all.
 ///
 /// Names are content hashes, so applying a second grant does not replace the first.
 pub(crate) fn grant_yaml(permissions: &[Permission], namespace: &str, user: &str) -> String {
     let (namespaced, cluster_wide): (Vec<Permission>, Vec<Permission>) =
-        permissions.iter().copied().partition(|permission| permission.namespaced);
+        permissions.iter().copied().partition(|permission| permission.namespaced && !namespace.is_empty());
     let mut documents = Vec::new();
     for (kind, namespace, permissions) in [("Role", Some(namespace), namespaced), ("ClusterRole", None, cluster_wide)] {
         if !permissions.is_empty() {

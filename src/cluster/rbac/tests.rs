@@ -37,6 +37,12 @@ fn an_access_review_sets_subresource_and_namespace_only_where_they_apply() {
 }
 
 #[test]
+fn a_grant_for_all_namespaces_is_cluster_wide() {
+    let grant = grant_yaml(&[permission_named("get pods")], "", "ann");
+    assert!(grant.contains("kind: ClusterRoleBinding") && !grant.contains("namespace:"), "{grant}");
+}
+
+#[test]
 fn a_grant_contains_exactly_the_given_permissions() {
     let permissions =
         ["get pods", "list pods", "patch pods/resize", "get nodes", "get deployments.apps"].map(permission_named);
