@@ -12,6 +12,7 @@ use serde_json::{Map, Value, json};
 use super::partial_pod::Pod;
 use crate::cluster::wire::annotations::MIRROR;
 use crate::cluster::wire::partial_pod::ContainerStatus;
+use crate::core::adopt::argo;
 use crate::core::eviction::conditions::{Condition, Conditions};
 use crate::core::eviction::objects::{
     ControllerRef, DriverWrite, EvictionView, Intent, Owner, OwnerRef, PodTermination, RequestView, Requester,
@@ -85,13 +86,16 @@ fn controller_ref(meta: &ObjectMeta, owner: &OwnerReference) -> Option<Controlle
     let namespace = meta.namespace.as_deref().unwrap_or_default().into();
     // Check the API version too, because other API groups use the same kind names.
     let kind = WorkloadKind::parse(&owner.kind).filter(|_| owner.api_version == WorkloadKind::APPS_API_VERSION);
-    // A Deployment's ReplicaSet is named `DEPLOYMENT-HASH`.
-    let hash = meta.labels.as_ref().and_then(|labels| labels.get("pod-template-hash"));
-    let deployment = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
-    let (kind, name) = match (kind, deployment) {
+    // A workload's ReplicaSet is named `WORKLOAD-HASH`.
+    let hash_labels = [(WorkloadKind::Deployment, "pod-template-hash"), (WorkloadKind::Rollout, argo::HASH)];
+    let workload = hash_labels.into_iter().find_map(|(kind, label)| {
+        let hash = meta.labels.as_ref()?.get(label)?;
+        Some((kind, owner.name.strip_suffix(hash.as_str())?.strip_suffix('-')?))
+    });
+    let (kind, name) = match (kind, workload) {
         _ if runs_to_completion(owner) => return None,
         (None, _) => return Some(ControllerRef::Other(owner.uid.as_str().into())),
-        (Some(WorkloadKind::ReplicaSet), Some(name)) => (WorkloadKind::Deployment, name),
+        (Some(WorkloadKind::ReplicaSet), Some(workload)) => workload,
         (Some(kind), _) => (kind, owner.name.as_str()),
     };
     Some(ControllerRef::Workload(WorkloadRef { kind, namespace, name: name.into() }))

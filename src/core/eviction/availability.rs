@@ -14,6 +14,9 @@ use crate::core::time::after;
 /// Added to `minReadySeconds`, because a condition's time is truncated to seconds.
 const TIME_PRECISION: Duration = Duration::from_secs(1);
 
+/// A pod that still exists this long after its grace period is stuck, usually on a node that is down.
+const STUCK_AFTER: Duration = Duration::from_secs(30);
+
 /// Counts of pods that are or will soon be unavailable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct UnavailablePods {
@@ -28,9 +31,11 @@ pub(crate) struct UnavailablePods {
 impl UnavailablePods {
     /// Whether one more eviction may start within `max_unavailable`. Evicting an unready pod costs no availability.
     pub(crate) const fn allows(self, reduces_availability: bool, max_unavailable: usize) -> bool {
-        let is_below_concurrency_limit = self.in_flight < max_unavailable;
-        let can_lose_ready_pod = self.missing + self.in_flight_ready < max_unavailable;
-        is_below_concurrency_limit && (!reduces_availability || can_lose_ready_pod)
+        self.in_flight < max_unavailable && (!reduces_availability || self.can_lose_ready_pod(max_unavailable))
+    }
+
+    pub(crate) const fn can_lose_ready_pod(self, max_unavailable: usize) -> bool {
+        self.missing + self.in_flight_ready < max_unavailable
     }
 
     /// Counts one more eviction in flight.
@@ -42,12 +47,17 @@ impl UnavailablePods {
 
 /// One pod of a workload.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent fields of the pod")]
 struct TrackedPod {
     name: Box<str>,
     is_ready: bool,
     ready_since: Option<Timestamp>,
     /// Neither terminating nor terminated.
     is_active: bool,
+    /// The end of its grace period, if it is being deleted.
+    deleting_at: Option<Timestamp>,
+    /// It has been orphaned or relabeled.
+    is_released: bool,
     has_node: bool,
     /// The scheduler's message if the pod is unschedulable.
     unschedulable: Option<Box<str>>,
@@ -68,21 +78,30 @@ struct WorkloadPods {
 }
 
 impl WorkloadPods {
+    /// The pods that count toward the replicas. An owner that exists replaces those that it has released.
+    fn replicas(&self) -> impl Iterator<Item = &TrackedPod> {
+        self.pods.values().filter(|pod| !pod.is_released || self.desired.is_none())
+    }
+
     fn ready(&self) -> usize {
-        self.pods.values().filter(|pod| pod.is_ready).count()
+        self.replicas().filter(|pod| pod.is_ready).count()
     }
 
     fn live(&self) -> usize {
-        self.pods.values().filter(|pod| pod.is_active).count()
+        self.replicas().filter(|pod| pod.is_active).count()
     }
 
     /// When each ready pod has been so for `minReadySeconds`.
     fn available_times(&self) -> impl Iterator<Item = Timestamp> {
         let min_ready = self.state.and_then(OwnerState::view).map(|view| view.min_ready).filter(|time| !time.is_zero());
-        self.pods.values().filter(|pod| pod.is_ready).map(move |pod| match (pod.ready_since, min_ready) {
+        self.replicas().filter(|pod| pod.is_ready).map(move |pod| match (pod.ready_since, min_ready) {
             (Some(since), Some(min_ready)) => after(since, min_ready + TIME_PRECISION),
             _ => Timestamp::MIN,
         })
+    }
+
+    fn available(&self, now: Timestamp) -> usize {
+        self.available_times().filter(|at| *at <= now).count()
     }
 
     /// Updates the counts after a pod change.
@@ -103,13 +122,14 @@ impl WorkloadPods {
         }
     }
 
-    /// Pods that are gone without a successor, while no desired count says that one will come.
-    fn unreplaced(&self) -> usize {
-        if self.desired.is_some() { 0 } else { self.expected().saturating_sub(self.live()) }
+    /// Pods that are gone without a successor. A known controller may first wait for another pod to start or end.
+    fn unreplaced(&self, now: Timestamp) -> usize {
+        let is_changing = self.available(now) < self.live() || self.replicas().any(|pod| pod.deleting_at.is_some());
+        if self.desired.is_some() && is_changing { 0 } else { self.expected().saturating_sub(self.live()) }
     }
 
     fn is_scheduling_decided(&self) -> bool {
-        let active = self.pods.values().filter(|pod| pod.is_active);
+        let active = self.replicas().filter(|pod| pod.is_active);
         let decided = active.filter(|pod| pod.has_node || pod.unschedulable.is_some());
         decided.count() >= self.expected()
     }
@@ -179,6 +199,8 @@ impl Availability {
             is_ready: pod.ready && pod.is_active(),
             ready_since: pod.ready_since,
             is_active: pod.is_active(),
+            deleting_at: pod.deleting_at,
+            is_released: pod.controller.as_ref() != Some(&controller),
             has_node: pod.node.is_some(),
             unschedulable: pod.unschedulable.clone(),
         };
@@ -202,7 +224,8 @@ impl Availability {
     /// follow, so it is read again only while it lacks pods.
     pub(crate) fn to_read(&self) -> Vec<(ControllerRef, Vec<OwnerRef>)> {
         let due = self.workloads.iter().filter(|(controller, workload)| {
-            matches!(controller, ControllerRef::Workload(_)) || workload.state.is_none() || workload.unreplaced() > 0
+            let has_count = matches!(controller, ControllerRef::Workload(_)) || workload.desired.is_some();
+            has_count || workload.state.is_none() || workload.unreplaced(self.now) > 0
         });
         due.map(|(controller, workload)| (controller.clone(), workload.owners.iter().cloned().collect())).collect()
     }
@@ -224,16 +247,15 @@ impl Availability {
 
     /// Desired replicas that are not available. A surplus in one workload does not offset a shortage in another.
     pub(crate) fn missing(&self) -> usize {
-        let available = |workload: &WorkloadPods| workload.available_times().filter(|at| *at <= self.now).count();
-        self.workloads.values().map(|workload| workload.expected().saturating_sub(available(workload))).sum()
+        self.workloads.values().map(|workload| workload.expected().saturating_sub(workload.available(self.now))).sum()
     }
 
     /// The number of missing pods that may never be replaced, and their owners as `KIND/NAME`.
     pub(crate) fn unreplaced(&self) -> (usize, Vec<String>) {
-        let short = self.workloads.values().filter(|workload| workload.unreplaced() > 0);
+        let short = self.workloads.values().filter(|workload| workload.unreplaced(self.now) > 0);
         let name = |owner: &OwnerRef| format!("{}/{}", owner.kind.to_lowercase(), owner.name);
         let names = short.clone().flat_map(|workload| &workload.owners).map(name).collect();
-        (short.map(WorkloadPods::unreplaced).sum(), names)
+        (short.map(|workload| workload.unreplaced(self.now)).sum(), names)
     }
 
     /// Whether every replacement pod exists and is scheduled or unschedulable.
@@ -247,9 +269,18 @@ impl Availability {
         pods.filter_map(|pod| Some(format!("cannot schedule {}: {}", pod.name, pod.unschedulable.as_deref()?)))
     }
 
+    fn pod(&self, uid: &PodUid) -> Option<&TrackedPod> {
+        self.workloads.values().find_map(|workload| workload.pods.get(uid))
+    }
+
+    /// Whether a workload's pod has outlasted its grace period. It then counts only as a missing replica, if it is one.
+    pub(crate) fn is_stuck(&self, uid: &PodUid) -> bool {
+        self.pod(uid).and_then(|pod| pod.deleting_at).is_some_and(|at| after(at, STUCK_AFTER) <= self.now)
+    }
+
     /// Whether the pod is ready; `None` if it belongs to no tracked workload.
     fn readiness(&self, uid: &PodUid) -> Option<bool> {
-        self.workloads.values().find_map(|workload| workload.pods.get(uid)).map(|pod| pod.is_ready)
+        self.pod(uid).map(|pod| pod.is_ready)
     }
 
     pub(crate) fn is_ready(&self, uid: &PodUid) -> bool {

@@ -7,6 +7,8 @@ use std::time::Duration;
 pub struct OwnerView {
     /// `None` for a kind that kapr does not know.
     pub replicas: Option<usize>,
+    /// For a ReplicaSet with replicas, those of its Deployment or Argo Rollout, from an annotation.
+    pub controller_replicas: Option<usize>,
     /// `spec.minReadySeconds`.
     pub min_ready: Duration,
     pub has_controller: bool,
@@ -37,14 +39,19 @@ impl OwnerState {
         let min_ready = found().chain(self.view()).map(|view| view.min_ready).max().unwrap_or_default();
         let replicas = match self {
             Self::Found(deployment) => {
-                let orphaned = found().filter(|set| !set.has_controller).filter_map(|set| set.replicas).sum();
-                deployment.replicas.max(Some(orphaned))
+                let orphaned = found().filter(|set| !set.has_controller).map(|set| set.replicas);
+                orphaned.chain([deployment.replicas]).sum()
             }
             _ if sets.contains(&Self::Unreadable) => return Self::Unreadable,
             _ if found().next().is_none() => return self,
-            Self::Unreadable | Self::Gone => found().map(|set| set.replicas).sum(),
+            // The sum alone lacks a new ReplicaSet that has no pod yet.
+            Self::Unreadable | Self::Gone => {
+                let annotated =
+                    found().filter(|set| set.has_controller).filter_map(|set| set.controller_replicas).max();
+                annotated.max(found().map(|set| set.replicas).sum())
+            }
         };
-        Self::Found(OwnerView { replicas, min_ready, has_controller: false })
+        Self::Found(OwnerView { replicas, min_ready, ..OwnerView::default() })
     }
 }
 
@@ -62,7 +69,7 @@ mod tests {
     #[rstest]
     #[case::surge(found(3, false), &[found(3, true), found(1, true)], found(3, false))]
     #[case::orphaned(Gone, &[found(4, false)], found(4, false))]
-    #[case::name_taken(found(1, false), &[found(4, false)], found(4, false))]
+    #[case::name_taken(found(1, false), &[found(4, false)], found(5, false))]
     #[case::only_the_sets_are_readable(Unreadable, &[found(2, true), Gone], found(2, false))]
     #[case::orphan_is_unreadable(Gone, &[Unreadable], Unreadable)]
     #[case::all_gone(Gone, &[Gone], Gone)]
@@ -72,5 +79,11 @@ mod tests {
         #[case] expected: OwnerState,
     ) {
         assert_eq!(deployment.with_replica_sets(sets), expected);
+    }
+
+    #[test]
+    fn a_replica_set_knows_the_replicas_of_its_unreadable_deployment() {
+        let old = OwnerView { controller_replicas: Some(2), ..found(1, true).view().unwrap() };
+        assert_eq!(Unreadable.with_replica_sets(&[OwnerState::Found(old)]), found(2, false));
     }
 }

@@ -93,7 +93,7 @@ fn a_replacement_counts_after_min_ready_seconds() {
     let at = |second| Timestamp::from_second(second).unwrap();
     let mut availability = Availability::default();
     availability.replace(&[pod(0, true), TargetPod { ready_since: Some(at(100)), ..pod(1, true) }], |_| true);
-    let view = OwnerView { replicas: Some(2), min_ready: Duration::from_secs(20), has_controller: false };
+    let view = OwnerView { replicas: Some(2), min_ready: Duration::from_secs(20), ..OwnerView::default() };
     availability.set_state(&controller("web"), OwnerState::Found(view));
     availability.advance(at(120));
     assert_eq!((availability.missing(), availability.next_change()), (1, Some(at(121))));
@@ -120,6 +120,26 @@ fn a_terminating_pod_stands_for_its_replacement_if_the_count_is_unknown() {
     availability.replace(&[pod(0, true), terminating], |_| true);
     availability.remove(&uid(1));
     assert!(!availability.may_evict(&uid(0), &evicting(&[]), 1));
+}
+
+#[test]
+fn a_relabeled_pod_is_no_replica() {
+    let mut availability = Availability::default();
+    availability.replace(&[pod(0, true), pod(1, true)], |_| true);
+    availability.set_desired(&controller("web"), Some(2));
+    availability.update(&TargetPod { controller: None, ..pod(1, true) });
+    assert!(!availability.may_evict(&uid(0), &evicting(&[]), 1));
+}
+
+#[test]
+fn a_known_controller_may_wait_for_a_pod_before_it_creates_the_next() {
+    let terminating = TargetPod { deleting_at: Some(Timestamp::UNIX_EPOCH), ..pod(0, true) };
+    for (pod, unreplaced) in [(pod(0, false), 0), (terminating, 0), (pod(0, true), 1)] {
+        let mut availability = Availability::default();
+        availability.replace(&[pod], |_| true);
+        availability.set_desired(&controller("web"), Some(2));
+        assert_eq!(availability.unreplaced().0, unreplaced);
+    }
 }
 
 #[derive(Clone, Copy, Debug)]

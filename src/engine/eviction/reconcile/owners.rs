@@ -21,12 +21,18 @@ pub(super) async fn read(
     mut owners: Vec<OwnerRef>,
 ) -> Result<OwnerReading, ClusterError> {
     let is_known_kind = matches!(controller, ControllerRef::Workload(_));
-    if let ControllerRef::Workload(workload) = &controller {
-        owners.retain(|_| workload.kind.has_replica_sets());
-        let (api_version, kind) = (WorkloadKind::APPS_API_VERSION.into(), workload.kind.name().into());
-        owners.insert(0, OwnerRef { api_version, kind, name: workload.name.as_str().into() });
-    }
     let (mut states, mut denial) = (Vec::new(), None);
+    match &controller {
+        // Its ReplicaSets stand in for it. With blue-green or traffic routing, they add up to more than its replicas,
+        // and the pods of one cannot serve for the other.
+        ControllerRef::Workload(workload) if workload.kind == WorkloadKind::Rollout => states.push(OwnerState::Gone),
+        ControllerRef::Workload(workload) => {
+            owners.retain(|_| workload.kind.has_replica_sets());
+            let (api_version, kind) = (WorkloadKind::APPS_API_VERSION.into(), workload.kind.name().into());
+            owners.insert(0, OwnerRef { api_version, kind, name: workload.name.as_str().into() });
+        }
+        ControllerRef::Other(_) => {}
+    }
     for owner in &owners {
         states.push(match lifecycle.owner(namespace, owner).await {
             Ok(view) => view.map_or(OwnerState::Gone, OwnerState::Found),
