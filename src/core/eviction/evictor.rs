@@ -27,6 +27,8 @@ const ACCEPTED_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Delay before repeating an eviction that found no pod, while the watch still shows it.
 const GONE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
+const HELD_MESSAGE: &str = "waiting for ready pods before the deletion";
+
 /// The response of the eviction subresource.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EvictResponse {
@@ -51,6 +53,8 @@ pub(super) struct Evictor {
     pub was_accepted: bool,
     /// Retries at a fixed interval, without the backoff of Kubernetes' evictor.
     pub has_fixed_interval: bool,
+    /// Makes no attempt, because the deletion would exceed `--max-unavailable`.
+    pub is_held: bool,
 }
 
 impl Evictor {
@@ -88,6 +92,12 @@ impl Evictor {
         }
         if let Some(pending) = &self.pending_message {
             return report(pending.clone(), None, None);
+        }
+        if self.is_held {
+            if &*entry.message != HELD_MESSAGE || heartbeat_due.is_none_or(|due| due <= now) {
+                return report(HELD_MESSAGE.to_owned(), None, None);
+            }
+            return EvictionAction { write: None, requeue_at: heartbeat_due };
         }
         if self.next_try.is_none_or(|at| at <= now) {
             return EvictionAction::write(Write::Evict(target.clone()));

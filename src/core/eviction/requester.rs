@@ -97,6 +97,25 @@ impl PodEviction {
         self.evictor.has_fixed_interval = true;
     }
 
+    /// Keeps kapr from deleting the pod. The cluster's own evictor cannot be held.
+    pub(crate) fn set_held(&mut self, is_held: bool) {
+        self.evictor.is_held = is_held && self.can_be_held();
+    }
+
+    pub(crate) const fn is_held(&self) -> bool {
+        self.evictor.is_held
+    }
+
+    /// Whether the eviction has started, and it is still up to kapr to delete the pod.
+    pub(crate) fn can_be_held(&self) -> bool {
+        self.desired == DesiredEviction::Evict && self.is_driving() && !self.was_accepted()
+    }
+
+    /// Whether the API server has accepted kapr's deletion of the pod.
+    pub(crate) const fn was_accepted(&self) -> bool {
+        self.evictor.was_accepted
+    }
+
     pub(super) fn retry_delay(&self, attempts: u32) -> Duration {
         self.evictor.retry_delay(attempts)
     }

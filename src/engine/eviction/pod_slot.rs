@@ -25,6 +25,8 @@ const SLOW_CONTROLLER_GRACE: Duration = Duration::from_secs(25);
 pub(super) struct PodSlot {
     pub eviction: PodEviction,
     pub is_writing: bool,
+    /// The write in flight calls the eviction subresource.
+    pub is_deleting: bool,
     /// An event arrived since the last reconcile.
     pub dirty: bool,
     /// When to reconcile if no event arrives.
@@ -49,6 +51,7 @@ impl PodSlot {
         Self {
             eviction,
             is_writing: false,
+            is_deleting: false,
             dirty: true,
             requeue_at: None,
             backoff_until: None,

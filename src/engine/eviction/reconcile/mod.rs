@@ -1,5 +1,6 @@
 //! The eviction reconcile loop.
 
+mod admission;
 mod owners;
 mod polling;
 
@@ -26,7 +27,7 @@ use crate::core::eviction::in_memory;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{Target, TargetPod};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, conclude};
-use crate::core::eviction::requester::{DesiredEviction, PodEviction};
+use crate::core::eviction::requester::PodEviction;
 use crate::core::eviction::status::pod_event;
 use crate::core::eviction::write::Write;
 use crate::core::model::pod::PodUid;
@@ -180,6 +181,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn reconcile(&mut self, now: Timestamp) {
         self.availability.advance(now);
         self.check_controllers(now);
+        self.release_holds();
         self.start_evictions();
         self.reconcile_due(now);
         // A pod that finished without a write lets the next eviction start, and no event would trigger that.
@@ -201,59 +203,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         }
     }
 
-    /// Starts as many evictions as `--max-unavailable` allows. Returns whether any started.
-    fn start_evictions(&mut self) -> bool {
-        if self.stopped.is_some() || !self.knows_desired_replicas() {
-            return false;
-        }
-        let counts_as_evicting = |uid: &PodUid, slot: &PodSlot| {
-            // Until the pod watch shows that an evicted pod is no longer ready, it is not counted as a missing replica.
-            let has_stale_readiness = slot.is_evicted() && self.availability.is_ready(uid);
-            slot.eviction.is_in_flight() || has_stale_readiness
-        };
-        let evicting = self.pods.iter().filter(|(uid, slot)| counts_as_evicting(uid, slot)).map(|(uid, _)| uid);
-        let mut unavailable = self.availability.unavailable(evicting);
-        let (mut has_started, now) = (false, self.runner.clock.now());
-        let is_queued =
-            |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
-        let queued = self.eviction_order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
-        let mut queued = queued.collect::<Vec<_>>();
-        // Resume the evictions of an earlier process first.
-        queued.sort_by_key(|(has_request, _)| !has_request);
-        for (has_request, uid) in queued {
-            let Some(slot) = self.pods.get_mut(&uid) else { continue };
-            let observation = self.cache.observe(&slot.eviction.target, now);
-            // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
-            // evicting.
-            let is_exempt = observation.is_terminated() || (has_request && self.spec.mode == Mode::Request);
-            let reduces_availability = self.availability.reduces_availability(&uid);
-            let is_allowed = self.spec.max_unavailable.is_none_or(|max| unavailable.allows(reduces_availability, max));
-            if !is_exempt && !is_allowed {
-                continue;
-            }
-            unavailable.add(reduces_availability);
-            // kapr acts as the eviction controller in drive mode, and in API mode, whose objects are only in the cache.
-            if self.spec.mode != Mode::Request {
-                slot.eviction.drive(&observation);
-            }
-            slot.eviction.desired = DesiredEviction::Evict;
-            slot.dirty = true;
-            has_started = true;
-        }
-        has_started
-    }
-
-    /// Whether our request for this pod already exists.
-    fn has_request(&self, uid: &PodUid, now: Timestamp) -> bool {
-        let Some(PodSlot { eviction, .. }) = self.pods.get(uid) else { return false };
-        let mut requests = self.cache.observe(&eviction.target, now).requests.iter();
-        requests.any(|request| request.name == eviction.request_name && request.wants_eviction())
-    }
-
     /// Reconciles one pod and emits its status.
     fn reconcile_pod(&mut self, uid: &PodUid, now: Timestamp) {
+        let is_held = self.must_hold(uid);
         loop {
             let Some(slot) = self.pods.get_mut(uid) else { return };
+            slot.eviction.set_held(is_held);
             let observation = self.cache.observe(&slot.eviction.target, now);
             let step = slot.eviction.reconcile(&observation);
             (slot.dirty, slot.requeue_at) = (false, step.next.requeue_at);
@@ -274,7 +229,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
             if self.spec.mode == Mode::Api && in_memory::apply(&mut self.cache, &write, now) {
                 continue;
             }
-            slot.is_writing = true;
+            (slot.is_writing, slot.is_deleting) = (true, matches!(write, Write::Evict(_)));
             self.send(uid, write);
             return;
         }
@@ -291,7 +246,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     fn on_write_response(&mut self, uid: &PodUid, write: &Write, written: LifecycleWriteResult) {
         let now = self.runner.clock.now();
         let Some(slot) = self.pods.get_mut(uid) else { return };
-        (slot.is_writing, slot.dirty) = (false, true);
+        (slot.is_writing, slot.is_deleting, slot.dirty) = (false, false, true);
         let is_same_version =
             |version: &str| write.object().is_some_and(|object| object.version.as_deref() == Some(version));
         match written {

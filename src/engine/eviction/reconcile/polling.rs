@@ -23,16 +23,13 @@ use crate::engine::eviction::watches::Watches;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Poll interval for values that rarely change.
-const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(30);
-
-/// Postpones the next PDB poll while one is in flight. Its response sets the actual time.
+/// Postpones the next poll while one is in flight. Its response sets the actual time.
 const IN_FLIGHT_POSTPONEMENT: Duration = Duration::from_secs(50);
 
 /// How long to wait for a replacement pod to become ready before telling the user.
 const REPLACEMENT_NOTICE_DELAY: Duration = Duration::from_secs(30);
 
-/// Timeout for a replacement pod to be created, if no desired replica count says that one will be.
+/// Timeout for a replacement pod to be created.
 const CREATION_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Timeout for the last replacement pods to be scheduled.
@@ -114,10 +111,13 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.replica_poll.is_known || !self.tracks_availability()
     }
 
-    /// Polls the workloads' desired replicas while pods are queued.
+    /// Polls the workloads' desired replicas while they can still keep a pod from being deleted.
     pub(super) fn poll_desired_replicas(&mut self, now: Timestamp) {
-        let has_queued = self.pods.values().any(|slot| slot.eviction.desired == DesiredEviction::Queued);
-        if !has_queued || self.stopped.is_some() || !self.tracks_availability() {
+        let is_undecided = |slot: &PodSlot| {
+            slot.eviction.desired == DesiredEviction::Queued
+                || slot.eviction.can_be_held() && !self.availability.is_stuck(&slot.eviction.target.uid)
+        };
+        if !self.pods.values().any(is_undecided) || self.stopped.is_some() || !self.tracks_availability() {
             (self.replica_poll.due, self.replica_poll.notify_at, self.replica_poll.give_up_at) = (None, None, None);
             return;
         }
@@ -128,8 +128,7 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         if self.replica_poll.due.is_some_and(|due| now < due) {
             return;
         }
-        // Postpones the next poll while this one is in flight. Its response sets the actual time.
-        self.replica_poll.due = Some(after(now, SLOW_POLL_INTERVAL * 2));
+        self.replica_poll.due = Some(after(now, IN_FLIGHT_POSTPONEMENT));
         let (runner, workloads) = (self.runner, self.availability.to_read());
         self.in_flight.push(Box::pin(async move {
             let mut readings = Vec::new();
@@ -144,8 +143,6 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
     }
 
     fn on_desired_replicas(&mut self, now: Timestamp, response: Result<Vec<OwnerReading>, ClusterError>) {
-        let has_shortage = self.replica_poll.notify_at.is_some();
-        let mut interval = if has_shortage { POLL_INTERVAL } else { SLOW_POLL_INTERVAL };
         match response {
             Ok(readings) => {
                 for OwnerReading { controller, state, denial } in readings {
@@ -158,26 +155,25 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
                 self.replica_poll.is_known = true;
             }
             Err(error) => {
-                interval = POLL_INTERVAL;
                 if !self.replica_poll.is_known {
                     self.notice(Level::Warning, format!("{error}; evictions wait until the replica count is known"));
                 }
             }
         }
-        self.replica_poll.due = Some(after(now, interval));
+        self.replica_poll.due = Some(after(now, POLL_INTERVAL));
     }
 
     /// Stops if only pods that may never be replaced keep the evictions waiting. Continuing instead would take down a
     /// workload whose controller is broken.
     fn limit_wait_for_creation(&mut self, now: Timestamp) {
         let (count, owners) = self.availability.unreplaced();
-        let is_evicting = self.pods.values().any(|slot| slot.eviction.is_in_flight());
+        let is_evicting = self.pods.values().any(|slot| self.is_progressing(slot));
         if is_evicting || self.spec.max_unavailable.is_none_or(|max| count < max) {
             self.replica_poll.give_up_at = None;
         } else if *self.replica_poll.give_up_at.get_or_insert(after(now, CREATION_TIMEOUT)) <= now {
             let (owners, seconds) = (owners.join(", "), CREATION_TIMEOUT.as_secs());
             let message = format!(
-                "{owners} created no replacement within {seconds}s; if none is expected, raise --max-unavailable"
+                "{owners} created no replacement within {seconds}s; check its events, or if none is expected, raise --max-unavailable"
             );
             self.stop(EvictStopReason::Refused { message });
         }
@@ -185,14 +181,10 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
 
     /// Reports once that evictions are waiting only for unready pods.
     fn report_shortage(&mut self, now: Timestamp) {
-        let is_evicting = self.pods.values().any(|slot| slot.eviction.is_in_flight());
+        let is_evicting = self.pods.values().any(|slot| self.is_progressing(slot));
         if is_evicting || self.availability.missing() == 0 {
             (self.replica_poll.notify_at, self.replica_poll.is_notified) = (None, false);
             return;
-        }
-        if self.replica_poll.notify_at.is_none() {
-            // Poll soon: the shortage may only mean that a workload has scaled down.
-            self.replica_poll.due = self.replica_poll.due.map(|due| due.min(after(now, POLL_INTERVAL)));
         }
         // If nothing was evicted yet, the unready pods are not replacements: report at once.
         let delay = if !self.pods.values().any(PodSlot::is_evicted) {

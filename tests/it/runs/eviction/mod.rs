@@ -2,6 +2,7 @@
 //! availability. Most use drive mode, in which kapr does the work of the cluster's eviction controllers.
 
 mod api_mode;
+mod availability;
 mod timeouts;
 
 use std::sync::Arc;

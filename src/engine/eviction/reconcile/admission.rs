@@ -1,0 +1,91 @@
+//! Applies `--max-unavailable` twice: when an eviction starts, and before the pod is deleted. Responders and PDBs can
+//! put a long time between the two.
+
+use jiff::Timestamp;
+
+use super::EvictionLoop;
+use crate::cluster::eviction::Lifecycle;
+use crate::core::eviction::mode::Mode;
+use crate::core::eviction::requester::DesiredEviction;
+use crate::core::model::pod::PodUid;
+use crate::engine::eviction::pod_slot::PodSlot;
+
+impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
+    /// Starts as many evictions as `--max-unavailable` allows. Returns whether any started.
+    pub(super) fn start_evictions(&mut self) -> bool {
+        if self.stopped.is_some() || !self.knows_desired_replicas() {
+            return false;
+        }
+        let counts_as_evicting = |uid: &PodUid, slot: &PodSlot| {
+            // Until the pod watch shows that an evicted pod is no longer ready, it is not counted as a missing replica.
+            let has_stale_readiness = slot.is_evicted() && self.availability.is_ready(uid);
+            self.is_progressing(slot) || has_stale_readiness
+        };
+        let evicting = self.pods.iter().filter(|(uid, slot)| counts_as_evicting(uid, slot)).map(|(uid, _)| uid);
+        let mut unavailable = self.availability.unavailable(evicting);
+        let (mut has_started, now) = (false, self.runner.clock.now());
+        let is_queued =
+            |uid: &&PodUid| self.pods.get(uid).is_some_and(|slot| slot.eviction.desired == DesiredEviction::Queued);
+        let queued = self.eviction_order().filter(is_queued).map(|uid| (self.has_request(uid, now), uid.clone()));
+        let mut queued = queued.collect::<Vec<_>>();
+        // Resume the evictions of an earlier process first.
+        queued.sort_by_key(|(has_request, _)| !has_request);
+        for (has_request, uid) in queued {
+            let Some(slot) = self.pods.get_mut(&uid) else { continue };
+            let observation = self.cache.observe(&slot.eviction.target, now);
+            // `--max-unavailable` does not apply to a terminated pod, or to one that the controllers are already
+            // evicting.
+            let is_exempt = observation.is_terminated() || (has_request && self.spec.mode == Mode::Request);
+            let reduces_availability = self.availability.reduces_availability(&uid);
+            let is_allowed = self.spec.max_unavailable.is_none_or(|max| unavailable.allows(reduces_availability, max));
+            if !is_exempt && !is_allowed {
+                continue;
+            }
+            unavailable.add(reduces_availability);
+            // kapr acts as the eviction controller in drive mode, and in API mode, whose objects are only in the cache.
+            if self.spec.mode != Mode::Request {
+                slot.eviction.drive(&observation);
+            }
+            slot.eviction.desired = DesiredEviction::Evict;
+            slot.dirty = true;
+            has_started = true;
+        }
+        has_started
+    }
+
+    /// Whether our request for this pod already exists.
+    fn has_request(&self, uid: &PodUid, now: Timestamp) -> bool {
+        let Some(PodSlot { eviction, .. }) = self.pods.get(uid) else { return false };
+        let mut requests = self.cache.observe(&eviction.target, now).requests.iter();
+        requests.any(|request| request.name == eviction.request_name && request.wants_eviction())
+    }
+
+    /// Whether the eviction counts toward the concurrent ones. A held one must not, because it may wait for the
+    /// eviction of an unready pod.
+    pub(super) fn is_progressing(&self, PodSlot { eviction, .. }: &PodSlot) -> bool {
+        eviction.is_in_flight() && !eviction.is_held() && !self.availability.is_stuck(&eviction.target.uid)
+    }
+
+    /// Whether deleting this pod now would exceed `--max-unavailable`.
+    pub(super) fn must_hold(&self, uid: &PodUid) -> bool {
+        let can_be_held = self.pods.get(uid).is_some_and(|slot| slot.eviction.can_be_held());
+        let Some(max) = self.spec.max_unavailable.filter(|_| can_be_held && self.availability.is_ready(uid)) else {
+            return false;
+        };
+        // The pod watch may not show these deletions yet.
+        let deleted = self.pods.iter().filter(|(_, slot)| slot.is_deleting || slot.eviction.was_accepted());
+        let unobserved = deleted.map(|(uid, _)| uid).filter(|uid| self.availability.is_ready(uid));
+        !self.availability.unavailable(unobserved).can_lose_ready_pod(max)
+    }
+
+    /// Lets held evictions continue once the pods allow it, before any new one starts.
+    pub(super) fn release_holds(&mut self) {
+        let released = self.pods.iter().filter(|(uid, slot)| slot.eviction.is_held() && !self.must_hold(uid));
+        for uid in released.map(|(uid, _)| uid.clone()).collect::<Vec<_>>() {
+            if let Some(slot) = self.pods.get_mut(&uid) {
+                slot.eviction.set_held(false);
+                slot.dirty = true;
+            }
+        }
+    }
+}
