@@ -83,12 +83,25 @@ pub(crate) fn desired_resources(
                         applied.set(key, spec.get(key));
                     }
                 }
+                if container.is_some_and(|container| container.has_claimed_limits) {
+                    let targets = std::iter::once(&run.started.target).chain(run.superseded_targets.iter().rev());
+                    let resized = targets.filter_map(|target| target.get(name)).map(|target| baseline.overlaid(target));
+                    applied = with_limits_before(applied, std::iter::once(*baseline).chain(resized));
+                }
                 applied
             }
         };
         (name.clone(), resources)
     };
     recorded.baseline.iter().map(container_values).collect()
+}
+
+/// With DRA claims, status does not show the limits from before a pending resize. Takes those of the first `recorded`
+/// values that have the applied requests, so the result is the same once the withdrawal is in the spec.
+fn with_limits_before(applied: Resources, mut recorded: impl Iterator<Item = Resources>) -> Resources {
+    recorded
+        .find(|values| applied.overlaid(values).requests == applied.requests)
+        .map_or(applied, |values| applied.overlaid(&values))
 }
 
 /// The keys to patch so that the spec matches the desired resources.
@@ -141,4 +154,26 @@ fn restarting_containers<'a>(
         view.containers.get(name.as_str()).is_some_and(|c| c.restarts_for(&resources.changes_from(&before)))
     };
     targets.filter(restarts).map(|(name, _)| name.as_str())
+}
+
+#[cfg(test)]
+mod tests {
+    use rstest::rstest;
+
+    use super::*;
+    use crate::core::testing::parse_resources;
+
+    #[rstest]
+    #[case::pending_increase("1Gi", "8Gi", "2Gi")]
+    #[case::withdrawn("1Gi", "2Gi", "2Gi")]
+    #[case::pending_rollback("4Gi", "2Gi", "8Gi")]
+    fn a_withdrawal_restores_the_limit_that_claims_hide(
+        #[case] request: &str,
+        #[case] spec: &str,
+        #[case] limit: &str,
+    ) {
+        let memory = |request, limit| parse_resources(&format!("requests.memory={request},limits.memory={limit}"));
+        let recorded = [memory("1Gi", "2Gi"), memory("4Gi", "8Gi")];
+        assert_eq!(with_limits_before(memory(request, spec), recorded.into_iter()), memory(request, limit));
+    }
 }

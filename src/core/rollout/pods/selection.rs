@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::counts::PodCounts;
 use super::state::{PodProgress, SpecMatches, TrackedRunPod};
 use crate::core::journal::{Entry, PodDisposition, Run, SelectedPod};
-use crate::core::model::pod::{ContainerView, PodUid, PodView};
+use crate::core::model::pod::{ContainerView, PodUid, PodView, QosClass};
 use crate::core::model::pod_health;
 use crate::core::model::resize;
 use crate::core::model::resources::{ContainerResources, ResourceKey, Resources};
@@ -126,6 +126,11 @@ fn effective_resources(view: &PodView, container: &ContainerView) -> Resources {
             applied.set(key, requested);
         }
     }
+    // The spec's limit of a pending resize, next to the allocated request, would be another QoS class.
+    let is_guaranteed = view.qos == QosClass::Guaranteed && container.desired.limits == container.desired.requests;
+    if container.has_claimed_limits && is_guaranteed && view.resize_pending.is_some() {
+        applied.limits = applied.requests;
+    }
     applied.without_zero_limits()
 }
 
@@ -149,6 +154,10 @@ mod tests {
     use crate::core::model::pod::ResizeCondition;
     use crate::core::testing::{parse_resources, pod};
 
+    fn deferred() -> ResizeCondition {
+        ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None }
+    }
+
     /// `effective` is the CPU request in the status, and `spec` the one in the spec.
     #[rstest]
     #[case::startup_boost_reverted("500m", "100m", false, "100m")]
@@ -163,12 +172,22 @@ mod tests {
         let [effective, spec, expected] =
             [effective, spec, expected].map(|cpu| parse_resources(&format!("requests.cpu={cpu}")));
         let mut pod = pod(&[("app", "")]);
-        let condition =
-            ResizeCondition { reason: "Deferred".into(), message: "".into(), observed_generation: None, since: None };
-        pod.resize_pending = is_pending.then_some(condition);
+        pod.resize_pending = is_pending.then(deferred);
         let container = pod.containers.get_mut("app").unwrap();
         (container.desired, container.allocated, container.actual) = (spec, Some(effective.requests), Some(effective));
         let container = &pod.containers["app"];
         assert_eq!(effective_resources(&pod, container), expected);
+    }
+
+    #[test]
+    fn the_baseline_of_a_guaranteed_pod_with_claims_is_guaranteed() {
+        let mut pod = pod(&[("app", "requests.memory=8Gi,limits.memory=8Gi")]);
+        (pod.qos, pod.resize_pending) = (QosClass::Guaranteed, Some(deferred()));
+        let container = pod.containers.get_mut("app").unwrap();
+        let actual = parse_resources("requests.memory=1Gi,limits.memory=3Gi");
+        (container.has_claimed_limits, container.allocated, container.actual) =
+            (true, Some(actual.requests), Some(actual));
+        let expected = parse_resources("requests.memory=1Gi,limits.memory=1Gi");
+        assert_eq!(effective_resources(&pod, &pod.containers["app"]), expected);
     }
 }
