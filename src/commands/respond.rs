@@ -6,8 +6,8 @@ use clap::Args;
 use jiff::Timestamp;
 use tokio::sync::watch;
 
-use super::args::formats;
 use super::args::global::KubeFlags;
+use super::args::{formats, selector};
 use super::environment;
 use super::session::Session;
 use super::ui::screen::Screen;
@@ -110,10 +110,8 @@ async fn respond(args: &RespondArgs, session: &Session, hook: &impl Hook) -> Com
     // An empty namespace checks the permissions cluster-wide.
     let scope = namespace.as_deref().unwrap_or_default();
     session.preflight().require_permissions(scope, &responder_permissions(), PermissionPurpose::Run).await?;
-    if !args.selector.is_empty()
-        && let Some(reason) = lifecycle.selector_error(&session.connection.namespace, &args.selector).await
-    {
-        return Err(CommandError::usage(format!("invalid selector {:?}: {reason}", args.selector)));
+    if !args.selector.is_empty() {
+        selector::validate(&lifecycle, &session.connection.namespace, &args.selector).await?;
     }
     let screen = session.screen(reporter);
     let (shutdown_sender, shutdown) = watch::channel(ShutdownPhase::Running);

@@ -1,5 +1,14 @@
 //! The `-l` flag of commands that change what it selects.
 
+use crate::cluster::KubeLifecycle;
+use crate::error::{CommandError, CommandResult};
+
+/// Lets the API server check the syntax of a pod selector.
+pub(crate) async fn validate(lifecycle: &KubeLifecycle, namespace: &str, selector: &str) -> CommandResult<()> {
+    let reason = lifecycle.selector_error(namespace, selector).await;
+    reason.map_or(Ok(()), |reason| Err(CommandError::usage(format!("invalid selector {selector:?}: {reason}"))))
+}
+
 /// Rejects an empty selector, such as `$UNSET` or `$UNSET,$UNSET`, which would match every object.
 pub(crate) fn parse_selector(text: &str) -> Result<String, &'static str> {
     if text.split(',').all(|requirement| requirement.trim().is_empty()) {

@@ -3,6 +3,8 @@
 use serde_json::json;
 
 use super::selection::SelectedPods;
+use crate::cluster::eviction::permissions::permissions_to_evict;
+use crate::cluster::rbac::missing_permissions;
 use crate::cluster::resources::pdbs::PdbList;
 use crate::cluster::{KubeLifecycle, WriteMode};
 use crate::commands::args::rollout::DryRun;
@@ -46,8 +48,16 @@ pub(super) async fn print_plan(
     lifecycle: &KubeLifecycle,
     selected: &SelectedPods,
     mode: Mode,
-    dry_run: DryRun,
+    mut dry_run: DryRun,
 ) -> CommandResult {
+    // In request mode the cluster's evictor makes the call, so a denial for this user would predict nothing.
+    if dry_run == DryRun::Server && mode == Mode::Request {
+        let (connection, needed) = (&session.connection, permissions_to_evict(Mode::Api));
+        if let Some(missing) = missing_permissions(&connection.read, &connection.namespace, &needed).await?.first() {
+            session.warn(&[format!("no server dry run: unlike the eviction, it needs permission to {missing}")]);
+            dry_run = DryRun::Client;
+        }
+    }
     let read = read_rows(session, lifecycle, selected, mode, dry_run);
     let rows = progress::during(session.mode(), "planning", None, read).await;
     let pods = || rows.iter().map(Row::json).collect::<Vec<_>>();
@@ -114,6 +124,8 @@ impl Row {
         let response = match &self.response {
             // The BUDGETS column already explains the rejection.
             Some(EvictResponse::Retryable { .. }) if is_exhausted && !wide => "blocked".to_owned(),
+            // Short enough never to be truncated.
+            Some(EvictResponse::Accepted) if !wide && !self.pod.is_mirror => "allowed".to_owned(),
             _ => or_dash(self.response_text()),
         };
         [self.pod.target.name.to_string(), node, responders, self.budget_text(), response]
@@ -209,7 +221,7 @@ mod tests {
         let responder = Responder { name: "a.example.com/move".into(), priority: 1000 };
         let with_response = [
             row(names[0], &[responder], Ok(vec![exhausted_budget()]), response),
-            row(names[1], &[], Ok(Vec::new()), None),
+            row(names[1], &[], Ok(Vec::new()), Some(EvictResponse::Accepted)),
         ];
         let unknown = [row(names[0], &[], Err("cannot list PodDisruptionBudgets: forbidden".to_owned()), None)];
         let shown = [

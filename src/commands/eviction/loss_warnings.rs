@@ -1,6 +1,6 @@
 //! Warnings about losses from an eviction: `emptyDir` data, pods without a controller, downtime, and failed Jobs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle as _, TargetPodFilter};
@@ -8,21 +8,26 @@ use crate::cluster::resources::jobs;
 use crate::commands::session::Session;
 use crate::core::eviction::job::JobView;
 use crate::core::eviction::objects::TargetPod;
-use crate::core::eviction::selection::single_replicas;
+use crate::core::eviction::selection::last_ready_pods;
 use crate::render::term::text;
 
 /// Maximum number of names in a warning.
 pub(super) const MAX_NAMES: usize = 5;
 
 /// One warning per kind of loss.
-pub(super) async fn warnings(session: &Session, lifecycle: &KubeLifecycle, pods: &[TargetPod]) -> Vec<String> {
+pub(super) async fn warnings(
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    pods: &[TargetPod],
+    max_unavailable: usize,
+) -> Vec<String> {
     let (mirrors, running): (Vec<_>, Vec<_>) =
         pods.iter().filter(|pod| pod.terminated.is_none()).partition(|pod| pod.is_mirror);
     let mut out = empty_dir_and_bare_pod_warnings(&running);
     if !mirrors.is_empty() {
         out.push(format!("Static pods cannot be evicted: {}.", format_pod_names(&mirrors)));
     }
-    out.extend(downtime_warning(session, lifecycle, pods).await);
+    out.extend(downtime_warning(session, lifecycle, pods, max_unavailable).await);
     let mut pods_by_job = BTreeMap::<&str, Vec<&TargetPod>>::new();
     for pod in running {
         if let Some(job) = &pod.job {
@@ -39,18 +44,26 @@ pub(super) async fn warnings(session: &Session, lifecycle: &KubeLifecycle, pods:
 }
 
 /// Counts pods rather than replicas, which covers every kind of owner and needs no further permission.
-async fn downtime_warning(session: &Session, lifecycle: &KubeLifecycle, pods: &[TargetPod]) -> Option<String> {
-    if single_replicas(pods, pods).is_empty() {
+async fn downtime_warning(
+    session: &Session,
+    lifecycle: &KubeLifecycle,
+    pods: &[TargetPod],
+    max_unavailable: usize,
+) -> Option<String> {
+    if last_ready_pods(pods, pods, max_unavailable).is_empty() {
         return None;
     }
     let all = lifecycle.targets(&session.connection.namespace, &TargetPodFilter::default()).await.ok()?;
-    let single = single_replicas(pods, &all);
-    (!single.is_empty()).then(|| {
-        format!(
-            "Evicting a single replica causes downtime until its replacement is ready: {}.",
-            format_pod_names(&single)
-        )
+    let last = last_ready_pods(pods, &all, max_unavailable);
+    (!last.is_empty()).then(|| {
+        format!("Evicting a single replica, or all ready ones at once, causes downtime: {}.", format_pod_names(&last))
     })
+}
+
+/// For API mode.
+pub(super) fn skipped_responders(pods: &[TargetPod]) -> Option<String> {
+    let names = pods.iter().flat_map(|pod| &pod.responders).map(|responder| &*responder.name).collect::<BTreeSet<_>>();
+    (!names.is_empty()).then(|| format!("These responders do not run in api mode: {}.", text::list(names, MAX_NAMES)))
 }
 
 pub(super) fn format_pod_names(pods: &[&TargetPod]) -> String {

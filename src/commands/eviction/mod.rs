@@ -151,7 +151,11 @@ async fn plan(
 ) -> CommandResult<(ResolvedMode, SelectedPods)> {
     let resolved = resolve_mode(args.mode, session, lifecycle).await?;
     let mut selected = selection::select_pods(args, session, lifecycle, resolved.mode).await?;
-    selected.warnings.extend(loss_warnings::warnings(session, lifecycle, &selected.pods).await);
+    let max_unavailable = usize::try_from(args.max_unavailable).unwrap_or(usize::MAX);
+    selected.warnings.extend(loss_warnings::warnings(session, lifecycle, &selected.pods, max_unavailable).await);
+    if resolved.mode == Mode::Api {
+        selected.warnings.extend(loss_warnings::skipped_responders(&selected.pods));
+    }
     selected.warnings.extend(budget_warnings::warnings(session, &selected.pods, resolved.mode).await);
     Ok((resolved, selected))
 }

@@ -6,7 +6,7 @@ use super::EvictArgs;
 use crate::clock::Clock as _;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
-use crate::commands::args::workload;
+use crate::commands::args::{selector, workload};
 use crate::commands::session::Session;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{ControllerRef, Target, TargetPod};
@@ -54,6 +54,7 @@ pub(super) async fn select_pods(
     mode: Mode,
 ) -> CommandResult<SelectedPods> {
     if let Some(selector) = &args.selector {
+        selector::validate(lifecycle, &session.connection.namespace, selector).await?;
         let filter = TargetPodFilter { labels: selector.clone(), name: None };
         let pods = lifecycle.targets(&session.connection.namespace, &filter).await?;
         let description = format!("the selector {selector}");

@@ -72,14 +72,22 @@ pub(crate) fn all(pods: &[TargetPod]) -> Vec<Target> {
     pods.into_iter().map(|pod| pod.target.clone()).collect()
 }
 
-/// The ready pods of `selected` that are their owner's only live pod in `all`.
-pub(crate) fn single_replicas<'a>(selected: &'a [TargetPod], all: &[TargetPod]) -> Vec<&'a TargetPod> {
-    let mut live = BTreeMap::<_, usize>::new();
-    for controller in all.iter().filter(|pod| pod.is_active()).filter_map(|pod| pod.controller.as_ref()) {
-        *live.entry(controller).or_default() += 1;
-    }
-    let is_single = |pod: &TargetPod| pod.controller.as_ref().is_some_and(|owner| live.get(owner) == Some(&1));
-    selected.iter().filter(|pod| pod.ready && pod.is_active() && is_single(pod)).collect()
+/// The ready pods of `selected` that may be evicted at once, and leave their owner no ready pod in `all`.
+pub(crate) fn last_ready_pods<'a>(
+    selected: &'a [TargetPod],
+    all: &[TargetPod],
+    max_unavailable: usize,
+) -> Vec<&'a TargetPod> {
+    let is_ready = |pod: &&TargetPod| pod.ready && pod.is_active();
+    let [in_selected, in_all] = [selected, all].map(|pods| {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for controller in pods.iter().filter(is_ready).filter_map(|pod| pod.controller.as_ref()) {
+            *counts.entry(controller).or_default() += 1;
+        }
+        counts
+    });
+    let loses_all = |owner| in_all.get(owner).is_some_and(|ready| *ready <= in_selected[owner].min(max_unavailable));
+    selected.iter().filter(is_ready).filter(|pod| pod.controller.as_ref().is_some_and(loses_all)).collect()
 }
 
 /// Whether the pod's spec resources differ from the recommendation.
@@ -91,7 +99,10 @@ pub(crate) fn is_off_target(pod: &PodView, recommendation: &ContainerResources) 
 
 #[cfg(test)]
 mod tests {
+    use rstest::rstest;
+
     use super::*;
+    use crate::core::eviction::objects::ControllerRef;
     use crate::core::eviction::tests::harness::{EvictionHarness, pod, target};
     use crate::core::model::pod::PodUid;
     use crate::core::time::after;
@@ -114,5 +125,17 @@ mod tests {
             Ok(ResolvedPodNames { targets: vec![pods[0].target.clone()], replaced: Vec::new() })
         );
         assert_eq!(resolve(&[], 2), Ok(ResolvedPodNames { targets: vec![target()], replaced: Vec::new() }));
+    }
+
+    #[rstest]
+    #[case::single(&[true], 1, 1, 1)]
+    #[case::single_with_a_stuck_surge_pod(&[true, false], 2, 1, 1)]
+    #[case::in_turn(&[true, true], 2, 1, 0)]
+    #[case::at_once(&[true, true], 2, 2, 2)]
+    #[case::one_stays(&[true, true], 1, 2, 0)]
+    fn downtime_is_predicted(#[case] ready: &[bool], #[case] selected: usize, #[case] max: usize, #[case] last: usize) {
+        let pod = |&ready| TargetPod { ready, controller: Some(ControllerRef::Other("web".into())), ..pod(&[]) };
+        let pods = ready.iter().map(pod).collect::<Vec<_>>();
+        assert_eq!(last_ready_pods(&pods[..selected], &pods, max).len(), last);
     }
 }

@@ -328,7 +328,7 @@ async fn several_workloads_are_selected_and_a_single_replica_is_named() {
     );
     let expected = [
         "Evict 4 pods of deployment/web and deployment/cache",
-        "causes downtime until its replacement is ready: cache-",
+        "causes downtime: cache-",
     ];
     workdir.run(&["evict", "-n", "shop", "deploy/web", "deploy/cache", "deploy/web"]).assert_error(2, &expected);
     workdir.run(&["evict", "-n", "shop", "deployment", "web", "cache"]).assert_error(2, &expected);
