@@ -93,14 +93,18 @@ impl KubeLifecycle {
     }
 }
 
+pub(super) async fn is_served(client: &kube::Client) -> Result<bool, ClusterError> {
+    match client.list_api_group_resources("lifecycle.k8s.io/v1alpha1").await {
+        Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == "evictions")),
+        // A missing API group returns a plain-text 404 without a reason.
+        Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
+        Err(error) => Err(ClusterError::of("cannot discover the lifecycle API", &error)),
+    }
+}
+
 impl Lifecycle for KubeLifecycle {
     async fn is_served(&self) -> Result<bool, ClusterError> {
-        match self.read.list_api_group_resources("lifecycle.k8s.io/v1alpha1").await {
-            Ok(list) => Ok(list.resources.iter().any(|resource| resource.name == "evictions")),
-            // A missing API group returns a plain-text 404 without a reason.
-            Err(kube::Error::Api(status)) if status.code == 404 => Ok(false),
-            Err(error) => Err(ClusterError::of("cannot discover the lifecycle API", &error)),
-        }
+        is_served(&self.read).await
     }
 
     async fn write(&self, namespace: &str, write: &Write) -> LifecycleWriteResult {

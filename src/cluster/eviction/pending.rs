@@ -6,7 +6,7 @@ use k8s_openapi::api::lifecycle::v1alpha1::{Eviction, EvictionRequest};
 use kube::api::ListParams;
 use kube::{Api, Client, ResourceExt as _};
 
-use super::client::PAGE_SIZE;
+use super::client::{PAGE_SIZE, is_served};
 use super::{convert, partial_pod};
 use crate::cluster::ClusterError;
 use crate::cluster::cache::list_watch::list;
@@ -14,14 +14,18 @@ use crate::cluster::resources::pdbs::PdbList;
 use crate::core::eviction::objects::{RequestView, TargetPod};
 use crate::core::eviction::pending::EvictionObjects;
 
-/// The objects of each namespace that has a request; `None` reads all namespaces. Empty if the requests cannot be
-/// listed, because most clusters lack the API and most roles the permission.
+/// The objects of each namespace that has a request; `None` reads all namespaces. Empty without the API or the
+/// permission, which most clusters and roles lack.
 pub(crate) async fn read(client: &Client, namespace: Option<&str>) -> Result<Vec<EvictionObjects>, ClusterError> {
     let params = || ListParams::default().limit(PAGE_SIZE);
     let api = namespace.map_or_else(|| Api::all(client.clone()), |name| Api::namespaced(client.clone(), name));
     let view = |request: &EvictionRequest| Some((request.namespace()?, convert::request_view(request)?));
     let mut by_namespace = BTreeMap::<String, Vec<RequestView>>::new();
-    for (namespace, request) in list(&api, params(), "evictionrequests", view).await.unwrap_or_default() {
+    let requests = match list(&api, params(), "evictionrequests", view).await {
+        Err(error @ ClusterError::Unknown { .. }) if is_served(client).await? => return Err(error),
+        listed => listed.unwrap_or_default(),
+    };
+    for (namespace, request) in requests {
         if request.wants_eviction() {
             by_namespace.entry(namespace).or_default().push(request);
         }

@@ -19,7 +19,9 @@ pub(crate) fn section(evictions: &[PendingEviction], names_namespace: bool, colu
         let line = format!("  {namespace}{}{context}: {state}, requested {age} ago by {by}", pod.name);
         lines.push(text::sanitize(&line).into_owned());
         lines.extend(
-            Some(wording::detail(pod)).filter(|detail| !detail.is_empty()).map(|detail| format!("    {detail}")),
+            Some(wording::timed_detail(pod, now))
+                .filter(|detail| !detail.is_empty())
+                .map(|detail| format!("    {detail}")),
         );
     }
     lines.iter().map(|line| text::wrap_hanging(line, columns).trim_end().to_owned() + "\n").collect()

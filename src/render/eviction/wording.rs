@@ -65,6 +65,16 @@ pub(super) fn detail(pod: &PodEvent) -> String {
     }
 }
 
+/// [`detail`], with the next attempt or the silence of a responder.
+pub(super) fn timed_detail(pod: &PodEvent, now: Timestamp) -> String {
+    let detail = detail(pod);
+    match (&pod.blocked, unresponsive_responder(pod)) {
+        (Some(blocked), _) => format!("{detail} ({})", next_try(blocked, now)),
+        (None, Some((_, since))) => format!("{detail} (no response for {})", text::age_at(since, now)),
+        (None, None) => detail,
+    }
+}
+
 /// The PDBs that block the eviction, or else the API server's message.
 pub(super) fn blocker(blocked: &Blocked) -> String {
     let advice = if blocked.by_unhealthy_pod_policy { UNHEALTHY_ADVICE } else { "" };
