@@ -239,10 +239,17 @@ impl Availability {
     }
 
     /// The ready and the expected pod count.
-    pub(crate) fn ready_and_expected(&self) -> (usize, usize) {
+    fn ready_and_expected(&self) -> (usize, usize) {
         self.workloads
             .values()
             .fold((0, 0), |(ready, expected), workload| (ready + workload.ready(), expected + workload.expected()))
+    }
+
+    /// `2 of 3 ready`.
+    pub(crate) fn describe_readiness(&self) -> String {
+        let (ready, expected) = self.ready_and_expected();
+        let young = if self.next_change().is_some() { ", not all for minReadySeconds" } else { "" };
+        format!("{ready} of {expected} ready{young}")
     }
 
     /// Desired replicas that are not available. A surplus in one workload does not offset a shortage in another.

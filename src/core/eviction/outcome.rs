@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::mode::Mode;
+use super::objects::ResponderView;
 use super::pod_state::PodState;
 use crate::core::exit::Exit;
 use crate::core::model::pod::PodUid;
@@ -86,6 +87,9 @@ pub struct EvictResult {
     /// Set if the command stopped early.
     pub stopped: Option<EvictStopReason>,
     pub pods: Vec<PodResult>,
+    /// What is wrong with the workloads at the end, such as a replacement that cannot be scheduled.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -105,6 +109,9 @@ pub struct PodResult {
     pub node: Option<Arc<str>>,
     #[serde(flatten)]
     pub outcome: PodEvictionOutcome,
+    /// The pod's own responders. The API has no state for a failure: only the message tells it from a success.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub responders: Vec<ResponderView>,
 }
 
 /// The overall outcome and exit code.

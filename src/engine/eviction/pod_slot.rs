@@ -9,6 +9,7 @@ use crate::core::eviction::budget::BudgetView;
 use crate::core::eviction::cache::EvictionObservation;
 use crate::core::eviction::event::PodEvent;
 use crate::core::eviction::mode::Mode;
+use crate::core::eviction::order::EVICTOR;
 use crate::core::eviction::outcome::{PodEvictionOutcome, PodResult};
 use crate::core::eviction::requester::{DesiredEviction, PodEviction, other_driver_writes};
 use crate::core::time::after;
@@ -126,6 +127,8 @@ impl PodSlot {
             }
         };
         let (name, uid) = (self.eviction.target.name.clone(), self.eviction.target.uid.clone());
-        PodResult { name, uid, node: self.last_event.as_ref().and_then(|last| last.node.clone()), outcome }
+        let responders = self.last_event.iter().flat_map(|last| &last.responders);
+        let responders = responders.filter(|responder| &*responder.name != EVICTOR).cloned().collect();
+        PodResult { name, uid, node: self.last_event.as_ref().and_then(|last| last.node.clone()), outcome, responders }
     }
 }

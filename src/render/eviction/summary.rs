@@ -8,6 +8,7 @@ use jiff::Timestamp;
 
 use super::wording;
 use crate::core::eviction::event::{Event, PodEvent};
+use crate::core::eviction::objects::{ResponderState, ResponderView};
 use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, PodEvictionOutcome, PodResult};
 use crate::core::eviction::pod_state::PodState;
 use crate::core::model::pod::PodUid;
@@ -53,8 +54,8 @@ impl Summary {
 
     fn render(&self, at: Timestamp, result: &EvictResult) -> String {
         let (symbol, style) = match result.outcome {
-            Outcome::Evicted => (GOOD, TextStyle::Good),
-            Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
+            Outcome::Evicted if result.warnings.is_empty() => (GOOD, TextStyle::Good),
+            Outcome::Evicted | Outcome::PartlyEvicted => (WARNING, TextStyle::Attention),
             Outcome::NotEvicted => (BAD, TextStyle::Bad),
         };
         let first =
@@ -71,11 +72,15 @@ impl Summary {
                 .map(|(name, since)| format!("no response from {name} for {}", text::age_at(*since, at)));
             let blocker = self.blockers.get(&pod.uid).or(responder_note.as_ref());
             lines.push(pod_line(if index == 0 { "pods" } else { "" }, pod, blocker, &self.flags));
+            lines.extend(pod.responders.iter().filter_map(responder_line));
         }
         if result.pods.len() > MAX_PODS {
             let more = result.pods.len() - MAX_PODS;
             lines.push(field("", format!("{} {more} more: -o json lists all", text::ELLIPSIS)));
         }
+        lines.extend(
+            result.warnings.iter().take(MAX_PODS).map(|warning| field("warning", text::sanitize(warning).into_owned())),
+        );
         lines.extend(self.next_commands(result));
         lines.iter().map(|line| line.render(usize::MAX, self.colored) + "\n").collect()
     }
@@ -129,6 +134,17 @@ fn pod_line(label: &'static str, pod: &PodResult, blocker: Option<&String>, flag
     field(label, String::new())
         .with(style, symbol)
         .with(TextStyle::Plain, format!(" {}  {state}{tail}", text::sanitize(&pod.name)))
+}
+
+/// How a responder ended, if the eviction went on after it.
+fn responder_line(responder: &ResponderView) -> Option<Line> {
+    let result = match responder.state {
+        ResponderState::Completed if responder.message.is_empty() => "completed",
+        ResponderState::Completed => &responder.message,
+        ResponderState::Interrupted => "interrupted before it completed",
+        ResponderState::Inactive | ResponderState::Active | ResponderState::Canceled => return None,
+    };
+    Some(field("", format!("  {}: {}", text::sanitize(&responder.name), text::sanitize(result))))
 }
 
 /// How many pods were evicted, and why the command stopped early. A terminating pod counts as evicted.

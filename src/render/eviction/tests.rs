@@ -86,9 +86,16 @@ fn eviction_events() -> Vec<(Timestamp, Event)> {
         exit_code: 130,
         namespace: "shop".to_owned(),
         mode: Mode::Drive,
+        warnings: Vec::new(),
         stopped: Some(EvictStopReason::Interrupted { signal: 2 }),
         pods: pods
-            .map(|(name, outcome)| PodResult { name: name.into(), uid: PodUid::new(name), node: None, outcome })
+            .map(|(name, outcome)| PodResult {
+                name: name.into(),
+                uid: PodUid::new(name),
+                node: None,
+                outcome,
+                responders: Vec::new(),
+            })
             .to_vec(),
     };
     vec![
@@ -196,8 +203,15 @@ fn an_unresponsive_responder_is_reported() {
         exit_code: 8,
         namespace: "shop".to_owned(),
         mode: Mode::Drive,
+        warnings: Vec::new(),
         stopped: Some(EvictStopReason::TimedOut),
-        pods: vec![PodResult { name: "db-0".into(), uid: PodUid::new("db-0"), node: None, outcome }],
+        pods: vec![PodResult {
+            name: "db-0".into(),
+            uid: PodUid::new("db-0"),
+            node: None,
+            outcome,
+            responders: Vec::new(),
+        }],
     };
     let events = [Event::Started(started), Event::Pod(Box::new(responding)), Event::Result(Box::new(result))];
     let (log_output, summary_output) = (SharedBuffer::default(), SharedBuffer::default());
@@ -237,4 +251,19 @@ fn a_blocked_unhealthy_pod_names_the_policy() {
     let blocked = Blocked { by_unhealthy_pod_policy: true, ..pod.blocked.unwrap() };
     assert!(super::wording::blocker(&blocked).ends_with("set its unhealthyPodEvictionPolicy to AlwaysAllow"));
     assert!(super::wording::short_blocker(&blocked).contains("unhealthyPodEvictionPolicy"));
+}
+
+#[test]
+fn the_summary_keeps_failed_responders_and_warnings() {
+    let Some((now, Event::Result(mut result))) = eviction_events().pop() else { panic!("the result is last") };
+    result.pods.truncate(1);
+    result.pods[0].responders = vec![
+        responder("acme.io/backup", 2000, ResponderState::Completed, "declined with exit status: 127"),
+        responder("acme.io/drain", 1000, ResponderState::Interrupted, "half way"),
+    ];
+    (result.outcome, result.warnings) = (Outcome::Evicted, vec!["cannot schedule db-0: no node fits".to_owned()]);
+    let output = SharedBuffer::default();
+    Summary::new(Sink::new(Box::new(output.clone())), false, ConnectionFlags::default())
+        .event(now, &Event::Result(result));
+    insta::assert_snapshot!(output.text());
 }

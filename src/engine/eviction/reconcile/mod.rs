@@ -26,7 +26,7 @@ use crate::core::eviction::event::{Event, Started};
 use crate::core::eviction::in_memory;
 use crate::core::eviction::mode::Mode;
 use crate::core::eviction::objects::{Target, TargetPod};
-use crate::core::eviction::outcome::{EvictResult, EvictStopReason, conclude};
+use crate::core::eviction::outcome::{EvictResult, EvictStopReason, Outcome, conclude};
 use crate::core::eviction::requester::PodEviction;
 use crate::core::eviction::status::pod_event;
 use crate::core::eviction::write::Write;
@@ -425,7 +425,12 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         let stopped = self.stopped.take().map(|(stop, _)| stop);
         let (outcome, exit) = conclude(&pods, stopped.as_ref());
         let namespace = self.runner.namespace.clone();
-        let result = EvictResult { outcome, exit_code: exit.code(), namespace, mode: self.spec.mode, stopped, pods };
+        let is_short = outcome != Outcome::Evicted && self.knows_desired_replicas() && self.availability.missing() > 0;
+        let shortage =
+            is_short.then(|| format!("pods of the selected workloads: {}", self.availability.describe_readiness()));
+        let warnings = shortage.into_iter().chain(self.availability.unschedulable()).collect();
+        let result =
+            EvictResult { outcome, exit_code: exit.code(), namespace, mode: self.spec.mode, stopped, pods, warnings };
         self.emit(&Event::Result(Box::new(result.clone())));
         result
     }

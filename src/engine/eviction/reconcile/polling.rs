@@ -199,10 +199,8 @@ impl<L: Lifecycle + Sync> EvictionLoop<'_, L> {
         self.replica_poll.notify_at = Some(notify_at);
         if !self.replica_poll.is_notified && notify_at <= now {
             self.replica_poll.is_notified = true;
-            let (ready, expected) = self.availability.ready_and_expected();
-            let young = if self.availability.next_change().is_some() { ", not all for minReadySeconds" } else { "" };
             let shortage =
-                format!("waiting for ready pods before the next eviction: {ready} of {expected} ready{young}");
+                format!("waiting for ready pods before the next eviction: {}", self.availability.describe_readiness());
             let message =
                 std::iter::once(shortage).chain(self.availability.unschedulable()).collect::<Vec<_>>().join("; ");
             self.notice(Level::Info, message);

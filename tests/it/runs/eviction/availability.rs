@@ -84,6 +84,7 @@ async fn a_replacement_that_cannot_be_created_ends_the_wait(#[values("Deployment
     forbid_new_pods(&harness).await;
     let result = timeout(WAIT, evict(&harness, &targets, Mode::Api)).await.expect("the command ends");
     assert_eq!((result.exit_code, remaining(&harness, &targets)), (8, 2), "{result:?}");
+    assert_eq!(result.warnings, ["pods of the selected workloads: 2 of 3 ready"]);
 }
 
 #[tokio::test(start_paused = true)]
