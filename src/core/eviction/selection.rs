@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::objects::{RequestView, Target, TargetPod};
+use super::objects::{ControllerRef, RequestView, Target, TargetPod};
 use super::requester::{REQUESTER, request_name};
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
+use crate::core::model::workload::WorkloadKind;
 use crate::core::time::elapsed;
 
 /// The requests that earlier processes of `operator` (`user@host`) left for pods that are not in `pods`.
@@ -81,13 +82,20 @@ pub(crate) fn last_ready_pods<'a>(
     let is_ready = |pod: &&TargetPod| pod.ready && pod.is_active();
     let [in_selected, in_all] = [selected, all].map(|pods| {
         let mut counts = BTreeMap::<_, usize>::new();
-        for controller in pods.iter().filter(is_ready).filter_map(|pod| pod.controller.as_ref()) {
-            *counts.entry(controller).or_default() += 1;
+        for group in pods.iter().filter(is_ready).filter_map(serving_group) {
+            *counts.entry(group).or_default() += 1;
         }
         counts
     });
-    let loses_all = |owner| in_all.get(owner).is_some_and(|ready| *ready <= in_selected[owner].min(max_unavailable));
-    selected.iter().filter(is_ready).filter(|pod| pod.controller.as_ref().is_some_and(loses_all)).collect()
+    let loses_all = |group| in_all.get(&group).is_some_and(|ready| *ready <= in_selected[&group].min(max_unavailable));
+    selected.iter().filter(is_ready).filter(|pod| serving_group(pod).is_some_and(loses_all)).collect()
+}
+
+/// Identifies the pods that can serve for each other. Each ReplicaSet of an Argo Rollout may have its own traffic.
+fn serving_group(pod: &TargetPod) -> Option<(&ControllerRef, Option<&str>)> {
+    let controller = pod.controller.as_ref()?;
+    let is_rollout = matches!(controller, ControllerRef::Workload(workload) if workload.kind == WorkloadKind::Rollout);
+    Some((controller, pod.direct_controller_uid.as_deref().filter(|_| is_rollout)))
 }
 
 /// Whether the pod's spec resources differ from the recommendation.
@@ -102,9 +110,9 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::eviction::objects::ControllerRef;
     use crate::core::eviction::tests::harness::{EvictionHarness, pod, target};
     use crate::core::model::pod::PodUid;
+    use crate::core::model::workload::WorkloadRef;
     use crate::core::time::after;
 
     #[test]
@@ -137,5 +145,16 @@ mod tests {
         let pod = |&ready| TargetPod { ready, controller: Some(ControllerRef::Other("web".into())), ..pod(&[]) };
         let pods = ready.iter().map(pod).collect::<Vec<_>>();
         assert_eq!(last_ready_pods(&pods[..selected], &pods, max).len(), last);
+    }
+
+    #[rstest]
+    #[case(WorkloadKind::Deployment, 0)]
+    #[case(WorkloadKind::Rollout, 1)]
+    fn a_preview_pod_does_not_serve_for_the_active_one(#[case] kind: WorkloadKind, #[case] last: usize) {
+        let controller =
+            Some(ControllerRef::Workload(WorkloadRef { kind, namespace: "shop".into(), name: "web".into() }));
+        let ready = TargetPod { ready: true, controller, ..pod(&[]) };
+        let pods = ["old", "new"].map(|set| TargetPod { direct_controller_uid: Some(set.into()), ..ready.clone() });
+        assert_eq!(last_ready_pods(&pods[..1], &pods, 1).len(), last);
     }
 }
