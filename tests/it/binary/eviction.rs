@@ -326,10 +326,7 @@ async fn several_workloads_are_selected_and_a_single_replica_is_named() {
     assert!(
         cluster.sandbox.wait_until(Duration::from_secs(30), |view| view.ready_pods("shop", "cache") == 1).await.is_ok()
     );
-    let expected = [
-        "Evict 4 pods of deployment/web and deployment/cache",
-        "causes downtime: cache-",
-    ];
+    let expected = ["Evict 4 pods of deployment/web and deployment/cache", "causes downtime: cache-"];
     workdir.run(&["evict", "-n", "shop", "deploy/web", "deploy/cache", "deploy/web"]).assert_error(2, &expected);
     workdir.run(&["evict", "-n", "shop", "deployment", "web", "cache"]).assert_error(2, &expected);
     let pod = format!("pod/{}", name_of_a_web_pod(&cluster));
