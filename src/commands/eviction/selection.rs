@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::EvictArgs;
+use super::loss_warnings::format_pod_names;
 use crate::clock::Clock as _;
 use crate::cluster::KubeLifecycle;
 use crate::cluster::eviction::{Lifecycle, TargetPodFilter};
@@ -142,10 +143,17 @@ async fn by_workload(
     let pods = lifecycle.targets(&reference.namespace, &filter).await?;
     let is_owned =
         |pod: &TargetPod| pod.direct_controller_uid.as_deref().is_some_and(|owner| workload.pod_owners.contains(owner));
-    let pods = pods.into_iter().filter(is_owned).collect::<Vec<_>>();
+    let (pods, others): (Vec<_>, Vec<_>) = pods.into_iter().partition(is_owned);
     let mut targets = selection::all(&pods);
     if !args.off_target {
-        let warnings = replacement_warnings(session, &workload, &targets).await;
+        let mut warnings = replacement_warnings(session, &workload, &targets).await;
+        // Only the stable ReplicaSet owns the pods of an Argo Rollout.
+        let controller = Some(ControllerRef::Workload(reference.clone()));
+        let left = others.iter().filter(|pod| pod.is_active() && pod.controller == controller).collect::<Vec<_>>();
+        if !left.is_empty() {
+            let names = format_pod_names(&left);
+            warnings.push(format!("Pods of other ReplicaSets of {reference} stay, unless you name them: {names}."));
+        }
         return Ok(SelectedPods::new(targets, pods, reference.to_string(), warnings));
     }
     let record = session.journal(&workload).await?.record;

@@ -65,12 +65,15 @@ pub(super) fn detail(pod: &PodEvent) -> String {
     }
 }
 
-/// [`detail`], with the next attempt or the silence of a responder.
+/// [`detail`], with the next attempt, the silence of a responder, or what the evictor waits for.
 pub(super) fn timed_detail(pod: &PodEvent, now: Timestamp) -> String {
     let detail = detail(pod);
     match (&pod.blocked, unresponsive_responder(pod)) {
         (Some(blocked), _) => format!("{detail} ({})", next_try(blocked, now)),
         (None, Some((_, since))) => format!("{detail} (no response for {})", text::age_at(since, now)),
+        (None, None) if pod.state == PodState::Evicting && detail.is_empty() => {
+            pod.active_responder().map_or(detail, |evictor| text::sanitize(&evictor.message).into_owned())
+        }
         (None, None) => detail,
     }
 }
