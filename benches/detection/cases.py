@@ -9,11 +9,8 @@ from workloads import WORKLOADS, Workload
 class Case:
     name: str
     workload: Workload
-    values: str = None  # In the syntax of `--set`.
-    kind: str = None
-
-    def reference(self):
-        return Case(f"{self.workload.name}-unchanged", self.workload)
+    values: str  # In the syntax of `--set`.
+    kind: str
 
 
 def change(kind, workload, cpu=None, memory=None, requests=None):
@@ -58,16 +55,4 @@ CASES = [
     change("generous CPU and memory limits", "billing", cpu=500, memory=512),
     *changes("requests at typical usage", "requests", ("catalog", (15, 32)), ("orders", (20, 48)), ("inventory", (10, 320)),
              ("gateway", (10, 8))),
-    *changes("CPU limit at 2 to 4 times average usage", "cpu", ("single-catalog", 30), ("single-gateway", 15)),
-    *changes("CPU limit at average usage", "cpu", ("single-orders", 15)),
-    *changes("CPU limit at 5 to 10 times average usage", "cpu", ("single-gateway", 50)),
-    *changes("memory limit below a frequent peak", "memory", ("single-exporter", 64)),
-    *changes("memory limit 15 to 35 % above the peak", "memory", ("single-orders", 160)),
-    *changes("generous CPU limit", "cpu", ("single-catalog", 250), ("single-gateway", 250)),
-    *changes("requests at typical usage", "requests", ("single-catalog", (15, 32))),
 ]
-
-# What `--sample` runs: every third change of three replicas, and all single replicas.
-SAMPLE = [case for index, case in enumerate(CASES) if index % 3 == 0 or case.workload.replicas == 1]
-
-REFERENCES = list(dict.fromkeys(case.reference() for case in CASES))

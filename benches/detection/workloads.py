@@ -38,26 +38,15 @@ class Workload:
     environment: dict = dataclasses.field(default_factory=dict)
     metrics_port: int = 0
     speaks_http: bool = True
-    # How long the ground truth observes it: long enough for its slowest memory cycle.
-    observation_seconds: int = 120
-    replicas: int = 3
 
-    def resources(self, values=None):
-        """The container's resources, with `values` in the syntax of `--set` applied."""
-        resources = {"requests": {"cpu": "40m", "memory": self.memory}, "limits": {"cpu": self.cpu_limit, "memory": self.memory}}
-        for assignment in values.split(",") if values else []:
-            path, quantity = assignment.split("=")
-            section, resource = path.split(".")
-            resources[section][resource] = quantity
-        return resources
-
-    def deployment(self, programs, values=None, node_selector=None):
+    def deployment(self, programs: pathlib.Path, replicas: int) -> dict:
         check = {"httpGet": {"path": "/healthz", "port": PORT}} if self.speaks_http else {"tcpSocket": {"port": PORT}}
         mounts = {"/usr": "/usr", "/lib": "/usr/lib", "/lib64": "/usr/lib64", "/opt/programs": str(programs)}
         mounts.update({str(path): str(path) for path in pathlib.Path("/etc").glob("java-*-openjdk")})
         container = {
             "name": "app", "image": "kapr.test/busybox:1", "imagePullPolicy": "Never", "workingDir": "/opt/programs",
-            "command": self.command, "resources": self.resources(values),
+            "command": self.command,
+            "resources": {"requests": {"cpu": "40m", "memory": self.memory}, "limits": {"cpu": self.cpu_limit, "memory": self.memory}},
             "env": [{"name": name, "value": str(value)} for name, value in self.environment.items()],
             "ports": [{"name": "metrics", "containerPort": self.metrics_port}] if self.metrics_port else [],
             "startupProbe": {**check, "periodSeconds": 2, "failureThreshold": 10},
@@ -66,12 +55,12 @@ class Workload:
                 {"name": f"host-{index}", "mountPath": path, "readOnly": True} for index, path in enumerate(mounts)]}
         pod = {
             "containers": [container], "terminationGracePeriodSeconds": 1, "automountServiceAccountToken": False,
-            "securityContext": {"runAsUser": 65534}, "nodeSelector": node_selector or {"kubernetes.io/hostname": "localhost"},
+            "securityContext": {"runAsUser": 65534},
             "volumes": [{"name": "tmp", "emptyDir": {}}] + [
                 {"name": f"host-{index}", "hostPath": {"path": path}} for index, path in enumerate(mounts.values())]}
         labels = {"app": self.name}
         return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": self.name}, "spec": {
-            "replicas": self.replicas, "progressDeadlineSeconds": 60, "selector": {"matchLabels": labels},
+            "replicas": replicas, "selector": {"matchLabels": labels},
             "template": {"metadata": {"labels": labels}, "spec": pod}}}
 
 
@@ -87,8 +76,7 @@ REDIS = ["/usr/bin/redis-server", "--port", str(PORT), "--protected-mode", "no",
 WORKLOADS = {workload.name: workload for workload in [
     Workload("catalog", NODE, web_traffic(heavy=0.04), "512Mi", environment={"IMPORT_MIB": 150}, metrics_port=9464),
     Workload("exporter", NODE, web_traffic(), "512Mi", environment={"EXPORT_MIB": 80, "EXPORT_SECONDS": 25}, metrics_port=9464),
-    Workload("archiver", NODE, web_traffic(), "512Mi", environment={"EXPORT_MIB": 80, "EXPORT_SECONDS": 300}, metrics_port=9464,
-             observation_seconds=330),
+    Workload("archiver", NODE, web_traffic(), "512Mi", environment={"EXPORT_MIB": 80, "EXPORT_SECONDS": 300}, metrics_port=9464),
     Workload("orders", GUNICORN, web_traffic(heavy=0.03), "256Mi", environment={**PYTHON_ENVIRONMENT, "REPORT_MIB": 48},
              metrics_port=PORT),
     Workload("invoices", GUNICORN, web_traffic(heavy=0.03, unavailable=0.01), "256Mi",
@@ -96,9 +84,7 @@ WORKLOADS = {workload.name: workload for workload in [
     Workload("inventory", [*JAVA, "-Dcache.mib=100", "-Dreport.mib=40", "Server"], web_traffic(heavy=0.03), "1Gi", "1"),
     Workload("billing", [*JAVA, "-Xms256m", "-Xmx256m", "-Dcache.mib=40", "-Dreport.mib=40", "Server"], web_traffic(heavy=0.03),
              "768Mi", "1"),
-    Workload("cache", REDIS, cache_traffic, "256Mi", speaks_http=False, observation_seconds=330),
+    Workload("cache", REDIS, cache_traffic, "256Mi", speaks_http=False),
     Workload("gateway", NGINX.split(), web_traffic(heavy=0.04), "128Mi"),
     Workload("downloads", ["sh", "-c", f"{WRITE_DOWNLOADS} && exec {NGINX}"], download_traffic, "256Mi"),
 ]}
-WORKLOADS.update({f"single-{name}": dataclasses.replace(WORKLOADS[name], name=f"single-{name}", replicas=1)
-                  for name in ("catalog", "exporter", "orders", "gateway")})
