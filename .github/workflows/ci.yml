@@ -42,6 +42,7 @@ jobs:
     steps:
     - uses: actions/checkout@v5
     - run: cargo test --locked
+    - run: benches/run detection
     - uses: taiki-e/install-action@v2
       with: {tool: cargo-nextest}
     - uses: helm/kind-action@v1

@@ -39,7 +39,7 @@ pub use self::apiserver::interceptor::{Fault, LoggedRequest, Phase, WatchEnd};
 pub use self::apiserver::listener::{SandboxServer, kubeconfig};
 pub(crate) use self::apiserver::service::SandboxBody;
 pub use self::behavior::Behavior;
-pub use self::prometheus::{PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode};
+pub use self::prometheus::{Matrix, PROMETHEUS_SERVICE, PrometheusConfig, PrometheusMode};
 pub use self::rng::SeededRng;
 
 use self::apiserver::registry;
@@ -307,12 +307,22 @@ impl Sandbox {
 
     /// OOM-kills a pod's first regular container, regardless of its usage.
     pub fn oom_kill(&self, namespace: &str, pod: &str) {
+        let oom = true;
+        self.with_running_pod(namespace, pod, |state, uid| kubelet::faults::crash(state, uid, oom));
+    }
+
+    /// Sets the result of the readiness probes of a pod's running containers.
+    pub fn set_pod_ready(&self, namespace: &str, pod: &str, ready: bool) {
+        self.with_running_pod(namespace, pod, |state, uid| kubelet::faults::set_ready(state, uid, ready));
+    }
+
+    /// Calls `action` with the pod's UID, if its containers have started.
+    fn with_running_pod(&self, namespace: &str, pod: &str, action: impl FnOnce(&mut state::SandboxState, &str)) {
         self.shared.with_state(|state| {
             let key = Key::new(namespace, pod);
             let running = state.kubelets.pods.values().find(|pod| pod.key == key && pod.started);
             if let Some(uid) = running.map(|pod| pod.uid.clone()) {
-                let oom = true;
-                kubelet::faults::crash(state, &uid, oom);
+                action(state, &uid);
             }
         });
     }

@@ -11,6 +11,8 @@ mod checker;
 #[cfg(test)]
 mod command_line;
 #[cfg(test)]
+mod detection;
+#[cfg(test)]
 mod environment;
 #[cfg(test)]
 mod eviction;

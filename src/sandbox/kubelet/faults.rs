@@ -61,6 +61,15 @@ fn clear_faults(kubelet_pod: &mut KubeletPod, now: &str, behavior: &Behavior) {
     }
 }
 
+/// Sets the readiness of the pod's running containers.
+pub(crate) fn set_ready(state: &mut SandboxState, uid: &str, ready: bool) {
+    let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid) else { return };
+    for container in &mut kubelet_pod.containers {
+        container.ready = ready && container.is_running();
+    }
+    status::write(state, uid);
+}
+
 /// Crashes the pod's first non-sidecar container. The first restart is immediate; later ones back off.
 pub(crate) fn crash(state: &mut SandboxState, uid: &str, oom: bool) {
     let Some(kubelet_pod) = state.kubelets.pods.get_mut(uid).filter(|pod| !pod.stopping) else { return };

@@ -9,13 +9,22 @@ use super::promql::Selector;
 use super::{Labels, millis};
 
 /// Each series' `(time, value)` points, oldest first.
-pub(super) type Matrix = BTreeMap<Labels, Vec<(i64, f64)>>;
+pub type Matrix = BTreeMap<Labels, Vec<(i64, f64)>>;
 
 /// Returns a selector's raw samples in `(start, end]`.
 pub(super) type Storage<'a> = &'a dyn Fn(&Selector, i64, i64) -> Matrix;
 
 /// Reduces the points in `(start, end]` to one value.
 type RangeFunction<'a> = &'a dyn Fn(&[(i64, f64)], i64, i64) -> Option<f64>;
+
+/// The selector's samples in `(start, end]`.
+pub(super) fn select(matrix: &Matrix, selector: &Selector, start: i64, end: i64) -> Matrix {
+    let series = matrix.iter().filter(|(labels, _)| selector.matches(labels)).filter_map(|(labels, points)| {
+        let [first, last] = [start, end].map(|time| points.partition_point(|(at, _)| *at <= time));
+        (first < last).then(|| (labels.clone(), points[first..last].to_vec()))
+    });
+    series.collect()
+}
 
 /// The points of a range expression for the evaluation times from `first` to `last`, and the length of its range.
 pub(super) fn range(
@@ -61,6 +70,7 @@ pub(super) fn instant(expression: &Expression, times: &[i64], storage: Storage<'
             over_time(expression, &|points, _, _| Some(points.last()?.1))
         }
         Expression::Call { function, arguments } => match (function.as_str(), &arguments[..]) {
+            ("increase", [inner]) => over_time(inner, &increase),
             ("rate", [inner]) => over_time(inner, &rate),
             ("irate", [inner]) => over_time(inner, &|points, _, _| {
                 let last_two = points.last_chunk::<2>()?;
@@ -111,18 +121,22 @@ fn map_values(mut matrix: Matrix, function: impl Fn(f64) -> f64) -> Matrix {
     matrix
 }
 
-/// The per-second rate. As in Prometheus, it extrapolates to each end of the range if a point is within 1.1 scrape
-/// intervals of that end, and otherwise by half an interval. Counter resets are not handled, because a restart starts a
-/// new series in the sandbox.
+/// A counter's increase across resets. As in Prometheus, it extrapolates to each end of the range if a point is within
+/// 1.1 scrape intervals of that end, and otherwise by half an interval.
 #[expect(clippy::cast_precision_loss, reason = "ranges in milliseconds are far below 2^53")]
-fn rate(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
+fn increase(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
     let [(first_at, first), .., (last_at, last)] = points else { return None };
+    let lost_in_resets = points.windows(2).filter(|pair| pair[1].1 < pair[0].1).map(|pair| pair[0].1).sum::<f64>();
     let sampled = (last_at - first_at) as f64;
     let interval = sampled / (points.len() - 1) as f64;
     let margin = |gap: i64| if (gap as f64) < interval * 1.1 { gap as f64 } else { interval / 2.0 };
     let extrapolated = sampled + margin(first_at - start) + margin(end - last_at);
-    let range_seconds = (end - start) as f64 / 1e3;
-    Some((last - first) * extrapolated / sampled / range_seconds)
+    Some((last - first + lost_in_resets) * extrapolated / sampled)
+}
+
+#[expect(clippy::cast_precision_loss, reason = "ranges in milliseconds are far below 2^53")]
+fn rate(points: &[(i64, f64)], start: i64, end: i64) -> Option<f64> {
+    Some(increase(points, start, end)? / ((end - start) as f64 / 1e3))
 }
 
 #[expect(

@@ -8,6 +8,7 @@ mod history;
 mod promql;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use self::cadvisor::{CadvisorSample, Meter};
-use self::evaluate::Matrix;
+pub use self::evaluate::Matrix;
 use self::promql::{Expression, Selector, parse};
 use super::apiserver::error::StatusError;
 use super::apiserver::interceptor::ConnectionLost;
@@ -82,6 +83,8 @@ pub struct PrometheusConfig {
     pub dropped: Vec<String>,
     /// Added to each response.
     pub warnings: Vec<String>,
+    /// Series from a real server, which replace the simulated ones. A sample can be queried once its time has come.
+    pub recorded: Option<Arc<Matrix>>,
 }
 
 impl Default for PrometheusConfig {
@@ -96,6 +99,7 @@ impl Default for PrometheusConfig {
             scraped_until: None,
             dropped: Vec::new(),
             warnings: Vec::new(),
+            recorded: None,
         }
     }
 }
@@ -228,10 +232,16 @@ fn millis(duration: Duration) -> i64 {
 
 /// The `data` of a query's response.
 fn evaluate(state: &SandboxState, query: &str, at: i64) -> Result<Value, String> {
-    if let Some(data) = histogram::evaluate(state, query, at) {
+    let recorded = state.prometheus.recorded.as_deref();
+    if recorded.is_none()
+        && let Some(data) = histogram::evaluate(state, query, at)
+    {
         return Ok(data);
     }
-    let storage = |selector: &Selector, start: i64, end: i64| samples(state, selector, start, end);
+    let storage = |selector: &Selector, start: i64, end: i64| match recorded {
+        Some(recorded) => evaluate::select(recorded, selector, start, end.min(state.clock.wall().as_millisecond())),
+        None => samples(state, selector, start, end),
+    };
     let scalar = |value: String| json!({"resultType": "scalar", "result": [seconds(at), value]});
     Ok(match &parse(query)? {
         Expression::Time => scalar(seconds(at).to_string()),
