@@ -152,6 +152,14 @@ fn recommendation_document(spec: &RunSpec) -> CommandResult<serde_json::Value> {
         Export { recommendation: &spec.recommendation, template: None, header_lines: &[] }.recommendation_file();
     document["spec"]["policy"] =
         serde_json::to_value(policy.redacted()).map_err(|error| CommandError::new(Exit::Unexpected, error))?;
+    // A default that is written out would be explicit in the Job.
+    if let Some(analysis) = document.pointer_mut("/spec/policy/analysis").and_then(|value| value.as_object_mut()) {
+        analysis.retain(|name, _| match name.as_str() {
+            "threshold" => policy.analysis.explicit_threshold().is_some(),
+            "onInconclusive" => policy.analysis.explicit_on_inconclusive().is_some(),
+            _ => true,
+        });
+    }
     Ok(document)
 }
 

@@ -33,7 +33,7 @@ pub struct AnalysisFlags {
     /// Maximum age of the kubelet's counters when scraped [default: 30s]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub collection_lag: Option<Duration>,
-    /// Share of throttled periods above which a pod can fail [default: 0.25]
+    /// Share of throttled periods above which a pod can fail [default: 0.04 with --verify or auto, 0.25 otherwise]
     #[arg(long, value_name = "VALUE")]
     pub threshold: Option<Decimal>,
     /// How far a pod must exceed the control group to fail [default: 0.15 for `AnyPod`, 0.10 otherwise]

@@ -91,8 +91,7 @@ pub(crate) fn candidates(policy: &AnalysisPolicy, lowered: &BTreeSet<ResourceKey
     let if_lowered =
         |key, name, threshold, subject| lowered.contains(&key).then(|| candidate(name, threshold, subject, Some(key)));
     let has_control = policy.control == ControlMode::Auto;
-    let throttling_threshold =
-        (has_control && policy.threshold == AnalysisPolicy::default().threshold).then_some(THROTTLING_THRESHOLD);
+    let throttling_threshold = (has_control && policy.explicit_threshold().is_none()).then_some(THROTTLING_THRESHOLD);
     // A run that does not lower the memory limit does not cause high usage. With a threshold of 1, only OOM kills fail.
     let kills_only = candidate(memory_headroom::NAME, Some(Decimal::ONE), "OOM-killed child processes", None);
     let lowers_memory_limit = lowered.contains(&ResourceKey::LimitsMemory);

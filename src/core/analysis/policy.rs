@@ -17,6 +17,8 @@ use super::http::HttpMetrics;
 use super::source::PrometheusSource;
 use crate::core::model::duration_text;
 
+const DEFAULT_THRESHOLD: Decimal = Decimal::percent(25);
+
 /// How the values of the canary pods become one verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum Aggregation {
@@ -44,7 +46,7 @@ pub enum ControlMode {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum OnInconclusive {
-    /// Stop the run and let the user decide.
+    /// Stop the run and let the user decide. Unless it is explicit, it does not apply to measured harm.
     #[default]
     Hold,
     /// Roll back without denying the revision.
@@ -133,6 +135,15 @@ pub struct PromqlCheck {
     pub below: Option<Decimal>,
 }
 
+/// The settings that the user set to their default value. A default gives way where a run knows better, but an
+/// explicit value does not. Any other value is explicit without a mark.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ExplicitDefaults {
+    pub threshold: bool,
+    pub on_inconclusive: bool,
+}
+
 /// The resolved analysis settings.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -165,6 +176,9 @@ pub struct AnalysisPolicy {
     /// The request metrics that `latency` and `errors` read. Set by preflight.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub http_metrics: Option<HttpMetrics>,
+    /// Stored beside the policy (`core/journal/settings.rs`).
+    #[serde(skip)]
+    pub explicit: ExplicitDefaults,
 }
 
 impl Default for AnalysisPolicy {
@@ -173,7 +187,7 @@ impl Default for AnalysisPolicy {
             evaluators: Vec::new(),
             lookback: Duration::from_mins(5),
             collection_lag: Duration::from_secs(30),
-            threshold: Decimal::percent(25),
+            threshold: DEFAULT_THRESHOLD,
             margin: None,
             aggregation: Aggregation::AnyPod,
             percent: 20,
@@ -184,6 +198,7 @@ impl Default for AnalysisPolicy {
             promql: Vec::new(),
             prometheus: PrometheusSource::default(),
             http_metrics: None,
+            explicit: ExplicitDefaults::default(),
         }
     }
 }
@@ -192,6 +207,17 @@ impl AnalysisPolicy {
     /// Whether every setting has its default, so that serialization can skip it.
     pub fn is_default(&self) -> bool {
         *self == Self::default()
+    }
+
+    /// The threshold of `cpu-throttling`, if the user chose it.
+    pub(crate) fn explicit_threshold(&self) -> Option<Decimal> {
+        (self.explicit.threshold || self.threshold != DEFAULT_THRESHOLD).then_some(self.threshold)
+    }
+
+    /// The action for an inconclusive analysis, if the user chose it.
+    pub(crate) fn explicit_on_inconclusive(&self) -> Option<OnInconclusive> {
+        (self.explicit.on_inconclusive || self.on_inconclusive != OnInconclusive::default())
+            .then_some(self.on_inconclusive)
     }
 
     pub fn is_enabled(&self) -> bool {
@@ -312,6 +338,12 @@ impl AnalysisPatch {
             promql: self.promql.clone().unwrap_or(policy.promql),
             prometheus: self.prometheus.clone().unwrap_or(policy.prometheus),
             http_metrics: policy.http_metrics,
+            explicit: ExplicitDefaults {
+                threshold: self.threshold.map_or(policy.explicit.threshold, |value| value == DEFAULT_THRESHOLD),
+                on_inconclusive: self
+                    .on_inconclusive
+                    .map_or(policy.explicit.on_inconclusive, |action| action == OnInconclusive::default()),
+            },
         }
     }
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::core::analysis::policy::ExplicitDefaults;
 use crate::core::analysis::secrets::REDACTED;
 use crate::core::analysis::source::LabelNames;
-use crate::core::run::policy::Policy;
+use crate::core::run::policy::{Policy, is_default};
 use crate::core::startup::StartupMode;
 
 #[derive(Serialize, Deserialize)]
@@ -27,6 +28,8 @@ struct Settings {
     /// The run got its Prometheus token from a command, which is never stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     needs_token_command: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    explicit: ExplicitDefaults,
 }
 
 pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result<S::Ok, S::Error> {
@@ -39,8 +42,18 @@ pub(crate) fn serialize<S: Serializer>(policy: &Policy, serializer: S) -> Result
     let allow_unhealthy = std::mem::take(&mut policy.allow_unhealthy);
     let verify = std::mem::take(&mut policy.verify);
     let verify_startup = policy.verify_startup.take();
-    Settings { policy, header_files, label_names, allow_unhealthy, verify, verify_startup, needs_token_command }
-        .serialize(serializer)
+    let explicit = std::mem::take(&mut policy.analysis.explicit);
+    Settings {
+        policy,
+        header_files,
+        label_names,
+        allow_unhealthy,
+        verify,
+        verify_startup,
+        needs_token_command,
+        explicit,
+    }
+    .serialize(serializer)
 }
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Policy, D::Error> {
@@ -52,8 +65,10 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
         verify,
         verify_startup,
         needs_token_command,
+        explicit,
     } = Settings::deserialize(deserializer)?;
     policy.allow_unhealthy |= allow_unhealthy;
+    policy.analysis.explicit = explicit;
     (policy.verify, policy.verify_startup) = (verify, verify_startup);
     policy.analysis.prometheus.token_command = needs_token_command.then(|| REDACTED.to_owned());
     policy.analysis.prometheus.header_files.extend(header_files);

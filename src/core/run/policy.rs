@@ -137,7 +137,7 @@ pub struct Policy {
     pub analysis: AnalysisPolicy,
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
