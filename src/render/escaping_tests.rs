@@ -142,7 +142,7 @@ fn poison_conclusion(conclusion: &mut Conclusion, payload: &str) {
             poison_cause(cause, payload);
         }
         Conclusion::Ended(RunOutcome::Aborted { by }) => *by = payload.into(),
-        Conclusion::Stopped(StopReason::Inconclusive { evaluator, message }) => {
+        Conclusion::Stopped(StopReason::Inconclusive { evaluator, message, .. }) => {
             (*evaluator, *message) = (payload.into(), payload.into());
         }
         Conclusion::Stopped(StopReason::Refused { message } | StopReason::LostLease { holder: message, .. }) => {

@@ -221,11 +221,14 @@ async fn simulate(scenario: &AnalysisScenario) -> Vec<String> {
     let mut situations = Vec::new();
     if let Some((fault, since)) = injected {
         check_no_pass_without_data(&status().await, scenario, fault, since);
-        if exit_code == Some(INCONCLUSIVE) {
+        // Harm that the fault left unconfirmed is rolled back without a denial.
+        let is_rolled_back = status().await["run"]["result"]["cause"]["reason"] == "Inconclusive";
+        assert!(scenario.is_harmful || !is_rolled_back, "{scenario:?}");
+        if exit_code == Some(INCONCLUSIVE) || is_rolled_back {
             situations.push(format!("inconclusive: {}", format!("{fault:?}").split('(').next().unwrap()));
             make_healthy(&sandbox, scenario.stack);
             sleep(LOOKBACK * 2).await;
-            run(3, resume).await;
+            run(3, if is_rolled_back { &scenario.rollout } else { resume }).await;
         }
     }
     // With data, every run reaches the right result, and a harmful change stops at the first step.

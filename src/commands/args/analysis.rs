@@ -51,7 +51,7 @@ pub struct AnalysisFlags {
     /// Failed measurements in non-overlapping windows needed to fail a step, unless the harm is severe [default: 2]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=5))]
     pub looks: Option<u8>,
-    /// Action when the analysis is inconclusive [default: hold]
+    /// Action when the analysis is inconclusive [default: rollback if it measured harm, hold otherwise]
     #[arg(long, value_name = "ACTION", value_parser = on_inconclusive())]
     pub on_inconclusive: Option<OnInconclusive>,
     /// How long to retry an inconclusive analysis [default: 10m]

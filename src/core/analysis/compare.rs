@@ -15,7 +15,7 @@ use super::sample::{PodSample, SampleClass, SampleState, SampleValue};
 use crate::core::model::pod::PodUid;
 
 /// Margin over the baseline when there is no control group. It is wide because load varies with the time of day, and
-/// exceeding it is only inconclusive.
+/// exceeding it denies nothing.
 const MARGIN_WITHOUT_CONTROL: Decimal = Decimal::percent(30);
 
 /// Above this ratio, throttling is saturated and CPU usage is judged instead: halving the limit of a busy loop moved
@@ -31,7 +31,10 @@ const UNREACHABLE: Decimal = Decimal::MAX;
 /// What a comparison fails a pod for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Harm {
+    /// Harm that the control group does not share.
     Any,
+    /// The same values, without a control group to rule out another cause.
+    Unattributed,
     Severe,
 }
 
@@ -157,7 +160,7 @@ impl<'a> Comparison<'a> {
     /// The cutoff for a pod with this baseline.
     pub(crate) fn cutoff(&self, baseline: Option<Decimal>) -> Decimal {
         match self.harm {
-            Harm::Any => self.ordinary_cutoff(baseline),
+            Harm::Any | Harm::Unattributed => self.ordinary_cutoff(baseline),
             Harm::Severe => self.severe_cutoff(baseline).unwrap_or(UNREACHABLE).max(self.ordinary_cutoff(baseline)),
         }
     }
@@ -245,7 +248,7 @@ impl<'a> Comparison<'a> {
     /// Whether usage is at least 90 % of the limit, and at most 80 % of the baseline, or a third for severe harm.
     pub(crate) fn is_capped(&self, usage: u64, limit: u64, baseline: u64) -> bool {
         let has_fallen = match self.harm {
-            Harm::Any => usage * 10 <= baseline * 8,
+            Harm::Any | Harm::Unattributed => usage * 10 <= baseline * 8,
             Harm::Severe => usage * 3 <= baseline,
         };
         usage * 10 >= limit * 9 && has_fallen
@@ -254,7 +257,7 @@ impl<'a> Comparison<'a> {
     /// A capped pod fails only if the control group's usage stayed within 10 % of its baseline, or if the harm is severe.
     pub(crate) fn result_when_capped(&self) -> Fails {
         match self.control.usage {
-            _ if self.harm == Harm::Severe => Fails::Yes,
+            _ if self.harm != Harm::Any => Fails::Yes,
             Some((now, baseline)) if now * 10 >= baseline * 9 && now * 10 <= baseline * 11 => Fails::Yes,
             Some(_) | None => Fails::Perhaps,
         }

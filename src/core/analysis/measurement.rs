@@ -17,7 +17,7 @@ use super::policy::AnalysisPolicy;
 use super::sample::{PodSample, SampleClass, SampleState};
 use super::series::QueryResult;
 use super::unit::Unit;
-use super::verdict::{AggregationRule, Verdict, judge};
+use super::verdict::{AggregationRule, InconclusiveReason, Verdict, judge};
 use super::window::{SeriesIndex, Window};
 use crate::core::model::duration_text;
 
@@ -228,6 +228,33 @@ impl Measurement {
 
     pub fn unit(&self) -> Unit {
         Unit::of(&self.evaluator)
+    }
+
+    /// Whether it failed, or lacked only a control group to fail.
+    pub(crate) const fn shows_harm(&self) -> bool {
+        matches!(
+            self.verdict(),
+            Some(Verdict::Fail | Verdict::Inconclusive { why: InconclusiveReason::NoControl { .. } })
+        )
+    }
+
+    /// Whether it is inconclusive only because canary pods were idle or had too little work.
+    pub(crate) fn lacks_load(&self) -> bool {
+        let lacks_work = |state: &str| matches!(state, "TooFewPeriods" | "TooFewRequests");
+        let only_lacks_work = self.canary.unknown().all(|(state, _)| lacks_work(state));
+        let Some(Verdict::Inconclusive { why }) = self.verdict() else { return false };
+        match why {
+            InconclusiveReason::NoLoad { .. } | InconclusiveReason::TooFewRequests { .. } => only_lacks_work,
+            InconclusiveReason::Unknown { .. } | InconclusiveReason::TooFewKnown { .. } => {
+                only_lacks_work && self.canary.unknown().next().is_some()
+            }
+            InconclusiveReason::NothingLeft
+            | InconclusiveReason::NotSignificant { .. }
+            | InconclusiveReason::NoControl { .. }
+            | InconclusiveReason::NodeContended
+            | InconclusiveReason::ControlAlsoRose
+            | InconclusiveReason::PartialResult => false,
+        }
     }
 
     pub const fn verdict(&self) -> Option<&Verdict> {

@@ -1,33 +1,26 @@
-//! The analysis state machine: from measurements to a decision.
-//!
-//! A failure must repeat in non-overlapping windows, because overlapping ones share their noise. In experiments, a
-//! false failure repeated in 80 to 93 % of cases after 2 s, but in only 5 % after a full window. Errors and
-//! inconclusive results never count as a pass and never deny a revision.
+//! The analysis state machine: from the measurements of all evaluators to the next query, a wait or a decision.
+//! Errors and inconclusive results never count as a pass and never deny a revision.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::evaluator::{Evaluator, QuerySet};
+use super::evaluator_state::{EvaluatorResult, EvaluatorState, UndecidedReason};
 use super::gate::{ServerTiming, SettleGate, settle_time};
 use super::measurement::{Measurement, MeasurementOutcome};
 use super::policy::{AnalysisPolicy, OnInconclusive};
 use super::selector::SeriesSelector;
-use super::verdict::{InconclusiveReason, Verdict};
 use crate::core::backoff::Backoff;
-use crate::core::time::{after, elapsed};
+use crate::core::time::after;
 
 /// Consecutive errors before the analysis is inconclusive.
 pub(crate) const MAX_ERRORS: u32 = 4;
 
 /// Needs no maximum, because `MAX_ERRORS` limits the retries.
 const QUERY_BACKOFF: Backoff = Backoff { initial: Duration::from_secs(5), max: Duration::MAX };
-
-/// Minimum interval before remeasuring after an inconclusive result or an error.
-const MIN_REMEASURE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The analysis state of one step. Rebuilt by replaying the recorded measurements and resumes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -50,48 +43,6 @@ pub struct AnalysisState {
     pub last_at: Option<Timestamp>,
 }
 
-/// The state of one evaluator.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub struct EvaluatorState {
-    /// End times of the non-overlapping failed windows since the last pass.
-    pub failed: Vec<Timestamp>,
-    /// The final result; `None` while the evaluator is pending.
-    #[serde(rename = "settled")]
-    pub result: Option<EvaluatorResult>,
-    /// Set if the last measurement was inconclusive or an error.
-    #[serde(rename = "doubt")]
-    pub undecided: Option<UndecidedReason>,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum EvaluatorResult {
-    Passed,
-    Skipped,
-    Failed,
-}
-
-/// Why the last measurement gave no pass or fail.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub enum UndecidedReason {
-    Inconclusive(InconclusiveReason),
-    Error(String),
-    /// A permanent error, such as an invalid query or a missing permission.
-    #[serde(rename = "lasting")]
-    PermanentError(String),
-}
-
-impl fmt::Display for UndecidedReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Inconclusive(why) => why.fmt(f),
-            Self::Error(message) | Self::PermanentError(message) => write!(f, "query failed: {message}"),
-        }
-    }
-}
-
 /// The next action of the analysis.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum AnalysisAction {
@@ -111,7 +62,7 @@ pub enum AnalysisAction {
 pub enum AnalysisWait {
     /// The settle gate, and the pod it waits for longest.
     Gate { pod: Option<Box<str>> },
-    /// A second window that does not overlap the failed one.
+    /// Another window after one that failed.
     #[serde(rename = "SecondLook")]
     Confirmation { evaluator: String },
     /// The interval before measuring again after an inconclusive result or an error.
@@ -129,7 +80,7 @@ pub enum AnalysisDecision {
     Pass { skipped: Vec<String> },
     /// Enough windows failed: roll back and deny the revision.
     Fail { evaluator: String },
-    /// No verdict; `action` comes from `--on-inconclusive`. The revision is not denied.
+    /// No verdict. The revision is not denied.
     Inconclusive { evaluator: String, why: String, action: OnInconclusive },
 }
 
@@ -158,17 +109,7 @@ impl AnalysisState {
 
     /// Whether the measurement should be recorded. Repeats of the same error or inconclusive reason are not.
     pub(crate) fn should_record(&self, measurement: &Measurement) -> bool {
-        let last = self.evaluators.get(&measurement.evaluator).and_then(|progress| progress.undecided.as_ref());
-        match &measurement.outcome {
-            MeasurementOutcome::Judged(Verdict::Pass | Verdict::Fail | Verdict::Skipped) => true,
-            MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
-                !matches!(last, Some(UndecidedReason::Inconclusive(previous))
-                    if std::mem::discriminant(previous) == std::mem::discriminant(why))
-            }
-            MeasurementOutcome::Error { .. } => {
-                !matches!(last, Some(UndecidedReason::Error(_) | UndecidedReason::PermanentError(_)))
-            }
-        }
+        self.evaluators.get(&measurement.evaluator).is_none_or(|progress| !progress.is_repeat(measurement))
     }
 
     /// The wait of an evaluator whose last measurement was inconclusive, if there is one.
@@ -179,6 +120,13 @@ impl AnalysisState {
             }
             Some(UndecidedReason::Error(_) | UndecidedReason::PermanentError(_)) | None => None,
         })
+    }
+
+    /// Whether every evaluator without a result lacks only load, and none has seen harm.
+    pub(crate) fn lacks_only_load(&self) -> bool {
+        let mut pending = self.evaluators.values().filter(|progress| progress.result.is_none()).peekable();
+        pending.peek().is_some()
+            && pending.all(|progress| progress.undecided.is_some() && progress.lacks_load && !progress.has_harm())
     }
 
     /// Applies one round of measurements, one per queried evaluator.
@@ -223,15 +171,26 @@ impl AnalysisState {
             let skipped = names.iter().filter(|name| result(name) == Some(EvaluatorResult::Skipped)).cloned().collect();
             return AnalysisAction::Conclude(AnalysisDecision::Pass { skipped });
         }
+        // An explicit action applies only after the timeout.
+        if policy.explicit_on_inconclusive().is_none()
+            && let Some(name) = self.pending_with(&pending, |progress| progress.has_confirmed_harm(policy))
+        {
+            return self.give_up(
+                policy,
+                &pending,
+                name,
+                "it measured harm, but no control group rules out another cause".to_owned(),
+            );
+        }
         let worst = self.worst_undecided(&pending);
         if let Some((name, reason @ UndecidedReason::PermanentError(_))) = worst {
-            return inconclusive(policy, name, reason.to_string());
+            return self.give_up(policy, &pending, name, reason.to_string());
         }
         if let Some((name, UndecidedReason::Error(message))) = worst
             && self.errors >= MAX_ERRORS
         {
             let why = format!("query failed {MAX_ERRORS} times in a row: {message}");
-            return inconclusive(policy, name, why);
+            return self.give_up(policy, &pending, name, why);
         }
         if let Some(last) = self.last_at
             && self.errors > 0
@@ -261,13 +220,13 @@ impl AnalysisState {
     ) -> AnalysisAction {
         let deadline = self.deadline(policy, server, pending);
         let pod = gate.slowest_pod.as_ref().map(|(pod, _)| pod.clone());
-        if now >= deadline {
+        if now >= deadline || gate.opens > Some(deadline) {
             let name = pending.first().map_or("", |(_, name)| name);
             let pod = pod.unwrap_or_default();
             let why = format!("timed out waiting for pod {pod} to settle: it must stay at target, running and ready");
-            return inconclusive(policy, name, why);
+            return self.give_up(policy, pending, name, why);
         }
-        let until = Some(gate.opens.map_or(deadline, |opens| opens.min(deadline)));
+        let until = Some(gate.opens.unwrap_or(deadline));
         AnalysisAction::Wait { until, why: AnalysisWait::Gate { pod } }
     }
 
@@ -279,68 +238,39 @@ impl AnalysisState {
         pending: &[(usize, &String)],
         now: Timestamp,
     ) -> AnalysisAction {
-        let mut due = Vec::new();
-        let mut earliest: Option<(Timestamp, AnalysisWait)> = None;
-        for (index, name) in pending {
-            let (at, why) = self.next_due(policy, server, name);
-            if now >= at {
-                due.push(*index);
-            } else if earliest.as_ref().is_none_or(|(first, _)| at < *first) {
-                earliest = Some((at, why));
-            }
-        }
-        let deadline = self.deadline(policy, server, pending);
-        let has_measured = self.last_at.is_some() && self.first_measured_at.is_some();
-        if has_measured
-            && now >= deadline
+        let unmeasured = EvaluatorState::default();
+        let state = |name: &String| self.evaluators.get(name).unwrap_or(&unmeasured);
+        let schedule = pending.iter().map(|(index, name)| (*index, *name, state(name).next_due(policy, server)));
+        let schedule = schedule.collect::<Vec<_>>();
+        let Some(&(_, first_name, first_due)) = schedule.iter().min_by_key(|(_, _, due)| *due) else {
+            return AnalysisAction::Query(Vec::new());
+        };
+        let is_too_late = first_due.max(now) >= self.deadline(policy, server, pending);
+        if is_too_late
+            && !pending.iter().any(|(_, name)| state(name).awaits_deciding_window(policy))
             && let Some((name, reason)) = self.worst_undecided(pending)
         {
-            return inconclusive(policy, name, reason.to_string());
+            return self.give_up(policy, pending, name, reason.to_string());
         }
-        match earliest {
-            Some((until, why)) if due.is_empty() => AnalysisAction::Wait { until: Some(until), why },
-            Some(_) | None => AnalysisAction::Query(due),
+        if first_due <= now {
+            let due = schedule.iter().filter(|(_, _, due)| *due <= now);
+            return AnalysisAction::Query(due.map(|(index, _, _)| *index).collect());
         }
-    }
-
-    /// When this evaluator's next measurement is due, and the wait reason until then.
-    fn next_due(&self, policy: &AnalysisPolicy, server: &ServerTiming, name: &str) -> (Timestamp, AnalysisWait) {
-        let progress = self.evaluators.get(name);
-        let confirmation =
-            progress.and_then(|progress| progress.failed.last()).map(|failed| after(*failed, policy.lookback));
-        let reason = progress.and_then(|progress| progress.undecided.as_ref());
-        // Wait a full window after a value above the threshold that cannot be compared. Frequent retries would
-        // eventually pass on noise.
-        let remeasure_interval = match reason {
-            Some(UndecidedReason::Inconclusive(
-                InconclusiveReason::NoControl { .. }
-                | InconclusiveReason::ControlAlsoRose
-                | InconclusiveReason::NotSignificant { .. },
-            )) => policy.lookback,
-            Some(_) | None => server.interval.max(MIN_REMEASURE_INTERVAL),
+        let evaluator = first_name.clone();
+        let why = match &state(first_name).undecided {
+            Some(reason) if !state(first_name).awaits_deciding_window(policy) => {
+                AnalysisWait::Remeasure { evaluator, why: reason.to_string() }
+            }
+            Some(_) | None => AnalysisWait::Confirmation { evaluator },
         };
-        let remeasure = self.last_at.map(|last| after(last, remeasure_interval));
-        match (confirmation, remeasure.filter(|_| reason.is_some())) {
-            (Some(confirmation), remeasure) if remeasure.is_none_or(|remeasure| remeasure <= confirmation) => {
-                (confirmation, AnalysisWait::Confirmation { evaluator: name.to_owned() })
-            }
-            (_, Some(remeasure)) => {
-                let why = reason.map(UndecidedReason::to_string).unwrap_or_default();
-                (remeasure, AnalysisWait::Remeasure { evaluator: name.to_owned(), why })
-            }
-            // Due at once, so the wait reason is never shown.
-            (_, None) => (Timestamp::MIN, AnalysisWait::Gate { pod: None }),
-        }
+        AnalysisAction::Wait { until: Some(first_due), why }
     }
 
-    /// The deadline: the timeout counts from when the first measurement, or a confirming one, became possible.
+    /// The deadline: the timeout counts from when the first measurement, or a deciding one, became possible.
     fn deadline(&self, policy: &AnalysisPolicy, server: &ServerTiming, pending: &[(usize, &String)]) -> Timestamp {
         let start = self.first_measured_at.unwrap_or_else(|| after(self.began, settle_time(policy, server)));
-        let confirmation = pending
-            .iter()
-            .filter_map(|(_, name)| self.evaluators.get(*name)?.failed.last())
-            .map(|failed| after(*failed, policy.lookback));
-        after(confirmation.fold(start, Timestamp::max), policy.analysis_timeout)
+        let deciding = pending.iter().filter_map(|(_, name)| self.evaluators.get(*name)?.deciding_window(policy));
+        after(deciding.fold(start, Timestamp::max), policy.analysis_timeout)
     }
 
     /// The worst problem among undecided evaluators: permanent error, then transient error, then inconclusive.
@@ -353,45 +283,29 @@ impl AnalysisState {
             UndecidedReason::Inconclusive(_) => 2,
         })
     }
-}
 
-fn inconclusive(policy: &AnalysisPolicy, evaluator: &str, why: String) -> AnalysisAction {
-    let (evaluator, action) = (evaluator.to_owned(), policy.on_inconclusive);
-    AnalysisAction::Conclude(AnalysisDecision::Inconclusive { evaluator, why, action })
-}
+    /// The first pending evaluator whose state passes the test.
+    fn pending_with<'a>(
+        &self,
+        pending: &[(usize, &'a String)],
+        test: impl Fn(&EvaluatorState) -> bool,
+    ) -> Option<&'a String> {
+        pending.iter().map(|(_, name)| *name).find(|name| self.evaluators.get(*name).is_some_and(&test))
+    }
 
-impl EvaluatorState {
-    fn apply(&mut self, measurement: &Measurement, required_failures: u8) {
-        self.undecided = None;
-        match &measurement.outcome {
-            // Earlier failures did not repeat, so they were noise.
-            MeasurementOutcome::Judged(Verdict::Pass) => {
-                self.failed.clear();
-                self.result = Some(EvaluatorResult::Passed);
-            }
-            MeasurementOutcome::Judged(Verdict::Skipped) => self.result = Some(EvaluatorResult::Skipped),
-            MeasurementOutcome::Judged(Verdict::Fail) => {
-                let disjoint =
-                    self.failed.last().is_none_or(|last| elapsed(*last, measurement.at) >= measurement.lookback);
-                if disjoint {
-                    self.failed.push(measurement.at);
-                }
-                // Neither an OOM kill nor severe harm is noise, so they need no confirmation.
-                let has_oom_kills = measurement.pods.iter().any(|pod| pod.oom_kills.is_some());
-                if has_oom_kills || measurement.severe || self.failed.len() >= usize::from(required_failures) {
-                    self.result = Some(EvaluatorResult::Failed);
-                }
-            }
-            MeasurementOutcome::Judged(Verdict::Inconclusive { why }) => {
-                self.undecided = Some(UndecidedReason::Inconclusive(why.clone()));
-            }
-            MeasurementOutcome::Error { message, permanent: false } => {
-                self.undecided = Some(UndecidedReason::Error(message.clone()));
-            }
-            MeasurementOutcome::Error { message, permanent: true } => {
-                self.undecided = Some(UndecidedReason::PermanentError(message.clone()));
-            }
-        }
+    /// Ends without a verdict. Nothing watches the pods afterwards, so by default only missing data holds the run, and
+    /// measured harm is rolled back.
+    fn give_up(
+        &self,
+        policy: &AnalysisPolicy,
+        pending: &[(usize, &String)],
+        evaluator: &str,
+        why: String,
+    ) -> AnalysisAction {
+        let harmed = self.pending_with(pending, EvaluatorState::has_harm);
+        let default = if harmed.is_some() { OnInconclusive::Rollback } else { OnInconclusive::Hold };
+        let action = policy.explicit_on_inconclusive().unwrap_or(default);
+        AnalysisAction::Conclude(AnalysisDecision::Inconclusive { evaluator: evaluator.to_owned(), why, action })
     }
 }
 

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::compare::{Comparison, ComparisonSamples, Fails, JudgedPod};
+use super::compare::{Comparison, ComparisonSamples, Fails, Harm, JudgedPod};
 use super::decimal::Decimal;
 use super::expected::AnalysisGroup;
 use super::http::MIN_REQUESTS;
@@ -46,7 +46,7 @@ pub enum InconclusiveReason {
     TooFewRequests { pods: usize, expected: usize, busy_control: usize },
     /// Above the cutoff, but within the sampling error.
     NotSignificant { pods: usize },
-    /// Above the threshold, with no control group to compare with.
+    /// A failure, except that no control group rules out another cause than the resize.
     NoControl { pods: usize },
     /// Both groups used much less CPU than their baseline.
     NodeContended,
@@ -82,7 +82,7 @@ impl fmt::Display for InconclusiveReason {
                 write!(f, "{} above the cutoff, but with too few requests to rule out chance", canary_pods_are(*pods))
             }
             Self::NoControl { pods } => {
-                write!(f, "{} above the threshold, but there is no control group", canary_pods_are(*pods))
+                write!(f, "{} above the cutoff, and no control group rules out another cause", canary_pods_are(*pods))
             }
             Self::NodeContended => {
                 f.write_str("CPU usage fell sharply in both canary and control pods: node contention or lower load")
@@ -126,26 +126,29 @@ pub(crate) fn judge(
     samples: ComparisonSamples<'_>,
     partial: bool,
 ) -> Verdict {
-    let judged = &comparison.judged;
-    let expected = judged.len();
-    if expected == 0 {
+    if comparison.judged.is_empty() {
         let mut canary = samples.current.iter().filter(|sample| sample.group == AnalysisGroup::Canary);
         let skipped = canary.any(|sample| sample.state == SampleState::NotApplicable);
         return if skipped { Verdict::Skipped } else { Verdict::Inconclusive { why: InconclusiveReason::NothingLeft } };
     }
-    let fails = match rule.aggregation {
-        _ if judged.iter().any(|pod| pod.oom_kills.is_some()) => Fails::Yes,
-        Aggregation::AnyPod => more_than_percent_fail(judged, 0),
-        Aggregation::PercentageOfPods => more_than_percent_fail(judged, usize::from(rule.percent)),
-        Aggregation::Average => judge_average(comparison),
-    };
-    match fails {
+    let as_if_controlled = || Comparison::for_harm(Harm::Unattributed, comparison.rules, samples);
+    match aggregate(rule, comparison) {
         Fails::Yes => Verdict::Fail,
-        Fails::Perhaps => Verdict::Inconclusive { why: inconclusive_reason(rule, comparison) },
+        Fails::Perhaps => Verdict::Inconclusive { why: inconclusive_reason(rule, &as_if_controlled()) },
         Fails::No => match reason_to_withhold_pass(rule, comparison, partial) {
             Some(why) => Verdict::Inconclusive { why },
             None => Verdict::Pass,
         },
+    }
+}
+
+fn aggregate(rule: AggregationRule, comparison: &Comparison<'_>) -> Fails {
+    let judged = &comparison.judged;
+    match rule.aggregation {
+        _ if judged.iter().any(|pod| pod.oom_kills.is_some()) => Fails::Yes,
+        Aggregation::AnyPod => more_than_percent_fail(judged, 0),
+        Aggregation::PercentageOfPods => more_than_percent_fail(judged, usize::from(rule.percent)),
+        Aggregation::Average => judge_average(comparison),
     }
 }
 
@@ -212,29 +215,24 @@ fn judge_usage(comparison: &Comparison<'_>, unknown: usize) -> Fails {
     }
 }
 
-/// Why neither Pass nor Fail is certain.
+/// Why neither Pass nor Fail is certain. `comparison` needs no control group for a failure.
 fn inconclusive_reason(rule: AggregationRule, comparison: &Comparison<'_>) -> InconclusiveReason {
-    let expected = comparison.judged.len();
-    let unknown = comparison.count(SampleClass::Unknown);
-    // Pods that have data but no definite result: there is no control group, or the difference is not significant.
-    let is_undecided = |pod: &&JudgedPod<'_>| {
-        pod.fails == Fails::Perhaps && (pod.sample.state.measured().is_some() || pod.sample.at_least > Some(pod.cutoff))
+    let (expected, unknown) = (comparison.judged.len(), comparison.count(SampleClass::Unknown));
+    let measured_with = |fails| {
+        let has_value = |pod: &JudgedPod<'_>| pod.sample.state.measured().is_some() || fails == Fails::Yes;
+        comparison.judged.iter().filter(|pod| pod.fails == fails && has_value(pod)).count()
     };
-    let undecided = comparison.judged.iter().filter(is_undecided).count();
-    let has_undecided_pod = undecided > 0 && rule.aggregation != Aggregation::Average;
-    if unknown == 0 || has_undecided_pod {
-        let tests_significance =
-            comparison.rules.relative_margin.is_some() && comparison.result_above_cutoff() == Fails::Yes;
-        // A mean can be undecided although no single pod is.
-        let pods = undecided.max(1);
-        if tests_significance {
-            InconclusiveReason::NotSignificant { pods }
-        } else {
-            InconclusiveReason::NoControl { pods }
-        }
-    } else {
-        too_few_requests(comparison).unwrap_or(InconclusiveReason::Unknown { unknown, expected })
+    // A mean can be above its cutoff although no single pod is.
+    if aggregate(rule, comparison) == Fails::Yes {
+        return InconclusiveReason::NoControl { pods: measured_with(Fails::Yes).max(1) };
     }
+    let undecided = measured_with(Fails::Perhaps);
+    let has_undecided_pod = undecided > 0 && rule.aggregation != Aggregation::Average;
+    if comparison.rules.relative_margin.is_some() && (unknown == 0 || has_undecided_pod) {
+        return InconclusiveReason::NotSignificant { pods: undecided.max(1) };
+    }
+    // A measured pod is undecided here if it lacks the baseline that its rule needs.
+    too_few_requests(comparison).unwrap_or(InconclusiveReason::Unknown { unknown: unknown.max(undecided), expected })
 }
 
 /// `TooFewRequests`, if that is why each unknown pod has no value.
@@ -243,7 +241,7 @@ fn too_few_requests(comparison: &Comparison<'_>) -> Option<InconclusiveReason> {
     let pods = comparison.judged.iter().filter(lacks_requests).count();
     let (expected, busy_control) = (comparison.judged.len(), comparison.control.measured_pods);
     let reason = InconclusiveReason::TooFewRequests { pods, expected, busy_control };
-    (pods == comparison.count(SampleClass::Unknown)).then_some(reason)
+    (pods > 0 && pods == comparison.count(SampleClass::Unknown)).then_some(reason)
 }
 
 /// The reason to withhold a pass that the values alone would give, if any.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::analysis::measurement::MeasurementOutcome;
+use super::analysis::measurement::Measurement;
 use super::analysis::verdict::Verdict;
 use super::journal::{Run, RunSummary, StepRecord};
 use super::run::cause::Cause;
@@ -91,13 +91,19 @@ impl Checks {
 
 /// Whether the analysis passed in every step. Steps that added no pods and have no measurements are ignored.
 fn metrics_passed(steps: &[StepRecord]) -> bool {
-    // A step passes if each evaluator's last measurement passed or was skipped, and at least one passed.
+    // A step passes if at least one evaluator passed, the others were skipped, and none had only one pass after harm.
     let has_passed = |step: &StepRecord| {
-        let outcomes = step.measurements.iter().map(|measurement| (&measurement.evaluator, &measurement.outcome));
-        // Later measurements overwrite earlier ones.
-        let last = outcomes.collect::<BTreeMap<_, _>>();
-        last.values().all(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass | Verdict::Skipped)))
-            && last.values().any(|outcome| matches!(outcome, MeasurementOutcome::Judged(Verdict::Pass)))
+        let mut by_evaluator = BTreeMap::<_, Vec<_>>::new();
+        for measurement in step.measurements.iter().rev() {
+            by_evaluator.entry(&measurement.evaluator).or_default().push(measurement);
+        }
+        let is_clear =
+            |measurement: &&Measurement| matches!(measurement.verdict(), Some(Verdict::Pass | Verdict::Skipped));
+        by_evaluator.values().all(|newest_first| {
+            let since_harm = newest_first.iter().position(|measurement| measurement.shows_harm());
+            let passes = |count| newest_first.iter().take(count).filter(|measurement| is_clear(measurement)).count();
+            passes(1) == 1 && since_harm.is_none_or(|count| passes(count) > 1)
+        }) && by_evaluator.values().any(|newest_first| newest_first[0].verdict() == Some(&Verdict::Pass))
     };
     // `step.pods` is cumulative, so a step added pods if it has more than the previous step.
     let mut previous_pods = 0;

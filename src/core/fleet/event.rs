@@ -340,7 +340,9 @@ impl WorkloadOutcome {
                 StopReason::LostLease { holder, takeover } => {
                     takeover.clone().unwrap_or_else(|| format!("now locked by {holder}"))
                 }
-                StopReason::Inconclusive { evaluator, message } => format!("{evaluator} was inconclusive: {message}"),
+                StopReason::Inconclusive { evaluator, message, .. } => {
+                    format!("{evaluator} was inconclusive: {message}")
+                }
                 StopReason::Refused { message } => message.clone(),
             },
         };

@@ -1,18 +1,17 @@
 //! The analysis phase of a step: applies the rules of `core/analysis` to the run's pods and record.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 
 use jiff::Timestamp;
 
 use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::analysis::compare::Fails;
 use crate::core::analysis::evaluator::{Evaluator, QuerySet, evaluators};
 use crate::core::analysis::expected::{CanaryPod, ExpectedPods};
 use crate::core::analysis::gate::{self, ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
+use crate::core::analysis::message::{evidence, failure_message};
 use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, OnInconclusive};
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::state::{self, AnalysisDecision, AnalysisState, AnalysisWait, build_queries};
@@ -24,9 +23,6 @@ use crate::core::run::observation::{CompletedQuery, Observation};
 use crate::core::run::outcome::StopReason;
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::time::after;
-
-/// Maximum pods listed in a failure message.
-const MAX_LISTED_PODS: usize = 3;
 
 /// In-memory analysis state.
 #[derive(Clone, Debug)]
@@ -192,14 +188,20 @@ fn conclude(progress: &AnalysisProgress, decision: AnalysisDecision, out: &mut P
             AnalysisStep::Pass
         }
         AnalysisDecision::Fail { evaluator } => AnalysisStep::Fail(failure_cause(progress, evaluator)),
-        AnalysisDecision::Inconclusive { evaluator, why, action } => match action {
-            OnInconclusive::Continue => {
-                out.warn(format!("{evaluator} was inconclusive ({why}); --on-inconclusive=continue"));
-                AnalysisStep::Pass
+        AnalysisDecision::Inconclusive { evaluator, why, action } => {
+            let message = std::iter::once(why).chain(evidence(&progress.state)).collect::<Vec<_>>().join("; ");
+            match action {
+                OnInconclusive::Continue => {
+                    out.warn(format!("{evaluator} was inconclusive ({message}); --on-inconclusive=continue"));
+                    AnalysisStep::Pass
+                }
+                OnInconclusive::Rollback => AnalysisStep::Fail(Cause::Inconclusive { evaluator, message }),
+                OnInconclusive::Hold => {
+                    let lacks_load = progress.state.lacks_only_load();
+                    AnalysisStep::Stop(StopReason::Inconclusive { evaluator, message, lacks_load })
+                }
             }
-            OnInconclusive::Rollback => AnalysisStep::Fail(Cause::Inconclusive { evaluator, message: why }),
-            OnInconclusive::Hold => AnalysisStep::Stop(StopReason::Inconclusive { evaluator, message: why }),
-        },
+        }
     }
 }
 
@@ -287,40 +289,6 @@ pub(super) fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) ->
     };
     ExpectedPods::new(&rollout.workload, &target_containers(&rollout.run), &canary, &control, observation.pods)
         .with_memory_requests(&rollout.run.started.target)
-}
-
-/// The failure message: the failing pods with their values and cutoffs.
-pub(super) fn failure_message(measurement: &Measurement) -> String {
-    let failing = measurement.pods.iter().filter(|pod| pod.fails == Fails::Yes).collect::<Vec<_>>();
-    let unit = measurement.unit();
-    let mut message = format!("{} of {} pods failed", measurement.canary.failing, measurement.canary.pods);
-    for (i, pod) in failing.iter().take(MAX_LISTED_PODS).enumerate() {
-        let _ = write!(message, "{} {} ", if i == 0 { ":" } else { "," }, pod.sample.name);
-        if let Some(kills) = &pod.oom_kills {
-            let _ = write!(message, "({kills})");
-            continue;
-        }
-        message.push_str(&unit.format_state(&pod.sample.state));
-        if pod.capped {
-            message.push_str(" (uses all of its new limit)");
-            continue;
-        }
-        if let Some(cutoff) = pod.cutoff {
-            let _ = write!(message, " (cutoff {})", unit.format(cutoff));
-        }
-    }
-    if failing.len() > MAX_LISTED_PODS {
-        message.push_str(", …");
-    }
-    if let Some(mean) = measurement.control.mean {
-        let _ = write!(message, "; control group {}", unit.format(mean));
-    } else if let Some(baseline) = measurement.canary.baseline {
-        let _ = write!(message, "; before the run {}", unit.format(baseline));
-    }
-    if measurement.severe {
-        let _ = write!(message, "; severe, in a window of {}s", measurement.lookback.as_secs());
-    }
-    message
 }
 
 fn wait_reason(why: AnalysisWait) -> WaitReason {

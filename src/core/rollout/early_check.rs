@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use jiff::Timestamp;
 
 use super::analysis::{
-    at_target_since, baseline_at, expected_pods, failure_message, measurements_from, selected_pods, server_timing,
-    target_containers,
+    at_target_since, baseline_at, expected_pods, measurements_from, selected_pods, server_timing, target_containers,
 };
 use super::reconciler::{PendingOutput, Rollout};
 use crate::core::analysis::evaluator::evaluators;
 use crate::core::analysis::measurement::Measurement;
+use crate::core::analysis::message::failure_message;
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::{early, gate};
 use crate::core::journal::{Entry, PodDisposition, Stage};

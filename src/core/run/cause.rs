@@ -68,7 +68,7 @@ pub enum Cause {
         /// The end time of each failed window.
         seen: Vec<Timestamp>,
     },
-    /// The analysis was inconclusive, and the policy requires a rollback in that case.
+    /// The analysis was inconclusive, but it measured harm or the policy requires a rollback.
     Inconclusive { evaluator: String, message: String },
     /// A new pod did not start with the values.
     StartupFailed(StartupFailure),

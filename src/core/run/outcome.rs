@@ -74,7 +74,13 @@ pub enum StopReason {
         takeover: Option<String>,
     },
     /// The analysis was inconclusive. Resized pods stay at target until the user decides.
-    Inconclusive { evaluator: String, message: String },
+    Inconclusive {
+        evaluator: String,
+        message: String,
+        /// Only idle pods or too little traffic prevented a pass.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        lacks_load: bool,
+    },
     /// `--pause manual`: this step passed its checks, and the next one needs approval.
     AwaitingApproval { step: usize },
     /// A permission was revoked, or the cluster rejects writes.

@@ -50,7 +50,7 @@ pub enum WaitReason {
     Settling { pod: Box<str> },
     /// A Prometheus query is in flight.
     Metrics,
-    /// The evaluator failed once. The run fails only if that repeats in a non-overlapping window.
+    /// A window showed harm. Further non-overlapping windows confirm or outweigh it.
     #[serde(rename = "SecondLook")]
     SecondMeasurement { evaluator: String },
     /// The last measurement was inconclusive and will be repeated.
@@ -131,7 +131,7 @@ impl WaitReason {
             Self::Pause => "the pause is over",
             Self::Settling { .. } => "every resized pod has been at target and ready for the whole window",
             Self::Metrics => "Prometheus responds",
-            Self::SecondMeasurement { .. } => "a second, non-overlapping window has passed",
+            Self::SecondMeasurement { .. } => "the next non-overlapping window has passed",
             Self::RepeatMeasurement { .. } | Self::MetricsRetry { .. } => {
                 "a measurement is conclusive or --analysis-timeout expires"
             }
@@ -179,7 +179,7 @@ impl fmt::Display for WaitReason {
             Self::Settling { pod } if pod.is_empty() => write!(f, "pods to settle before the analysis"),
             Self::Settling { pod } => write!(f, "pods to settle before the analysis, {pod} last"),
             Self::Metrics => write!(f, "Prometheus"),
-            Self::SecondMeasurement { evaluator } => write!(f, "a second measurement: {evaluator} failed once"),
+            Self::SecondMeasurement { evaluator } => write!(f, "another window: {evaluator} failed in an earlier one"),
             Self::RepeatMeasurement { evaluator, message } => {
                 write!(f, "another measurement of {evaluator}{}", paren_suffix(message))
             }

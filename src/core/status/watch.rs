@@ -198,7 +198,9 @@ fn stop_notice(stop: &StopReason) -> Event {
         StopReason::Interrupted { signal } => format!("on signal {signal}"),
         StopReason::TimedOut => "because --timeout expired".to_owned(),
         StopReason::AwaitingApproval { step } => format!("for approval after step {}", step + 1),
-        StopReason::Inconclusive { evaluator, message } => format!("because {evaluator} was inconclusive: {message}"),
+        StopReason::Inconclusive { evaluator, message, .. } => {
+            format!("because {evaluator} was inconclusive: {message}")
+        }
         StopReason::SupersedeRequested { by } => format!("because {by} is taking over"),
         StopReason::LostLease { holder, .. } => format!("because it lost the lease to {holder}"),
         StopReason::Refused { message } => format!("on an error: {message}"),

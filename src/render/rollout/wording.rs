@@ -340,7 +340,7 @@ fn stopped(stop: &StopReason, is_rolling_back: bool) -> String {
         StopReason::AwaitingApproval { step } => {
             format!("paused after step {}: the next step needs approval", step + 1)
         }
-        StopReason::Inconclusive { evaluator, message } => {
+        StopReason::Inconclusive { evaluator, message, .. } => {
             let (evaluator, message) = (text::sanitize(evaluator), text::sanitize(message));
             format!("stopped: {evaluator} was inconclusive: {message}; {unfinished}")
         }

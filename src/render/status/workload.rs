@@ -265,7 +265,7 @@ fn describe_stop(stop: &StopReason) -> String {
         StopReason::Interrupted { signal } => format!("it was interrupted by {}", wording::signal_name(*signal)),
         StopReason::TimedOut => "--timeout expired".to_owned(),
         StopReason::AwaitingApproval { .. } => "the next step requires approval".to_owned(),
-        StopReason::Inconclusive { evaluator, message } => {
+        StopReason::Inconclusive { evaluator, message, .. } => {
             format!("{} was inconclusive: {}", text::sanitize(evaluator), text::sanitize(message))
         }
         StopReason::SupersedeRequested { by } => format!("{} requested a takeover", text::sanitize(by)),

@@ -3,7 +3,8 @@
 use rstest::rstest;
 
 use super::*;
-use crate::core::analysis::state::{AnalysisState, EvaluatorResult};
+use crate::core::analysis::evaluator_state::EvaluatorResult;
+use crate::core::analysis::state::AnalysisState;
 
 /// Measures a single replica that is throttled in this many of 1000 periods.
 fn measure_alone(pod: ExpectedPod, baseline: Vec<Series>, throttled: f64) -> Measurement {

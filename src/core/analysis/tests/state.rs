@@ -112,12 +112,45 @@ fn a_failure_is_confirmed_one_window_later() {
     assert_eq!(harness.state.measurements.len(), 2);
 }
 
-#[test]
-fn a_pass_in_the_next_window_overrides_a_failure() {
-    let mut harness = harness();
+#[rstest]
+#[case(Verdict::Pass, AnalysisDecision::Pass { skipped: Vec::new() })]
+#[case(Verdict::Fail, AnalysisDecision::Fail { evaluator: "cpu-throttling".into() })]
+fn after_a_failure_and_a_pass_a_third_window_decides(
+    #[case] third: Verdict,
+    #[case] decision: AnalysisDecision,
+    #[values(0, TIMEOUT)] timeout: i64,
+) {
+    let analysis_timeout = Duration::from_secs(timeout.unsigned_abs());
+    let mut harness = AnalysisHarness::new(AnalysisPolicy { analysis_timeout, ..policy(&["cpu-throttling"]) });
     harness.round(GATE_OPENS, &judged(Verdict::Fail));
     harness.round(GATE_OPENS + WINDOW, &judged(Verdict::Pass));
-    assert_eq!(harness.decides(GATE_OPENS + WINDOW), AnalysisDecision::Pass { skipped: Vec::new() });
+    assert_eq!(harness.waits_until(GATE_OPENS + WINDOW).0, GATE_OPENS + 2 * WINDOW);
+    harness.round(GATE_OPENS + 2 * WINDOW, &judged(third));
+    assert_eq!(harness.decides(GATE_OPENS + 2 * WINDOW), decision);
+}
+
+#[test]
+fn no_wait_outlasts_the_deadline() {
+    let mut harness = harness();
+    let by_chance = judged(Verdict::Inconclusive { why: InconclusiveReason::NotSignificant { pods: 1 } });
+    harness.round(GATE_OPENS, &by_chance);
+    harness.round(GATE_OPENS + WINDOW, &by_chance);
+    assert!(matches!(harness.decides(GATE_OPENS + WINDOW), AnalysisDecision::Inconclusive { .. }));
+    let mut harness = self::harness();
+    harness.gate.opens = Some(at(GATE_OPENS + TIMEOUT));
+    assert!(matches!(harness.decides(GATE_OPENS), AnalysisDecision::Inconclusive { .. }));
+}
+
+#[test]
+fn the_retries_of_one_evaluator_do_not_postpone_another() {
+    let mut harness = AnalysisHarness::new(policy(&["cpu-throttling", "memory-headroom"]));
+    let by_chance = judged(Verdict::Inconclusive { why: InconclusiveReason::NotSignificant { pods: 1 } });
+    let first = vec![measurement_at(&*harness.evaluators[0], GATE_OPENS, by_chance)];
+    harness.state.apply_round(&harness.policy, &harness.evaluators, first);
+    for second in (GATE_OPENS..GATE_OPENS + WINDOW).step_by(15) {
+        harness.round(second, &inconclusive());
+    }
+    assert_eq!(harness.next(GATE_OPENS + WINDOW), AnalysisAction::Query(vec![0, 1]));
 }
 
 #[test]
@@ -224,10 +257,12 @@ fn evaluators_with_a_final_result_are_not_queried_again() {
     let measurements = measurements.collect();
     harness.state.apply_round(&harness.policy, &harness.evaluators, measurements);
     assert_eq!(harness.waits_until(GATE_OPENS + 1).0, GATE_OPENS + WINDOW);
-    assert_eq!(harness.next(GATE_OPENS + WINDOW), AnalysisAction::Query(vec![0]));
-    harness.round(GATE_OPENS + WINDOW, &judged(Verdict::Pass));
+    for second in [GATE_OPENS + WINDOW, GATE_OPENS + 2 * WINDOW] {
+        assert_eq!(harness.next(second), AnalysisAction::Query(vec![0]));
+        harness.round(second, &judged(Verdict::Pass));
+    }
     assert_eq!(
-        harness.decides(GATE_OPENS + WINDOW),
+        harness.decides(GATE_OPENS + 2 * WINDOW),
         AnalysisDecision::Pass { skipped: vec!["memory-headroom".into()] }
     );
 }
@@ -306,7 +341,7 @@ fn no_control_group_waits_a_full_window_before_retrying() {
     harness.round(GATE_OPENS, &judged(Verdict::Inconclusive { why: InconclusiveReason::NoControl { pods: 1 } }));
     let (until, why) = harness.waits_until(GATE_OPENS + 20);
     assert_eq!(until, GATE_OPENS + WINDOW, "the next window does not overlap");
-    assert!(matches!(why, AnalysisWait::Remeasure { .. }), "{why:?}");
+    assert!(matches!(why, AnalysisWait::Confirmation { .. }), "{why:?}");
     // Missing data is retried sooner.
     let mut harness = self::harness();
     harness.round(GATE_OPENS, &inconclusive());
