@@ -22,6 +22,9 @@ const MARGIN_WITHOUT_CONTROL: Decimal = Decimal::percent(30);
 /// the ratio by less than the noise, while CPU usage halved exactly.
 const SATURATION_RATIO: Decimal = Decimal::percent(60);
 
+/// The highest cutoff for severe throttling in a pod that was not saturated. The margin alone would put it above 1.
+const SEVERE_CEILING: Decimal = Decimal::percent(95);
+
 /// The smallest margin of a metric that compresses near its upper bound.
 const MIN_COMPRESSED_MARGIN: Decimal = Decimal::percent(2);
 
@@ -174,12 +177,13 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// `None` if the evaluator has no such rule, or if there is nothing to compare with.
+    /// `None` if the evaluator has no such rule. With nothing else to compare with, the reference is the threshold.
     fn severe_cutoff(&self, baseline: Option<Decimal>) -> Option<Decimal> {
         let SevereRule { factor, margin } = self.rules.severe?;
         let before = baseline.or(self.mean_baseline).or(self.was_idle.then_some(Decimal::ZERO));
-        let reference = if self.rules.margin.is_some() { before.max(self.control.mean)? } else { self.rules.threshold };
-        Some(reference.times(Decimal::from_integer(factor)).plus(margin))
+        let reference = self.rules.margin.and(before.max(self.control.mean)).unwrap_or(self.rules.threshold);
+        let cutoff = reference.times(Decimal::from_integer(factor)).plus(margin);
+        Some(if self.rules.saturates && reference <= SATURATION_RATIO { cutoff.min(SEVERE_CEILING) } else { cutoff })
     }
 
     fn ordinary_cutoff(&self, baseline: Option<Decimal>) -> Decimal {

@@ -17,7 +17,10 @@ fn measure_alone(pod: ExpectedPod, baseline: Vec<Series>, throttled: f64) -> Mea
 #[case::from_idle(cfs_counters("web-0", 0.0, 10.0), 950.0, true)]
 #[case::moderate(cfs_counters("web-0", 0.0, 1000.0), 450.0, false)]
 #[case::already_throttled(cfs_counters("web-0", 500.0, 1000.0), 950.0, false)]
-#[case::no_baseline(Vec::new(), 950.0, false)]
+#[case::just_below_saturation(cfs_counters("web-0", 600.0, 1000.0), 1000.0, true)]
+#[case::from_half_to_always(cfs_counters("web-0", 450.0, 1000.0), 1000.0, true)]
+#[case::no_baseline(Vec::new(), 950.0, true)]
+#[case::moderate_without_a_baseline(Vec::new(), 800.0, false)]
 fn a_single_replica_fails_only_for_a_severe_change(
     #[case] baseline: Vec<Series>,
     #[case] throttled: f64,
