@@ -135,6 +135,7 @@ fn started_rollout(count: usize) -> Rollout {
         supersedes: None,
         metrics: None,
         history: Vec::new(),
+        reference: None,
         has_pod_level_resources: false,
         job: None,
         not_checked: Vec::new(),

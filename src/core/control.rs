@@ -217,6 +217,7 @@ pub(crate) mod tests {
             supersedes: None,
             metrics: None,
             history: Vec::new(),
+            reference: None,
             has_pod_level_resources: false,
             job: None,
             not_checked: Vec::new(),

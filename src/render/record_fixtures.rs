@@ -125,6 +125,7 @@ impl RecordBuilder {
             supersedes: None,
             metrics: None,
             history: Vec::new(),
+            reference: None,
             has_pod_level_resources: false,
             job: None,
             not_checked: Vec::new(),

@@ -59,6 +59,7 @@ fn started(run: u32, supersedes: Option<u32>) -> Entry {
         supersedes,
         metrics: None,
         history: Vec::new(),
+        reference: None,
         has_pod_level_resources: false,
         job: None,
         not_checked: Vec::new(),

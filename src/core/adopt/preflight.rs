@@ -106,6 +106,7 @@ pub fn adoptable_values(record: &Record, workload: &WorkloadRef) -> Result<Adopt
         supersedes: None,
         metrics: None,
         history: Vec::new(),
+        reference: None,
         has_pod_level_resources: false,
         job: None,
         not_checked: Vec::new(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::evaluator::{Evaluator, QuerySet};
+use super::evaluator::{BaselineAt, Evaluator, QuerySet};
 use super::gate::{self, ServerTiming};
 use super::policy::AnalysisPolicy;
 use super::selector::SeriesSelector;
@@ -35,7 +35,7 @@ pub(crate) fn build_queries(
     evaluators: &[Box<dyn Evaluator>],
     selector: &SeriesSelector<'_>,
     (end, lookback): (Timestamp, Duration),
-    baseline_at: Option<Timestamp>,
+    baseline_at: BaselineAt,
 ) -> Vec<QuerySet> {
     let mut out = Vec::new();
     for evaluator in evaluators.iter().filter(|evaluator| evaluator.has_early_check()) {
@@ -46,7 +46,7 @@ pub(crate) fn build_queries(
             is_baseline,
             is_early: true,
         };
-        out.extend(baseline_at.filter(|_| evaluator.needs_baseline()).map(|at| query_set(at, selector, true)));
+        out.extend(baseline_at.of(&**evaluator).map(|at| query_set(at, selector, true)));
         out.push(query_set(end, &SeriesSelector { lookback, ..*selector }, false));
     }
     out

@@ -117,6 +117,28 @@ pub struct QuerySet {
     pub is_early: bool,
 }
 
+/// The end of the baseline window.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum BaselineAt {
+    RunStart(Timestamp),
+    /// Before earlier runs, whose values were not validated.
+    Earlier(Timestamp),
+    Unknown,
+}
+
+impl BaselineAt {
+    /// The time of the evaluator's baseline queries, if it has any. Only rates are comparable across other runs: a total,
+    /// such as OOM kills, would count theirs too.
+    pub(crate) fn of(self, evaluator: &dyn Evaluator) -> Option<Timestamp> {
+        let at = match self {
+            Self::RunStart(at) => Some(at),
+            Self::Earlier(at) => evaluator.rules().margin.and(Some(at)),
+            Self::Unknown => None,
+        };
+        at.filter(|_| evaluator.needs_baseline())
+    }
+}
+
 /// One signal that the analysis judges.
 pub trait Evaluator: Send + Sync {
     /// The name used in output and in the record.

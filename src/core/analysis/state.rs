@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::evaluator::{Evaluator, QuerySet};
+use super::evaluator::{BaselineAt, Evaluator, QuerySet};
 use super::evaluator_state::{EvaluatorResult, EvaluatorState, UndecidedReason};
 use super::gate::{ServerTiming, SettleGate, settle_time};
 use super::measurement::{Measurement, MeasurementOutcome};
@@ -316,13 +316,13 @@ pub fn build_queries(
     indices: &[usize],
     selector: &SeriesSelector<'_>,
     now: Timestamp,
-    baseline_at: Option<Timestamp>,
+    baseline_at: BaselineAt,
 ) -> Vec<QuerySet> {
     let mut out = Vec::new();
     for evaluator in indices.iter().filter_map(|index| evaluators.get(*index)) {
         let queries = evaluator.queries(selector);
         let query_set = QuerySet { evaluator: evaluator.name(), at: now, queries, is_baseline: false, is_early: false };
-        if let Some(baseline_at) = baseline_at.filter(|_| evaluator.needs_baseline() && !query_set.queries.is_empty()) {
+        if let Some(baseline_at) = baseline_at.of(&**evaluator).filter(|_| !query_set.queries.is_empty()) {
             out.push(QuerySet { at: baseline_at, is_baseline: true, ..query_set.clone() });
         }
         out.push(query_set);

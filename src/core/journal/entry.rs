@@ -177,6 +177,9 @@ pub struct RunStarted {
     /// The number of the run that this one supersedes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub supersedes: Option<u32>,
+    /// Set if the pods had unvalidated values at the start, or shortly before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reference: Option<Reference>,
     /// The timing of Prometheus, measured before the run if it has an analysis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metrics: Option<ServerTiming>,
@@ -196,6 +199,17 @@ pub struct RunStarted {
     /// Version of this program.
     #[serde(rename = "program")]
     pub version: String,
+}
+
+/// What the analysis of a run that follows unvalidated ones compares with.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Reference {
+    /// The end of the baseline window: the start of the first of those runs.
+    pub at: Timestamp,
+    /// The values that each left on the pods. A pod that has any of them is no control.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unvalidated: Vec<ContainerResources>,
 }
 
 impl RunStarted {

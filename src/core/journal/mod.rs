@@ -18,7 +18,7 @@ use jiff::Timestamp;
 
 pub use self::compacted::{CompactedHistory, Denial, Persistence};
 pub(crate) use self::compacted::{RunSummary, outcome_name};
-pub use entry::{Append, Entry, RunStarted};
+pub use entry::{Append, Entry, Reference, RunStarted};
 pub(crate) use entry::{ExclusionReason, Generations, SelectedPod};
 pub use pod::PodDisposition;
 pub(crate) use pod::RecordedPod;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::reference::{Trace, trace};
 use super::start_decision::StartDecision;
 use super::{PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::evidence::scope::Gap;
-use crate::core::model::resources::ResourceKey;
+use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
 
 const SUGGESTION: &str = "lower values are not checked against metrics; use --verify, or add --analyze auto";
@@ -68,17 +69,28 @@ impl PreflightReport {
         AnalysisPolicy { http_metrics: recorded.http_metrics.clone(), ..requested }
     }
 
-    /// The requests and limits that the run lowers on any pod. Adding a limit counts as lowering it.
+    /// The requests and limits that the run lowers on any pod, from its current values or from the last that were
+    /// validated or deployed.
     pub(crate) fn lowered_values(&self, spec: &RunSpec) -> BTreeSet<ResourceKey> {
-        let target = spec.recommendation.containers();
-        let baselines = self.plan.eligible().map(|(pod, _)| &pod.before).collect::<BTreeSet<_>>();
-        let is_lowered = |key: &ResourceKey| {
-            baselines.iter().flat_map(|containers| containers.iter()).any(|(name, baseline)| {
-                let after = target.get(name).and_then(|values| values.get(*key));
-                after.is_some_and(|after| baseline.get(*key).map_or(key.is_limit(), |before| after < before))
-            })
-        };
-        ResourceKey::ALL.into_iter().filter(is_lowered).collect()
+        let mut values = self.trace(spec).values;
+        values.extend(self.current_values());
+        lowered_from(&values, spec)
+    }
+
+    /// Whether the run lowers a value that a pod has now.
+    pub(crate) fn frees_room(&self, spec: &RunSpec) -> bool {
+        !lowered_from(&self.current_values(), spec).is_empty()
+    }
+
+    pub(super) fn trace(&self, spec: &RunSpec) -> Trace {
+        let window = spec.policy.analysis.lookback.saturating_add(spec.policy.analysis.collection_lag);
+        trace(&self.record.summaries(self.at), self.current_values(), &self.workload.template, (self.at, window))
+    }
+
+    /// The distinct values of the eligible pods.
+    fn current_values(&self) -> BTreeSet<ContainerResources> {
+        let distinct = self.plan.eligible().map(|(pod, _)| &*pod.before).collect::<BTreeSet<_>>();
+        distinct.into_iter().cloned().collect()
     }
 
     /// Suggests an analysis for a run that lowers a value without one.
@@ -87,4 +99,16 @@ impl PreflightReport {
             !spec.policy.verify && !spec.policy.analysis.is_enabled() && !self.lowered_values(spec).is_empty();
         is_unchecked.then(|| SUGGESTION.to_owned())
     }
+}
+
+/// The keys that the recommendation sets below any of these values. Adding a limit counts as lowering it.
+fn lowered_from(values: &BTreeSet<ContainerResources>, spec: &RunSpec) -> BTreeSet<ResourceKey> {
+    let target = spec.recommendation.containers();
+    let is_lowered = |key: &ResourceKey| {
+        values.iter().flatten().any(|(name, baseline)| {
+            let after = target.get(name).and_then(|values| values.get(*key));
+            after.is_some_and(|after| baseline.get(*key).map_or(key.is_limit(), |before| after < before))
+        })
+    };
+    ResourceKey::ALL.into_iter().filter(is_lowered).collect()
 }

@@ -12,26 +12,29 @@ pub(crate) mod oom_denials;
 pub(crate) mod operator;
 pub mod plan;
 pub(crate) mod recommender;
+mod reference;
 pub(crate) mod reversibility;
 pub(crate) mod runtime;
 pub(crate) mod start_decision;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jiff::Timestamp;
+
 use self::capacity::node_autoscaler::NodeAutoscaler;
 use self::capacity::preemption::{self, Preemption, unresolved_shortages};
 use self::capacity::{NodeCapacity, QuotaUsage, Shortage, over_quota, quota_surge_warnings, rollback_capacity_warning};
 use self::error::{EvictionFallbackError, PreflightError, StartupCheckError};
 use self::plan::Plan;
-use self::start_decision::{StartDecision, decide_start};
+pub use self::start_decision::first_entries;
+use self::start_decision::{StartDecision, decide_start, denied_error};
 use super::analysis::gate::ServerTiming;
 use super::analysis::policy::AnalysisPolicy;
 use super::evidence::preflight::{SafetyChecks, added_check, needs_startup_check};
 use super::evidence::scope::Gap;
-use super::journal::{Denial, Entry, Record, RunStarted};
+use super::journal::{Record, RunStarted};
 use super::model::operator_owner;
 use super::model::recommendation::Recommendation;
-use super::model::resources::ContainerResources;
 use super::model::revision::Revision;
 use super::model::workload::{WorkloadKind, WorkloadRef, WorkloadView};
 use super::persist::{self, Persist, TemplateResources};
@@ -56,6 +59,8 @@ pub struct PreflightReport {
     pub workload: WorkloadView,
     pub plan: Plan,
     pub record: Record,
+    /// When the pods and the record were read.
+    pub at: Timestamp,
     pub dry_runs: Vec<DryRunResult>,
     pub nodes: Vec<NodeCapacity>,
     pub quotas: Vec<QuotaUsage>,
@@ -407,6 +412,7 @@ impl PreflightReport {
             reason,
             origin: spec.origin.clone(),
             supersedes: None,
+            reference: self.trace(spec).reference,
             metrics: self.analysis_check.as_ref().ok().copied().flatten(),
             not_checked: self.not_checked.clone(),
             history: self.usage_history.clone(),
@@ -415,31 +421,6 @@ impl PreflightReport {
             version: version.to_owned(),
         }
     }
-}
-
-/// The first entries to write. Decided under the lease, because the record may have changed since preflight.
-pub fn first_entries(
-    record: &Record,
-    workload: &WorkloadRef,
-    start: &RunStarted,
-) -> Result<Vec<Entry>, PreflightError> {
-    let supersedes = match decide_start(record, &start.revision) {
-        StartDecision::Resume(_) => return Ok(Vec::new()),
-        StartDecision::Denied(denial) => return Err(denied_error(denial, workload, &start.revision, &start.target)),
-        StartDecision::Supersede(run) => Some(run.started.run),
-        StartDecision::Start => None,
-    };
-    Ok(vec![Entry::RunStarted(Box::new(RunStarted { run: record.next_run_number(), supersedes, ..start.clone() }))])
-}
-
-fn denied_error(
-    denial: &Denial,
-    workload: &WorkloadRef,
-    revision: &Revision,
-    target: &ContainerResources,
-) -> PreflightError {
-    let denial = Box::new(Denial { target: target.clone(), ..denial.clone() });
-    PreflightError::Denied { workload: workload.clone(), revision: revision.clone(), denial }
 }
 
 /// The error if the plan has no eligible pod or cannot be rolled back.

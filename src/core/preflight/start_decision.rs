@@ -1,7 +1,10 @@
 //! Decisions made from the record alone: whether to start, resume or supersede a run, and whether it can roll back.
 
-use crate::core::journal::{Denial, Record, Run, Stage};
+use super::error::PreflightError;
+use crate::core::journal::{Denial, Entry, Record, Run, RunStarted, Stage};
+use crate::core::model::resources::ContainerResources;
 use crate::core::model::revision::Revision;
+use crate::core::model::workload::WorkloadRef;
 use crate::core::run::outcome::RunOutcome;
 
 #[derive(Clone, PartialEq, Debug)]
@@ -26,6 +29,31 @@ pub(crate) fn decide_start<'a>(record: &'a Record, revision: &Revision) -> Start
             (None, None) => StartDecision::Start,
         },
     }
+}
+
+/// The first entries to write. Decided under the lease, because the record may have changed since preflight.
+pub fn first_entries(
+    record: &Record,
+    workload: &WorkloadRef,
+    start: &RunStarted,
+) -> Result<Vec<Entry>, PreflightError> {
+    let supersedes = match decide_start(record, &start.revision) {
+        StartDecision::Resume(_) => return Ok(Vec::new()),
+        StartDecision::Denied(denial) => return Err(denied_error(denial, workload, &start.revision, &start.target)),
+        StartDecision::Supersede(run) => Some(run.started.run),
+        StartDecision::Start => None,
+    };
+    Ok(vec![Entry::RunStarted(Box::new(RunStarted { run: record.next_run_number(), supersedes, ..start.clone() }))])
+}
+
+pub(super) fn denied_error(
+    denial: &Denial,
+    workload: &WorkloadRef,
+    revision: &Revision,
+    target: &ContainerResources,
+) -> PreflightError {
+    let denial = Box::new(Denial { target: target.clone(), ..denial.clone() });
+    PreflightError::Denied { workload: workload.clone(), revision: revision.clone(), denial }
 }
 
 /// Whether the run is active, or ended with pods still at its values.

@@ -3,6 +3,7 @@
 use rstest::rstest;
 
 use super::*;
+use crate::core::journal::Denial;
 use crate::core::model::pod::{PodUid, PodView, ResizeCondition};
 use crate::core::model::resources::ResourceKey;
 use crate::core::run::cause::Cause;

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::pods::desired::expected_restarts;
 use super::pods::state::{PodProgress, TrackedRunPod};
 use super::reconciler::{PendingOutput, Rollout};
-use crate::core::analysis::evaluator::{Evaluator, QuerySet, evaluators};
+use crate::core::analysis::evaluator::{BaselineAt, Evaluator, QuerySet, evaluators};
 use crate::core::analysis::expected::{CanaryPod, ExpectedPods};
 use crate::core::analysis::gate::{self, ServerTiming, SettleGate};
 use crate::core::analysis::measurement::{EvaluatorResults, Measurement};
@@ -16,7 +16,7 @@ use crate::core::analysis::policy::{AnalysisPolicy, ControlMode, OnInconclusive}
 use crate::core::analysis::selector::{SelectorScope, SeriesSelector};
 use crate::core::analysis::state::{self, AnalysisDecision, AnalysisState, AnalysisWait, build_queries};
 use crate::core::journal::{Entry, Run};
-use crate::core::model::pod::PodUid;
+use crate::core::model::pod::{PodUid, PodView};
 use crate::core::run::cause::Cause;
 use crate::core::run::event::Event;
 use crate::core::run::observation::{CompletedQuery, Observation};
@@ -81,9 +81,13 @@ pub(super) fn advance(
     }
 }
 
-/// The end of the baseline window. When a superseding run starts, pods may have the superseded values, so it has none.
-pub(super) fn baseline_at(run: &Run) -> Option<Timestamp> {
-    run.superseded_targets.is_empty().then_some(run.at)
+pub(super) fn baseline_at(run: &Run) -> BaselineAt {
+    match &run.started.reference {
+        Some(reference) => BaselineAt::Earlier(reference.at),
+        None if run.superseded_targets.is_empty() => BaselineAt::RunStart(run.at),
+        // An older version started the run, or its preflight did not see the superseded run's pods.
+        None => BaselineAt::Unknown,
+    }
 }
 
 /// The wait to display for an analysis that started at `began`.
@@ -280,9 +284,19 @@ pub(super) fn expected_pods(rollout: &Rollout, observation: &Observation<'_>) ->
         )
     });
     let canary = canary.collect::<BTreeMap<_, _>>();
-    // Pods resized by a superseded run are not in the control group.
-    let unselected =
-        rollout.pods.iter().filter(|(_, pod)| pod.progress == PodProgress::Eligible && pod.disposition.is_none());
+    // Pods that a superseded or aborted run resized are not in the control group.
+    let unvalidated = rollout.run.started.reference.iter().flat_map(|reference| reference.unvalidated.iter().flatten());
+    let has_unvalidated_value = |view: &PodView| {
+        unvalidated.clone().any(|(name, values)| {
+            let desired = view.containers.get(name.as_str()).map(|container| container.desired).unwrap_or_default();
+            values.present().any(|(key, value)| desired.get(key) == Some(value))
+        })
+    };
+    let unselected = rollout.pods.iter().filter(|(uid, pod)| {
+        pod.progress == PodProgress::Eligible
+            && pod.disposition.is_none()
+            && !observation.pods.get(*uid).is_some_and(has_unvalidated_value)
+    });
     let control = match rollout.run.started.policy.analysis.control {
         ControlMode::Auto => unselected.map(|(uid, _)| uid).collect(),
         ControlMode::None => BTreeSet::new(),

@@ -101,6 +101,7 @@ impl FakeCluster {
             supersedes,
             metrics: None,
             history: Vec::new(),
+            reference: None,
             has_pod_level_resources: false,
             job: None,
             not_checked: Vec::new(),

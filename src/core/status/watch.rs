@@ -251,6 +251,7 @@ mod tests {
             supersedes: None,
             metrics: None,
             history: Vec::new(),
+            reference: None,
             has_pod_level_resources: false,
             job: None,
             not_checked: Vec::new(),

@@ -156,6 +156,7 @@ impl PreflightRunner<'_> {
             workload,
             plan,
             record,
+            at: self.clock.now(),
             nodes,
             quotas,
             heap_checks,

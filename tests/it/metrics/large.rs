@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream;
 use jiff::Timestamp;
-use kapr::core::analysis::evaluator::evaluators;
+use kapr::core::analysis::evaluator::{BaselineAt, evaluators};
 use kapr::core::analysis::expected::{AnalysisGroup, CpuLimit, ExpectedContainer, ExpectedPod, ExpectedPods};
 use kapr::core::analysis::gate::ServerTiming;
 use kapr::core::analysis::measurement::{EvaluatorResults, Measurement, MeasurementOutcome};
@@ -143,7 +143,7 @@ fn check_measurement_time(result: &QueryResult) {
         lookback: policy.lookback,
     };
     let end = Timestamp::from_second(1_796_000_000 + (POINTS - 1) * 15 + 1).unwrap();
-    let request = build_queries(&evaluators, &[0], &selector, end, None).remove(0);
+    let request = build_queries(&evaluators, &[0], &selector, end, BaselineAt::Unknown).remove(0);
     assert!(request.queries.iter().all(|query| query.len() < 200), "{:?}", request.queries);
     let server = ServerTiming { interval: Duration::from_secs(15), ..ServerTiming::default() };
     let start = Instant::now();

@@ -303,6 +303,7 @@ fn run_started(recommendation: &Recommendation, policy: Policy, workload: &Workl
         origin: "--set".to_owned(),
         supersedes: None,
         history: Vec::new(),
+        reference: None,
         has_pod_level_resources: false,
         job: None,
         not_checked: Vec::new(),
