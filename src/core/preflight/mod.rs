@@ -414,7 +414,8 @@ impl PreflightReport {
             supersedes: None,
             reference: self.trace(spec).reference,
             metrics: self.analysis_check.as_ref().ok().copied().flatten(),
-            not_checked: self.not_checked.clone(),
+            // Before the run, a shrinking heap is a warning.
+            not_checked: self.not_checked.iter().cloned().chain(runtime::heap_gaps(&self.heap_checks)).collect(),
             history: self.usage_history.clone(),
             has_pod_level_resources: !self.workload.pod_level.is_empty(),
             job: None,

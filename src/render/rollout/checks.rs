@@ -29,7 +29,9 @@ pub(crate) fn quoted_lines(checks: Checks, scope: &CheckScope, quote: impl Fn(&s
         let of_check = scope.not_checked.iter().filter(|gap| gap.check == check);
         let texts = of_check.filter_map(|gap| match (gap.subject.is_empty(), result) {
             (true, CheckResult::NotChecked) => Some(format!(" ({})", quote(&gap.reason))),
-            (false, CheckResult::Passed) => Some(format!("; {}", quote(&gap.to_string()))),
+            (false, _) if result == CheckResult::Passed || checks.resize_applied == CheckResult::Passed => {
+                Some(format!("; {}", quote(&gap.to_string())))
+            }
             _ => None,
         });
         texts.collect::<String>()

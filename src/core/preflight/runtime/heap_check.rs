@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::{Heap, MaxHeap};
+use crate::core::evidence::scope::{Gap, OptionalCheck};
 use crate::core::model::resources::ResourceKey;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::error::PreflightError;
@@ -129,11 +130,13 @@ impl HeapCheck {
     }
 
     /// A resized container keeps its heap, so the canary cannot show the effect of a smaller one.
+    fn shrinks_at_next_start(&self) -> bool {
+        self.heap.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before)
+    }
+
     fn shrink_warning(&self) -> Option<String> {
-        let shrinks =
-            self.heap.follows_limit() && !self.restarts && self.before.is_some_and(|before| self.after < before);
         let (heap, setting) = (self.heap_label(), self.setting_label());
-        shrinks.then(|| {
+        self.shrinks_at_next_start().then(|| {
             format!(
                 "{heap} ({setting}) will shrink at the next container start, which this run does not test under load; \
                  set a fixed heap size to keep it"
@@ -149,6 +152,16 @@ pub(crate) fn heap_errors(checks: &[HeapCheck], workload: &WorkloadRef) -> Vec<P
     refused.dedup_by(|a, b| (&a.container, a.after, &a.heap) == (&b.container, b.after, &b.heap));
     let error = |check| PreflightError::HeapExceedsLimit { workload: workload.clone(), check: Box::new(check) };
     refused.into_iter().map(error).collect()
+}
+
+/// One gap for each container whose heap shrinks only when it next starts.
+pub(crate) fn heap_gaps(checks: &[HeapCheck]) -> impl Iterator<Item = Gap> {
+    let containers = checks.iter().filter(|check| check.shrinks_at_next_start()).map(|check| &check.container);
+    containers.collect::<BTreeSet<_>>().into_iter().map(|container| Gap {
+        check: OptionalCheck::Metrics,
+        subject: format!("the smaller heap of container {container}"),
+        reason: "it shrinks only at the next container start".to_owned(),
+    })
 }
 
 /// The distinct warnings.

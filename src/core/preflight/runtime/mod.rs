@@ -14,7 +14,7 @@ use std::fmt;
 use serde::Serialize;
 
 pub(crate) use self::detection::{configured_heaps, detect_heaps, pod_groups};
-pub(crate) use self::heap_check::{HeapCheck, format_safe_limit, heap_errors, heap_warnings, safe_limit};
+pub(crate) use self::heap_check::{HeapCheck, format_safe_limit, heap_errors, heap_gaps, heap_warnings, safe_limit};
 pub(crate) use environment::{ConfigMaps, config_map_names, containers_of};
 pub(crate) use volumes::{OversizedVolumes, memory_volume_sizes, oversized_volumes};
 
