@@ -19,7 +19,10 @@ use super::startup::StartupCheck;
 pub enum CheckResult {
     Passed,
     Failed,
-    /// Not requested, not finished, skipped or inconclusive.
+    /// It stopped the run without a verdict.
+    #[serde(rename = "notChecked")]
+    Inconclusive,
+    /// Not requested, not finished or skipped.
     #[default]
     NotChecked,
 }
@@ -44,7 +47,8 @@ impl Checks {
     pub(crate) fn of_current(run: &Run) -> Self {
         // The summary calls an unfinished run superseded, which has no effect on the checks.
         let summary = run.summary(run.started.run, run.last_entry_at);
-        Self::of_steps(&summary, summary.validated_at().is_some() || run.awaited_approval().is_some())
+        let checks = Self::of_steps(&summary, summary.validated_at().is_some() || run.awaited_approval().is_some());
+        if run.is_inconclusive() { Self { metrics: CheckResult::Inconclusive, ..checks } } else { checks }
     }
 
     fn of_steps(run: &RunSummary, steps_passed: bool) -> Self {
@@ -68,6 +72,9 @@ impl Checks {
             ) => checks.resize_applied = CheckResult::Failed,
             Some(Cause::NotReady { .. } | Cause::Unhealthy { .. }) => checks.readiness = CheckResult::Failed,
             Some(Cause::Analysis { .. }) => checks.metrics = CheckResult::Failed,
+            Some(Cause::Inconclusive { evaluator, .. }) if run.has_measured(evaluator) => {
+                checks.metrics = CheckResult::Inconclusive;
+            }
             Some(Cause::StartupFailed(_)) => checks.startup = CheckResult::Failed,
             Some(
                 Cause::NotSent { .. }

@@ -53,6 +53,10 @@ impl RunSummary {
         let step_count = self.started.policy.steps.shares().len();
         self.steps.iter().find(|step| step.step + 1 == step_count)?.passed
     }
+
+    pub(crate) fn has_measured(&self, evaluator: &str) -> bool {
+        self.steps.iter().flat_map(|step| &step.measurements).any(|measurement| measurement.evaluator == evaluator)
+    }
 }
 
 /// A denied revision, with the run and the cause that denied it.

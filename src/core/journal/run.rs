@@ -152,6 +152,11 @@ impl Run {
         matches!(self.stage, Stage::RollingBack { .. })
     }
 
+    /// Whether an inconclusive analysis has left the run to the user.
+    pub(crate) const fn is_inconclusive(&self) -> bool {
+        matches!((&self.stage, &self.stopped), (Stage::Analyzing { .. }, Some(StopReason::Inconclusive { .. })))
+    }
+
     pub const fn is_ended(&self) -> bool {
         matches!(self.stage, Stage::Ended { .. })
     }

@@ -323,7 +323,7 @@ fn next_commands(
 const fn subcommands_after_stop(reason: &StopReason) -> &'static [&'static str] {
     match reason {
         StopReason::LostLease { .. } | StopReason::SupersedeRequested { .. } => &["status"],
-        StopReason::Inconclusive { .. } => &["resume", "resume --skip-analysis", "rollback"],
+        StopReason::Inconclusive { .. } => &["rollback", "resume", "resume --skip-analysis"],
         StopReason::Interrupted { .. }
         | StopReason::TimedOut
         | StopReason::AwaitingApproval { .. }

@@ -41,6 +41,7 @@ pub(crate) fn next_subcommands(
             RunOutcome::RolledBack { .. } | RunOutcome::Superseded { .. } => &["history"],
         },
         Stage::RollingBack { .. } => &["resume"],
+        Stage::Analyzing { .. } if run.is_inconclusive() => &["rollback", "resume", "abort"],
         Stage::Stepping { .. } | Stage::Pausing { .. } | Stage::Analyzing { .. } | Stage::Persisting { .. } => {
             &["resume", "rollback", "abort"]
         }

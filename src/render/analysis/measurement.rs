@@ -49,6 +49,16 @@ pub(crate) fn values(measurement: &Measurement) -> String {
     parts.join(", ")
 }
 
+/// `latency: canary 495ms, control 25ms, before 24ms`. `None` if no canary pod was measured or idle.
+pub(crate) fn brief(measurement: &Measurement) -> Option<String> {
+    let (unit, canary) = (measurement.unit(), &measurement.canary);
+    let others = [("control", measurement.control.mean), ("before", canary.baseline)];
+    let others = others.into_iter().filter_map(|(name, value)| Some(format!(", {name} {}", unit.format(value?))));
+    let evaluator = text::sanitize(&measurement.evaluator);
+    (canary.mean.is_some() || canary.states.contains_key("Idle"))
+        .then(|| format!("{evaluator}: canary {}{}", mean(canary, unit), others.collect::<String>()))
+}
+
 fn mean(stats: &GroupStats, unit: Unit) -> String {
     let measured = stats.mean.map(|mean| unit.format(mean));
     measured.unwrap_or_else(|| if stats.states.contains_key("Idle") { "idle".to_owned() } else { "-".to_owned() })

@@ -153,6 +153,10 @@ const fn needs_persistence(outcome: &Outcome) -> bool {
     )
 }
 
+const fn is_held(outcome: &Outcome) -> bool {
+    matches!(outcome, Outcome::Unfinished(StopReason::Inconclusive { .. }))
+}
+
 const fn is_explained_by_history(outcome: &Outcome) -> bool {
     matches!(
         outcome,
@@ -178,8 +182,11 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     let mut add = |label: &str, suggestion: &str| {
         let _ = writeln!(text, "{label:<19}  {suggestion}");
     };
-    let follow_ups: [(OutcomeFilter, _, _); 2] =
-        [(needs_persistence, "to keep the values", "adopt"), (Outcome::awaits_approval, "to approve", "resume")];
+    let follow_ups: [(OutcomeFilter, _, _); 3] = [
+        (is_held, "to undo held runs", "rollback"),
+        (needs_persistence, "to keep the values", "adopt"),
+        (Outcome::awaits_approval, "to approve", "resume"),
+    ];
     for (matches, label, default_verb) in follow_ups {
         let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
         for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome)) {

@@ -23,6 +23,7 @@ pub(crate) fn quoted_lines(checks: Checks, scope: &CheckScope, quote: impl Fn(&s
     let line = |name: &str, result| match result {
         CheckResult::Passed => format!("{name}: passed"),
         CheckResult::Failed => format!("{name}: failed"),
+        CheckResult::Inconclusive => format!("{name}: inconclusive"),
         CheckResult::NotChecked => format!("{name}: not checked"),
     };
     let gaps = |check, result| {

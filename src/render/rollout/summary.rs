@@ -2,18 +2,20 @@
 //!
 //! The summary goes to stdout. It is self-contained, because the progress output may have scrolled away.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io;
 
 use jiff::Timestamp;
 
-use super::state_style::{DisplayPriority, StateCounts, StateStyle};
+use super::state_style::{self, DisplayPriority, StateCounts, StateStyle};
 use super::{change, checks, wording};
 use crate::core::model::resources::restrict_to_keys;
 use crate::core::run::cause::Cause;
 use crate::core::run::event::{Event, PodState, Started};
 use crate::core::run::outcome::{Conclusion, PodResult, RunResult, StopReason};
 use crate::render::Reporter;
+use crate::render::analysis::measurement;
 use crate::render::connection_flags::ConnectionFlags;
 use crate::render::term::sink::Sink;
 use crate::render::term::style::{Line, TextStyle};
@@ -26,6 +28,8 @@ pub(crate) struct Summary {
     flags: ConnectionFlags,
     /// The start event and its time, for the data that the result lacks.
     started: Option<(Timestamp, Box<Started>)>,
+    /// The last values of each evaluator in the current step.
+    measured: BTreeMap<String, String>,
 }
 
 /// The usual limit of the pod list. The remaining pods are only counted.
@@ -36,7 +40,7 @@ const LABEL_WIDTH: usize = 16;
 
 impl Summary {
     pub(crate) fn new(sink: Sink, colored: bool, flags: ConnectionFlags) -> Self {
-        Self { sink, colored, flags, started: None }
+        Self { sink, colored, flags, started: None, measured: BTreeMap::new() }
     }
 
     fn render(&self, at: Timestamp, result: &RunResult) -> String {
@@ -58,6 +62,9 @@ impl Summary {
                 .zip(checks::lines(result.checks, &result.check_scope))
                 .map(|(name, line)| field(name, line)),
         );
+        let labels = std::iter::once("measured").chain(std::iter::repeat(""));
+        let measured = self.measured.values().filter(|_| is_held(result));
+        lines.extend(labels.zip(measured).map(|(name, values)| field(name, values.clone())));
         lines.extend(preempted_line(result).map(|message| field("preempted", message)));
         let context = self.started.as_ref().and_then(|(_, started)| started.context.as_deref());
         let context = context.map_or(String::new(), |context| format!(", context {context}"));
@@ -92,6 +99,10 @@ impl Summary {
 
 fn field(name: &'static str, value: String) -> Line {
     Line::new().with(TextStyle::Faint, text::pad(&format!("  {name}  "), LABEL_WIDTH)).with(TextStyle::Plain, value)
+}
+
+const fn is_held(result: &RunResult) -> bool {
+    matches!(result.conclusion, Conclusion::Stopped(StopReason::Inconclusive { .. }))
 }
 
 fn denial_note(result: &RunResult) -> Option<String> {
@@ -148,9 +159,14 @@ fn pod_lines(result: &RunResult) -> Vec<Line> {
             }
             state => wording::state_and_message(state, restoring, &pod.message),
         };
+        // A check mark would vouch for values that the analysis did not pass.
+        let (symbol_style, symbol) = match pod.state {
+            PodState::Ready if is_held(result) => (TextStyle::Attention, state_style::WARNING),
+            _ => (style.text_style, style.symbol),
+        };
         Line::new()
             .with(TextStyle::Plain, "    ")
-            .with(style.text_style, style.symbol)
+            .with(symbol_style, symbol)
             .with(TextStyle::Plain, format!(" {}  {message}", text::pad(&text::sanitize(&pod.name), name_width)))
     };
     let mut lines = pods.iter().take(shown).map(row).collect::<Vec<_>>();
@@ -165,6 +181,10 @@ impl Reporter for Summary {
     fn event(&mut self, at: Timestamp, event: &Event) {
         match event {
             Event::Started(started) => self.started = Some((at, started.clone())),
+            Event::AnalysisStarted { .. } => self.measured.clear(),
+            Event::Measured { measurement, .. } => {
+                self.measured.extend(measurement::brief(measurement).map(|text| (measurement.evaluator.clone(), text)));
+            }
             Event::Result(result) => {
                 let summary = self.render(at, result);
                 self.sink.write(&summary);
