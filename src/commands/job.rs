@@ -46,7 +46,7 @@ const MAX_JOB_NAME_LEN: usize = 52;
 pub struct JobArgs {
     #[command(flatten)]
     pub recommendation: RecommendationArgs,
-    /// The number of workloads to process concurrently; auto is a tenth of them
+    /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
     #[arg(long, help_heading = DEFAULT_HEADING, value_name = "N|auto", default_value = "auto")]
     pub parallel: Parallel,
     /// End the Job once more workloads than this have failed; refused and partially resized ones count too

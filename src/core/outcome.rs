@@ -121,6 +121,11 @@ impl Outcome {
         matches!(self, Self::Unfinished(StopReason::AwaitingApproval { .. }))
     }
 
+    /// Whether the run is held only for idle pods or too little traffic, which says nothing about other workloads.
+    pub(crate) const fn lacks_load(&self) -> bool {
+        matches!(self, Self::Unfinished(StopReason::Inconclusive { lacks_load: true, .. }))
+    }
+
     /// Whether it counts against a fleet's failure budget: the values failed or could not be judged. A workload that
     /// was refused or is locked by another process is reported but not counted.
     pub(crate) const fn counts_as_failure(&self) -> bool {

@@ -7,10 +7,15 @@ use crate::core::fleet::{MaxFailed, Parallel, Waves};
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Many workloads at once")]
 pub struct FleetArgs {
-    /// The number of workloads to process concurrently; auto is a tenth of them
+    /// The number of workloads to process concurrently; auto is a tenth of them, from 4 to 32
+    ///
+    /// With --verify, the default starts like auto but with at least 8, and grows by one for each workload that passes, up
+    /// to 128.
     #[arg(long, value_name = "N|auto")]
     pub parallel: Option<Parallel>,
     /// Start no further workload once more than this many have failed
+    ///
+    /// Without it, a rollout stops at the first failure, but not for a workload that is held because it is idle.
     #[arg(long, value_name = "N|P%")]
     pub max_failed: Option<MaxFailed>,
     #[command(flatten)]

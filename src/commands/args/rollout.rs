@@ -57,12 +57,12 @@ pub enum DryRun {
 }
 
 impl RolloutArgs {
-    /// These arguments with the `--parallel auto` that `--verify` implies for several workloads, if it does.
+    /// These arguments with the concurrency that `--verify` implies for several workloads, if it does.
     pub(crate) fn with_implied_fleet<'a>(&self, specs: impl Iterator<Item = &'a RunSpec> + Clone) -> Option<Self> {
         let is_implied = self.fleet.parallel.is_none()
             && specs.clone().count() > 1
             && specs.into_iter().any(|spec| spec.policy.verify);
-        let fleet = FleetArgs { parallel: Some(Parallel::AutoVerified), ..self.fleet.clone() };
+        let fleet = FleetArgs { parallel: Some(Parallel::Growing), ..self.fleet.clone() };
         is_implied.then(|| Self { fleet, ..self.clone() })
     }
 

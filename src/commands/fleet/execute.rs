@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 
 use super::survey::{Surveyed, failed, not_tried, nothing_to_do, unchanged, unhealthy};
-use super::{Options, planned_duration};
+use super::{Options, planned_duration, schedule_slots};
 use crate::clock::Clock as _;
 use crate::commands::pipeline::execute::{RunEnvironment, execute_run_in};
 use crate::commands::pipeline::{Preflight, Prepared};
@@ -18,7 +18,7 @@ use crate::commands::ui::signals;
 use crate::core::exit::Exit;
 use crate::core::fleet::promotion::WaveGate;
 use crate::core::fleet::{
-    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, ScheduleSlot, WorkloadOutcome,
+    FleetEvent, FleetItem, FleetMember, FleetScheduler, FleetTotals, RequestsDelta, WorkloadOutcome,
 };
 use crate::core::outcome::Outcome;
 use crate::core::run::event::{Event as RunEvent, Level};
@@ -51,17 +51,11 @@ pub(super) async fn execute(workloads: Vec<Surveyed<'_>>, options: Options<'_>) 
         return Err(CommandError::refused("none of the workloads exists in these clusters"));
     };
     let (began, screen) = (session.clock.now(), session.screen(fleet::reporter));
-    let contexts = workloads.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
-    let wave_by_member = options.waves.map_or_else(|| vec![0; workloads.len()], |waves| waves.assign(&contexts));
-    // A cluster is identified by the index of its first workload.
-    let cluster = |context| contexts.iter().position(|other| other == context).unwrap_or_default();
-    let slots = workloads.iter().enumerate().map(|(member, surveyed)| ScheduleSlot {
-        wave: wave_by_member[member],
-        cluster: cluster(&contexts[member]),
-        awaits_room: surveyed.lacks_room,
-    });
-    let mut scheduler =
-        FleetScheduler::new(slots, start_event.parallel, start_event.max_failed.resolve(workloads.len()));
+    let slots = schedule_slots(&workloads.iter().collect::<Vec<_>>(), options.waves);
+    let wave_by_member = slots.iter().map(|slot| slot.wave).collect::<Vec<_>>();
+    let mut scheduler = FleetScheduler::new(slots, start_event.parallel, options.max_failed.resolve(workloads.len()))
+        .growing_as(options.parallel)
+        .counting_idle(options.counts_idle);
     screen.report_now(&FleetEvent::Started(start_event));
     let mut outcomes = workloads.iter().map(|surveyed| surveyed.outcome.clone()).collect::<Vec<_>>();
     for (member, outcome) in outcomes.iter().enumerate() {

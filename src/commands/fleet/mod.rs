@@ -6,7 +6,7 @@ pub(crate) mod sequence;
 mod survey;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use self::execute::execute;
@@ -21,7 +21,9 @@ use super::ui::confirm::confirm;
 use crate::core::control::ControlAction;
 use crate::core::exit::Exit;
 use crate::core::fleet::promotion::WaveGate;
-use crate::core::fleet::{FleetMember, FleetStarted, MaxFailed, Parallel, RequestsDelta, Waves, total_duration};
+use crate::core::fleet::{
+    FleetMember, FleetScheduler, FleetStarted, MaxFailed, Parallel, RequestsDelta, ScheduleSlot, Waves,
+};
 use crate::core::preflight::RunSpec;
 use crate::engine::preflight::PreflightDepth;
 use crate::error::CommandResult;
@@ -39,6 +41,8 @@ const MAX_LISTED_REFUSALS: usize = 3;
 pub(crate) struct Options<'a> {
     parallel: Parallel,
     max_failed: MaxFailed,
+    /// `--max-failed` was given, so a workload that is held for lack of load counts against it.
+    counts_idle: bool,
     waves: Option<&'a Waves>,
     /// The first words of the prompt.
     action: &'static str,
@@ -63,6 +67,7 @@ impl<'a> Options<'a> {
         Self {
             parallel: args.fleet.parallel.unwrap_or(Parallel::Count(1)),
             max_failed: args.fleet.max_failed.unwrap_or_default(),
+            counts_idle: args.fleet.max_failed.is_some(),
             waves: args.fleet.waves.as_ref(),
             action: "Resize",
             unchanged_label: "already at the values",
@@ -81,6 +86,7 @@ impl<'a> Options<'a> {
         Self {
             parallel: fleet.parallel.unwrap_or(Parallel::Auto),
             max_failed: fleet.max_failed.unwrap_or(MaxFailed::Percent(100)),
+            counts_idle: fleet.max_failed.is_some(),
             waves: fleet.waves.as_ref(),
             action: match request.action {
                 ControlAction::Resume => "Resume the runs on",
@@ -108,6 +114,7 @@ impl<'a> Options<'a> {
         FleetStarted {
             members: workloads.iter().map(|surveyed| surveyed.member.clone()).collect(),
             parallel: self.parallel.resolve(workloads.iter().filter(|surveyed| surveyed.is_pending()).count()),
+            grows: self.parallel == Parallel::Growing,
             max_failed: self.max_failed,
         }
     }
@@ -195,21 +202,27 @@ fn show_plan(workloads: &[Surveyed<'_>], options: Options<'_>) {
     write_stderr_verbatim(&(plan.text(stderr_columns()) + "\n"));
 }
 
-/// The least time for the pending workloads: the waves one after another, and the clusters of a wave side by side.
+/// The wave and cluster of each workload, in this order.
+fn schedule_slots(workloads: &[&Surveyed<'_>], waves: Option<&Waves>) -> Vec<ScheduleSlot> {
+    let contexts = workloads.iter().map(|surveyed| surveyed.member.context.as_deref()).collect::<Vec<_>>();
+    let wave_by_member = waves.map_or_else(|| vec![0; workloads.len()], |waves| waves.assign(&contexts));
+    // A cluster is identified by the index of its first workload.
+    let cluster = |context| contexts.iter().position(|other| other == context).unwrap_or_default();
+    let slots = workloads.iter().enumerate().map(|(member, surveyed)| ScheduleSlot {
+        wave: wave_by_member[member],
+        cluster: cluster(&contexts[member]),
+        awaits_room: surveyed.lacks_room,
+    });
+    slots.collect()
+}
+
+/// The least time for the pending workloads.
 fn planned_duration(workloads: &[Surveyed<'_>], parallel: Parallel, waves: Option<&Waves>) -> Duration {
-    let mut pending =
-        workloads.iter().filter(|surveyed| surveyed.is_pending()).map(|surveyed| &surveyed.member).collect::<Vec<_>>();
-    pending.sort_by(|left, right| left.sort_key().cmp(&right.sort_key()));
-    let contexts = pending.iter().map(|member| member.context.as_deref()).collect::<Vec<_>>();
-    let wave_by_member = waves.map_or_else(|| vec![0; pending.len()], |waves| waves.assign(&contexts));
-    let mut runs = BTreeMap::<usize, BTreeMap<_, Vec<Duration>>>::new();
-    for (member, wave) in pending.iter().zip(wave_by_member) {
-        runs.entry(wave).or_default().entry(&member.context).or_default().push(member.min_duration);
-    }
-    let of_cluster = |runs| total_duration(runs, parallel.resolve(pending.len()));
-    runs.into_values()
-        .filter_map(|wave| wave.into_values().map(of_cluster).max())
-        .fold(Duration::ZERO, Duration::saturating_add)
+    let mut pending = workloads.iter().filter(|surveyed| surveyed.is_pending()).collect::<Vec<_>>();
+    pending.sort_by(|left, right| left.member.sort_key().cmp(&right.member.sort_key()));
+    let durations = pending.iter().map(|surveyed| surveyed.member.min_duration).collect::<Vec<_>>();
+    let scheduler = FleetScheduler::new(schedule_slots(&pending, waves), parallel.resolve(pending.len()), 0);
+    scheduler.growing_as(parallel).total_duration(&durations)
 }
 
 /// Refuses the workloads that an earlier wave already rules out, so that the prompt does not count them.
@@ -256,7 +269,7 @@ fn prompt(workloads: &[Surveyed<'_>], options: Options<'_>) -> Prompt {
     let more =
         (refused.len() > MAX_LISTED_REFUSALS).then(|| format!("and {} more", refused.len() - MAX_LISTED_REFUSALS));
     Prompt::new(title)
-        .field("parallel", format!("{} at a time{failure_budget}", options.parallel.resolve(pending.len())))
+        .field("parallel", fleet::concurrency_text(&options.start_event(workloads)) + &failure_budget)
         .fields("skipped", skipped)
         .fields("refused", refused.into_iter().take(MAX_LISTED_REFUSALS).chain(more).filter(|_| !options.has_plan))
 }

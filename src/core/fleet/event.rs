@@ -255,6 +255,8 @@ fn amount(value: Option<u64>) -> i64 {
 pub(crate) struct FleetStarted {
     pub members: Vec<FleetMember>,
     pub parallel: usize,
+    /// `parallel` grows as workloads pass.
+    pub grows: bool,
     pub max_failed: MaxFailed,
 }
 

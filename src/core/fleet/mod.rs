@@ -19,25 +19,29 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::exit::Exit;
-use super::outcome::Outcome;
+use super::outcome::{Goal, Outcome};
 use super::run::outcome::StopReason;
+
+/// The limit of `Parallel::Growing`.
+const MAX_GROWN: usize = 128;
 
 /// The number of concurrent workloads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Parallel {
     Auto,
-    /// `Auto` under `--verify`, where each step waits for minutes and each workload is checked on its own.
-    AutoVerified,
+    /// The default under `--verify`, where each step waits for minutes and each workload is checked on its own. It
+    /// grows by one for each workload that passes.
+    Growing,
     Count(usize),
 }
 
 impl Parallel {
-    /// The concurrency for a fleet of this size. `Auto` is only a tenth of it (4 to 32), so that a mistake common to
+    /// The initial concurrency for a fleet of this size. `Auto` is only a tenth of it (4 to 32), so that a mistake common to
     /// all workloads is caught before most of them start.
     pub fn resolve(self, workloads: usize) -> usize {
         match self {
             Self::Auto => workloads.div_ceil(10).clamp(4, 32),
-            Self::AutoVerified => Self::Auto.resolve(workloads).max(8),
+            Self::Growing => Self::Auto.resolve(workloads).max(8),
             Self::Count(count) => count,
         }
     }
@@ -53,16 +57,6 @@ impl FromStr for Parallel {
             _ => Err("expected a positive number of workloads, or auto".to_owned()),
         }
     }
-}
-
-/// How long runs of these durations take, if they start in order and `parallel` at a time.
-pub(crate) fn total_duration(runs: impl IntoIterator<Item = Duration>, parallel: usize) -> Duration {
-    let mut ends = BinaryHeap::<Reverse<Duration>>::new();
-    for run in runs {
-        let start = if ends.len() < parallel { None } else { ends.pop() };
-        ends.push(Reverse(start.unwrap_or_default().0.saturating_add(run)));
-    }
-    ends.into_iter().map(|end| end.0).max().unwrap_or_default()
 }
 
 /// The failure budget. Once it is exceeded, no further workload starts.
@@ -131,8 +125,13 @@ pub struct ScheduleSlot {
 pub struct FleetScheduler {
     /// In start order.
     members: Vec<(ScheduleSlot, MemberState)>,
+    /// The initial concurrency of each cluster.
     parallel: usize,
+    /// The workloads that have passed in each cluster, if they raise its concurrency.
+    passed: Option<BTreeMap<usize, usize>>,
     max_failed: usize,
+    /// Whether a workload that is held for lack of load counts as a failure.
+    counts_idle: bool,
     /// The exit code set by a signal.
     stopped: Option<Exit>,
 }
@@ -140,7 +139,36 @@ pub struct FleetScheduler {
 impl FleetScheduler {
     pub fn new(slots: impl IntoIterator<Item = ScheduleSlot>, parallel: usize, max_failed: usize) -> Self {
         let members = slots.into_iter().map(|slot| (slot, MemberState::Pending)).collect();
-        Self { members, parallel, max_failed, stopped: None }
+        Self { members, parallel, passed: None, max_failed, counts_idle: true, stopped: None }
+    }
+
+    /// Lets the concurrency grow, if `parallel` does.
+    #[must_use]
+    pub(crate) fn growing_as(self, parallel: Parallel) -> Self {
+        Self { passed: (parallel == Parallel::Growing).then(BTreeMap::new), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn counting_idle(self, counts_idle: bool) -> Self {
+        Self { counts_idle, ..self }
+    }
+
+    fn concurrency(&self, cluster: usize) -> usize {
+        let passed = self.passed.as_ref().and_then(|passed| passed.get(&cluster));
+        passed.map_or(self.parallel, |passed| (self.parallel + passed).min(MAX_GROWN))
+    }
+
+    /// How long the fleet takes if each workload passes after its duration.
+    pub(crate) fn total_duration(mut self, durations: &[Duration]) -> Duration {
+        let (mut now, mut running) = (Duration::ZERO, BinaryHeap::new());
+        loop {
+            while let Some(member) = self.start_next() {
+                running.push(Reverse((now.saturating_add(durations[member]), member)));
+            }
+            let Some(Reverse((end, member))) = running.pop() else { return now };
+            now = end;
+            self.ended(member, Outcome::Done(Goal::Validated));
+        }
     }
 
     /// Starts the next workload, if one may start, and returns its index. A wave starts once the previous one has
@@ -163,7 +191,10 @@ impl FleetScheduler {
         let may_start = |(slot, state): &(ScheduleSlot, MemberState)| {
             let running = running_by_cluster.get(&slot.cluster).copied().unwrap_or_default();
             let awaits_room = slot.awaits_room && freeing.contains(&slot.cluster);
-            slot.wave == wave && *state == MemberState::Pending && running < self.parallel && !awaits_room
+            slot.wave == wave
+                && *state == MemberState::Pending
+                && running < self.concurrency(slot.cluster)
+                && !awaits_room
         };
         let next = self.members.iter().position(may_start)?;
         self.members[next].1 = MemberState::Running;
@@ -171,7 +202,11 @@ impl FleetScheduler {
     }
 
     pub fn ended(&mut self, member: usize, outcome: Outcome) {
-        self.members[member].1 = MemberState::Finished(outcome);
+        let (slot, state) = &mut self.members[member];
+        if let (Some(passed), Outcome::Done(Goal::Validated | Goal::Persisted)) = (&mut self.passed, &outcome) {
+            *passed.entry(slot.cluster).or_default() += 1;
+        }
+        *state = MemberState::Finished(outcome);
     }
 
     /// Stops starting workloads and sets the exit code.
@@ -181,7 +216,8 @@ impl FleetScheduler {
 
     /// Whether the failure budget is exceeded.
     pub(crate) fn is_budget_exceeded(&self) -> bool {
-        self.outcomes().flatten().filter(|outcome| outcome.counts_as_failure()).count() > self.max_failed
+        let counts = |outcome: &&Outcome| outcome.counts_as_failure() && (self.counts_idle || !outcome.lacks_load());
+        self.outcomes().flatten().filter(counts).count() > self.max_failed
     }
 
     /// The exit code once no workload is running.
@@ -215,10 +251,23 @@ mod tests {
     use rstest::rstest;
 
     use super::*;
-    use crate::core::outcome::Goal;
 
     const DONE: Outcome = Outcome::Done(Goal::Validated);
     const PAUSED: Outcome = Outcome::Unfinished(StopReason::AwaitingApproval { step: 0 });
+
+    fn total_minutes(runs: &[u64], parallel: Parallel) -> u64 {
+        let fleet = FleetScheduler::new(vec![ScheduleSlot::default(); runs.len()], parallel.resolve(runs.len()), 0);
+        let durations = runs.iter().copied().map(Duration::from_mins).collect::<Vec<_>>();
+        fleet.growing_as(parallel).total_duration(&durations).as_secs() / 60
+    }
+
+    #[rstest]
+    #[case::doubles_with_each_round(50, Parallel::Growing, 3)]
+    #[case::up_to_its_limit(32 + 64 + 128 + 128 + 1, Parallel::Growing, 5)]
+    #[case::unless_it_is_explicit(50, Parallel::Auto, 10)]
+    fn concurrency_grows_as_workloads_pass(#[case] workloads: usize, #[case] parallel: Parallel, #[case] rounds: u64) {
+        assert_eq!(total_minutes(&vec![1; workloads], parallel), rounds);
+    }
 
     #[rstest]
     #[case("auto", 12, 4)]
@@ -243,7 +292,7 @@ mod tests {
     #[case(2, 6)]
     #[case(9, 4)]
     fn runs_share_the_parallel_slots(#[case] parallel: usize, #[case] minutes: u64) {
-        assert_eq!(total_duration([1, 2, 3, 4].map(Duration::from_mins), parallel), Duration::from_mins(minutes));
+        assert_eq!(total_minutes(&[1, 2, 3, 4], Parallel::Count(parallel)), minutes);
     }
 
     #[test]
@@ -356,7 +405,7 @@ mod tests {
     /// The largest workload has the highest risk, so it starts last.
     #[test]
     fn a_small_namespace_is_verified_in_half_an_hour() {
-        let runs = [1, 1, 1, 2, 2, 2, 2, 2, 4].map(|steps| Duration::from_mins(6) * steps);
-        assert_eq!(total_duration(runs, Parallel::AutoVerified.resolve(runs.len())), Duration::from_mins(30));
+        let runs = [1, 1, 1, 2, 2, 2, 2, 2, 4].map(|steps| 6 * steps);
+        assert_eq!(total_minutes(&runs, Parallel::Growing), 30);
     }
 }

@@ -149,7 +149,7 @@ impl Board {
         let running = self.rows.iter().filter(|row| row.is_running()).count();
         // Count in half workloads, assuming that the running ones are half done. A round takes `mean` seconds.
         let remaining_halves = i64::try_from(2 * queued + running).ok()?;
-        let halves_per_round = i64::try_from(2 * started.parallel.min(self.rows.len())).ok()?;
+        let halves_per_round = i64::try_from(2 * started.parallel.max(running).min(self.rows.len())).ok()?;
         (remaining_halves > 0).then(|| SignedDuration::from_secs((mean * remaining_halves / halves_per_round).max(1)))
     }
 

@@ -17,7 +17,7 @@ use self::summary::Summary;
 use super::term::mode::Mode;
 use super::term::text;
 use super::{Reporter, Streams, select_reporter};
-use crate::core::fleet::{FleetEvent, FleetMember, RequestsDelta, WorkloadOutcome};
+use crate::core::fleet::{FleetEvent, FleetMember, FleetStarted, RequestsDelta, WorkloadOutcome};
 use crate::core::model::resources::ResourceKey;
 
 const BUDGET_EXCEEDED: &str = "--max-failed exceeded: not starting more workloads";
@@ -63,4 +63,10 @@ pub(crate) fn requests_delta_text(delta: RequestsDelta) -> String {
     let changed = [(cpu, "CPU"), (memory, "memory")].into_iter().filter(|(amount, _)| amount != "-");
     let changed = changed.map(|(amount, resource)| format!("{amount} {resource}")).collect::<Vec<_>>();
     if changed.is_empty() { String::new() } else { format!(", requests {}", changed.join(", ")) }
+}
+
+/// `8 at a time`, and whether that grows.
+pub(crate) fn concurrency_text(started: &FleetStarted) -> String {
+    let grows = started.grows && started.members.len() > started.parallel;
+    format!("{} at a time{}", started.parallel, if grows { ", and one more for each that passes" } else { "" })
 }

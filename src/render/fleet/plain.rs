@@ -86,11 +86,11 @@ impl Plain {
 impl Reporter<FleetEvent> for Plain {
     fn event(&mut self, at: Timestamp, event: &FleetEvent) {
         match event {
-            FleetEvent::Started(FleetStarted { members, parallel, max_failed }) => {
+            FleetEvent::Started(started @ FleetStarted { members, max_failed, .. }) => {
                 self.members.clone_from(members);
                 self.step_counts = vec![0; members.len()];
                 let workloads = text::plural(members.len(), "workload");
-                let line = format!("{workloads}, {parallel} at a time; failure budget {max_failed}");
+                let line = format!("{workloads}, {}; failure budget {max_failed}", super::concurrency_text(started));
                 self.sink.write(&log_line(at, "fleet", &line));
             }
             FleetEvent::Run { member, event } => {

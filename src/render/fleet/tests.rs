@@ -39,8 +39,12 @@ fn failed() -> WorkloadOutcome {
 /// `count` workloads: three finished (one of them failed), two running, the rest pending. Each event is paired
 /// with its time in seconds.
 fn fleet_events(count: usize) -> Vec<(i64, FleetEvent)> {
-    let fleet =
-        FleetStarted { members: (0..count).map(member).collect(), parallel: 2, max_failed: MaxFailed::Percent(5) };
+    let fleet = FleetStarted {
+        members: (0..count).map(member).collect(),
+        parallel: 2,
+        grows: false,
+        max_failed: MaxFailed::Percent(5),
+    };
     let step = |member, step| {
         let event =
             RunEvent::StepStarted { step, share: "50%".parse().unwrap(), wanted: 2, eligible: 4, pods: Vec::new() };
