@@ -200,11 +200,15 @@ impl<'a> Comparison<'a> {
         let baseline_cutoff = match (baseline, self.control.mean, self.control.drift) {
             (Some(baseline), Some(_), Some(drift)) => Some(plus_margin(baseline.plus(drift))),
             // With a scaled margin, the threshold may be below the workload's usual value, so a low or missing baseline
-            // is raised to the mean of all baselines. The margin is added twice because there is no control group.
-            (_, None, _) if has_scaled_margin => {
-                baseline.max(self.mean_baseline).map(|baseline| plus_margin(baseline).plus(margin_over(baseline)))
+            // is raised to the mean of all baselines. Load may have changed, which scales a value, so the scaled part of
+            // the margin counts twice.
+            (_, None, _) if has_scaled_margin => baseline.max(self.mean_baseline).map(|baseline| {
+                let scaled = relative_margin.map_or(baseline.min(margin), |share| baseline.times(share));
+                baseline.plus(margin_over(baseline).max(scaled.plus(scaled)))
+            }),
+            (Some(baseline), None, _) => {
+                Some(baseline.plus(self.compressed(MARGIN_WITHOUT_CONTROL.max(margin), baseline)))
             }
-            (Some(baseline), None, _) => Some(baseline.plus(MARGIN_WITHOUT_CONTROL.max(margin))),
             (None, _, _) | (Some(_), Some(_), None) => None,
         };
         [control_cutoff, baseline_cutoff].into_iter().flatten().fold(threshold, Decimal::max)
@@ -275,8 +279,13 @@ impl<'a> Comparison<'a> {
     /// Whether both groups use less than 70 % of their baseline CPU, through contention or lower load. The absence of
     /// throttling then does not show that the new limit is sufficient.
     pub(crate) fn usage_fell_in_both_groups(&self) -> bool {
-        let fell = |usage: Option<(u64, u64)>| usage.is_some_and(|(now, baseline)| now * 10 < baseline * 7);
-        self.rules.saturates && fell(self.canary_usage()) && fell(self.control.usage)
+        // Usage is rounded down to millicores, which alone makes 3 look like 2.
+        let fell = |usage: Option<(u64, u64)>, pods: usize| {
+            usage.is_some_and(|(now, baseline)| (now + pods as u64) * 10 <= baseline * 7)
+        };
+        self.rules.saturates
+            && fell(self.canary_usage(), self.judged.len())
+            && fell(self.control.usage, self.control.measured_pods)
     }
 
     /// Whether the control group crossed the threshold and rose by more than the margin, which points to a cause other

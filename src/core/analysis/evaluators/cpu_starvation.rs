@@ -18,7 +18,10 @@ use crate::core::analysis::window::{SeriesIndex, Window};
 
 pub(crate) const NAME: &str = "cpu-starvation";
 
-const THRESHOLD: Decimal = Decimal::percent(35);
+/// For a pod that PSI shows to wait more than it did.
+const THRESHOLD: Decimal = Decimal::percent(20);
+/// Without PSI, a smaller shortfall may be uneven load.
+const THRESHOLD_WITHOUT_PSI: Decimal = Decimal::percent(35);
 const SEVERE: Decimal = Decimal::percent(60);
 
 /// With a lower expectation, a shortfall is noise.
@@ -26,17 +29,20 @@ const MIN_MILLICORES: u64 = 10;
 
 struct CpuStarvation {
     rules: EvaluatorRules,
+    threshold_without_psi: Decimal,
 }
 
 pub(crate) fn make(policy: &AnalysisPolicy, spec: &EvaluatorSpec) -> Vec<Box<dyn Evaluator>> {
     let rules = EvaluatorRules {
         margin: (policy.control == ControlMode::Auto).then(|| policy.margin()),
+        // The value is already relative to the baseline, so it needs no wider margin without a control group.
+        min_margin: Some(policy.margin()),
         lower_bound: Some(Decimal::ZERO),
         upper_bound: Some(Decimal::ONE),
         severe: Some(SevereRule { factor: 1, margin: SEVERE }),
         ..EvaluatorRules::absolute(spec.threshold.unwrap_or(THRESHOLD), policy)
     };
-    vec![Box::new(CpuStarvation { rules })]
+    vec![Box::new(CpuStarvation { rules, threshold_without_psi: spec.threshold.unwrap_or(THRESHOLD_WITHOUT_PSI) })]
 }
 
 /// The mean CPU usage of the control group, in millicores.
@@ -77,10 +83,10 @@ fn shortfall(
     let missing =
         Decimal::ratio(expected.saturating_sub(usage), expected).filter(|_| !has_less_to_do).unwrap_or_default();
     // Without PSI, only the baseline and the control group together tell starvation from lower load. A very large
-    // shortfall still holds the run.
+    // shortfall still stops the run.
     let is_comparable = waiting(now).is_some() || (control.is_some() && usage_before.is_some());
-    let holds_run = control.is_none() && missing > SEVERE;
-    if is_comparable || holds_run { Ok(missing) } else { Err(SampleState::NotApplicable) }
+    let stops_run = control.is_none() && missing > SEVERE;
+    if is_comparable || stops_run { Ok(missing) } else { Err(SampleState::NotApplicable) }
 }
 
 impl Evaluator for CpuStarvation {
@@ -132,7 +138,8 @@ impl Evaluator for CpuStarvation {
             let request = requests.get(&sample.uid).copied().unwrap_or_default();
             match shortfall(now, baselines.get(&sample.uid).copied(), control, request) {
                 Ok(missing) => {
-                    now.value = missing;
+                    let is_evident = waiting(now).is_some() || missing > self.threshold_without_psi;
+                    now.value = if is_evident { missing } else { Decimal::ZERO };
                     // One window without PSI never proves severe harm.
                     sample.at_least = (waiting(now).is_none() && missing > SEVERE).then_some(SEVERE);
                 }

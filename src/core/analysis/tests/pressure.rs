@@ -48,6 +48,7 @@ fn judged(evaluator: &str, before: Load, canary: Load, control: Option<Load>) ->
 fn the_margin_of_cpu_pressure_stays_reachable(#[case] control: f64, #[case] canary: f64, #[case] want: &str) {
     let usual = (0.04, Some(control));
     assert_eq!(judged("cpu-pressure", usual, (0.04, Some(canary)), Some(usual)), want);
+    assert_eq!(judged("cpu-pressure", usual, (0.04, Some(canary)), None), want.replace("fail", "inconclusive"));
 }
 
 #[rstest]
@@ -60,6 +61,8 @@ fn the_margin_of_cpu_pressure_stays_reachable(#[case] control: f64, #[case] cana
 #[case::a_busier_control_pod((0.2, None), (0.2, None), Some((0.25, None)), "pass")]
 #[case::alone_and_starved((0.2, Some(0.3)), (0.02, Some(0.95)), None, "severe")]
 #[case::alone_and_slower((0.2, Some(0.3)), (0.11, Some(0.6)), None, "inconclusive")]
+#[case::alone_on_a_full_node((0.1, Some(0.89)), (0.075, Some(0.93)), None, "inconclusive")]
+#[case::uneven_load_without_psi((0.2, None), (0.15, None), Some((0.2, None)), "pass")]
 #[case::alone_without_psi((0.2, None), (0.15, None), None, "skipped")]
 #[case::alone_and_nearly_stopped((0.2, None), (0.02, None), None, "inconclusive")]
 #[case::alone_and_idle((0.001, Some(0.001)), (0.001, Some(0.001)), None, "pass")]

@@ -128,6 +128,9 @@ fn node_contention_is_inconclusive() {
     // Only the canary uses less, which the resize explains, and it is not throttled.
     assert_eq!(judge(ANY, [&[used(0, 60, 100)], &[used(0, 98, 200)]], Some(baseline)), Verdict::Pass);
     assert_eq!(judge(ANY, [&[used(0, 71, 100)], &[used(0, 69, 200)]], Some(baseline)), Verdict::Pass);
+    // From 3.0 to 2.9 millicores.
+    let (before, now) = ([used(0, 3, 100)], [used(0, 2, 100)]);
+    assert_eq!(judge(ANY, [&now, &now], Some([&before, &before])), Verdict::Pass);
 }
 
 #[test]
