@@ -23,6 +23,8 @@ mod fleet;
 #[cfg(test)]
 mod generator;
 #[cfg(test)]
+mod harm;
+#[cfg(test)]
 mod invariants;
 #[cfg(test)]
 mod persistence;

@@ -1,0 +1,74 @@
+//! A namespace under `--verify`: how long it takes, and which held workloads stop the others.
+
+use std::time::Duration;
+
+use kapr::sandbox::PrometheusMode;
+use rstest::rstest;
+use tokio::time::{Instant, sleep};
+
+use super::Cluster;
+use crate::command_line::recommendation;
+use crate::environment::NAMESPACE;
+use crate::process::{Launch, Output};
+
+/// Workloads with a harmless recommendation each.
+struct Namespace {
+    cluster: Cluster,
+    recommendations: String,
+}
+
+impl Namespace {
+    async fn start(workloads: usize, replicas: usize) -> Self {
+        let names = (0..workloads).map(|index| format!("app{index:02}")).collect::<Vec<_>>();
+        let recommendations = names.iter().map(|name| recommendation("Deployment", name, &["app=limits.cpu=300m"]));
+        Self { recommendations: recommendations.collect(), cluster: Cluster::start(&names, replicas).await }
+    }
+
+    async fn run(&self, line: &str) -> (u8, Output) {
+        Launch { stdin: self.recommendations.clone(), ..self.cluster.launch() }.start(line).finish().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn fifty_workloads_of_five_pods_take_at_most_eighty_minutes() {
+    let namespace = Namespace::start(50, 5).await;
+    let plan = namespace.run("plan -f - --verify").await.1.stdout;
+    assert!(plan.contains("The rollout takes at least 1h 8m."), "{plan}");
+    let started = Instant::now();
+    let (exit_code, output) = namespace.run("rollout -f - --verify --yes").await;
+    println!("50 workloads took {:?}", started.elapsed());
+    assert_eq!((exit_code, namespace.cluster.cpu_limits()), (0, vec!["300m".to_owned(); 250]), "{output:?}");
+    assert!(started.elapsed() <= Duration::from_mins(80), "{:?}", started.elapsed());
+}
+
+/// The first of two workloads is held.
+#[rstest]
+#[case::idle(false, "", 8, "300m")]
+#[case::idle_with_an_explicit_budget(false, "--max-failed 0", 3, "400m")]
+#[case::an_outage(true, "", 3, "400m")]
+#[tokio::test(start_paused = true)]
+async fn only_an_idle_workload_lets_the_others_start(
+    #[case] is_outage: bool,
+    #[case] flag: &str,
+    #[case] expected: u8,
+    #[case] second_limit: &str,
+) {
+    let namespace = Namespace::start(2, 1).await;
+    let sandbox = &namespace.cluster.sandbox;
+    let fault = async {
+        sleep(Duration::from_secs(20)).await;
+        if is_outage {
+            sandbox.prometheus(|config| config.mode = PrometheusMode::Stopped);
+        } else {
+            sandbox.behave(NAMESPACE, "app00", |pod| pod.cpu_demand = 0);
+        }
+    };
+    let line = format!("rollout -f - --verify --parallel 1 --yes {flag}");
+    let ((exit_code, output), ()) = tokio::join!(namespace.run(&line), fault);
+    assert_eq!(
+        (exit_code, namespace.cluster.cpu_limits()),
+        (expected, vec!["300m".into(), second_limit.into()]),
+        "{output:?}"
+    );
+    assert!(output.stdout.contains("kapr rollback deployment/app00"), "{}", output.stdout);
+}
