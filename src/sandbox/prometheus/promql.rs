@@ -1,6 +1,9 @@
 //! A parser for the `PromQL` subset that the sandbox supports: selectors, calls, aggregations with `by`,
 //! subqueries and a few operators.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use regex::Regex;
@@ -66,8 +69,21 @@ pub(crate) struct Matcher {
 pub(crate) enum MatchOperator {
     Equal,
     NotEqual,
-    Matches(Regex),
-    MatchesNot(Regex),
+    Matches(Arc<Regex>),
+    MatchesNot(Arc<Regex>),
+}
+
+/// Prometheus anchors every regular expression. A run repeats a few of them, and compiling costs more than a query.
+fn anchored_regex(pattern: &str) -> Option<Arc<Regex>> {
+    const MAX_CACHED: usize = 256;
+    thread_local!(static CACHE: RefCell<BTreeMap<String, Option<Arc<Regex>>>> = RefCell::default());
+    CACHE.with_borrow_mut(|cache| {
+        if cache.len() == MAX_CACHED {
+            cache.clear();
+        }
+        let compile = || Regex::new(&format!("^(?s:{pattern})$")).ok().map(Arc::new);
+        cache.entry(pattern.to_owned()).or_insert_with(compile).clone()
+    })
 }
 
 impl Selector {
@@ -251,11 +267,9 @@ impl<'a> Parser<'a> {
             let token = ["=~", "!~", "!=", "="].into_iter().find(|token| self.take(token).is_some())?;
             self.skip_spaces();
             let value = self.quoted()?;
-            // Prometheus anchors every regular expression.
-            let regex = || Regex::new(&format!("^(?s:{value})$")).ok();
             let operator = match token {
-                "=~" => MatchOperator::Matches(regex()?),
-                "!~" => MatchOperator::MatchesNot(regex()?),
+                "=~" => MatchOperator::Matches(anchored_regex(&value)?),
+                "!~" => MatchOperator::MatchesNot(anchored_regex(&value)?),
                 "!=" => MatchOperator::NotEqual,
                 _ => MatchOperator::Equal,
             };

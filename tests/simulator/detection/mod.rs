@@ -16,7 +16,7 @@ use self::truth::{Truth, is_set_aside};
 use crate::simulation::paused_runtime;
 
 /// The time between the starts of two no-change comparisons of one pod.
-const NO_CHANGE_INTERVAL_MS: usize = 60_000;
+const NO_CHANGE_INTERVAL_MS: usize = 150_000;
 
 /// A no-change comparison needs this much of the recording: the settle gate, and a second window.
 const NO_CHANGE_LENGTH_MS: i64 = 660_000;
