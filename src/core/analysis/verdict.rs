@@ -250,6 +250,9 @@ fn reason_to_withhold_pass(
     comparison: &Comparison<'_>,
     partial: bool,
 ) -> Option<InconclusiveReason> {
+    if partial {
+        return Some(InconclusiveReason::PartialResult);
+    }
     let expected = comparison.judged.len();
     let (measured, idle) = (comparison.count(SampleClass::Measured), comparison.count(SampleClass::Idle));
     let known = measured + idle;
@@ -262,9 +265,6 @@ fn reason_to_withhold_pass(
     };
     if comparison.rules.requires_load && !has_load {
         return Some(InconclusiveReason::NoLoad { idle, expected, busy_control: comparison.control.measured_pods });
-    }
-    if partial {
-        return Some(InconclusiveReason::PartialResult);
     }
     if comparison.usage_fell_in_both_groups() {
         return Some(InconclusiveReason::NodeContended);
