@@ -117,24 +117,19 @@ pub struct QuerySet {
     pub is_early: bool,
 }
 
-/// The end of the baseline window.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum BaselineAt {
-    RunStart(Timestamp),
-    /// Before earlier runs, whose values were not validated.
-    Earlier(Timestamp),
-    Unknown,
+/// The ends of the baseline windows, where they are known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct BaselineAt {
+    /// Before any earlier runs whose values were not validated.
+    pub rates: Option<Timestamp>,
+    /// The run's start, because a total since an earlier time, such as OOM kills, would count those of other runs.
+    pub totals: Option<Timestamp>,
 }
 
 impl BaselineAt {
-    /// The time of the evaluator's baseline queries, if it has any. Only rates are comparable across other runs: a total,
-    /// such as OOM kills, would count theirs too.
+    /// The time of the evaluator's baseline queries, if it has any.
     pub(crate) fn of(self, evaluator: &dyn Evaluator) -> Option<Timestamp> {
-        let at = match self {
-            Self::RunStart(at) => Some(at),
-            Self::Earlier(at) => evaluator.rules().margin.and(Some(at)),
-            Self::Unknown => None,
-        };
+        let at = if evaluator.rules().margin.is_some() { self.rates } else { self.totals };
         at.filter(|_| evaluator.needs_baseline())
     }
 }

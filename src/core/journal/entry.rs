@@ -202,7 +202,7 @@ pub struct RunStarted {
 }
 
 /// What the analysis of a run that follows unvalidated ones compares with.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Reference {
     /// The end of the baseline window: the start of the first of those runs.
@@ -210,6 +210,9 @@ pub struct Reference {
     /// The values that each left on the pods. A pod that has any of them is no control.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unvalidated: Vec<ContainerResources>,
+    /// One of them set a memory limit, so the OOM kills before this run may not be usual.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub set_memory_limit: bool,
 }
 
 impl RunStarted {

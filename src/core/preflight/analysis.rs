@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::reference::{Trace, trace};
+use super::reference::{Pods, Trace, trace};
 use super::start_decision::StartDecision;
 use super::{PreflightReport, RunSpec};
 use crate::core::analysis::auto;
 use crate::core::analysis::policy::AnalysisPolicy;
 use crate::core::evidence::scope::Gap;
+use crate::core::journal::Reference;
 use crate::core::model::resources::{ContainerResources, ResourceKey};
 use crate::core::run::policy::Policy;
 
@@ -82,9 +83,25 @@ impl PreflightReport {
         !lowered_from(&self.current_values(), spec).is_empty()
     }
 
-    pub(super) fn trace(&self, spec: &RunSpec) -> Trace {
+    /// A superseding run always has one, because without it the baseline is unknown.
+    pub(super) fn reference(&self, spec: &RunSpec) -> Option<Reference> {
+        let current = self.record.active().map(|_| Reference { at: self.at, ..Reference::default() });
+        self.trace(spec).reference.or(current)
+    }
+
+    fn trace(&self, spec: &RunSpec) -> Trace {
         let window = spec.policy.analysis.lookback.saturating_add(spec.policy.analysis.collection_lag);
-        trace(&self.record.summaries(self.at), self.current_values(), &self.workload.template, (self.at, window))
+        let since = self.plan.eligible().filter_map(|(pod, _)| pod.created_at).min();
+        let pods = Pods { values: self.current_values(), template: &self.workload.template, since };
+        trace(&self.record.summaries(self.at), pods, (self.at, window))
+    }
+
+    /// Whether the run asks for an analysis of values that an aborted run has left on the pods without one.
+    pub(super) fn needs_analysis(&self, spec: &RunSpec) -> bool {
+        let Trace { values, reference } = self.trace(spec);
+        (spec.policy.verify || spec.policy.analysis.is_enabled())
+            && reference.is_some_and(|reference| !reference.unvalidated.is_empty())
+            && !lowered_from(&values, spec).is_empty()
     }
 
     /// The distinct values of the eligible pods.

@@ -184,7 +184,10 @@ impl PreflightReport {
         match self.start_decision(spec) {
             StartDecision::Resume(_) | StartDecision::Supersede(_) => true,
             StartDecision::Start | StartDecision::Denied(_) => {
-                self.plan.has_changes() || !is_persisted || needs_startup_check(&self.record, spec)
+                self.plan.has_changes()
+                    || !is_persisted
+                    || needs_startup_check(&self.record, spec)
+                    || self.needs_analysis(spec)
             }
         }
     }
@@ -412,7 +415,7 @@ impl PreflightReport {
             reason,
             origin: spec.origin.clone(),
             supersedes: None,
-            reference: self.trace(spec).reference,
+            reference: self.reference(spec),
             metrics: self.analysis_check.as_ref().ok().copied().flatten(),
             // Before the run, a shrinking heap is a warning.
             not_checked: self.not_checked.iter().cloned().chain(runtime::heap_gaps(&self.heap_checks)).collect(),

@@ -36,6 +36,7 @@ pub struct PodPlan {
     pub name: Box<str>,
     pub uid: PodUid,
     pub node: Option<Arc<str>>,
+    pub created_at: Option<jiff::Timestamp>,
     /// The target containers' current resources. Shared, because thousands of pods have few distinct values.
     pub before: Arc<ContainerResources>,
     pub eligibility: Result<Eligible, IneligibleReason>,
@@ -75,6 +76,7 @@ pub fn plan<'a>(
             name: pod.name.clone(),
             uid: pod.uid.clone(),
             node: pod.node.clone(),
+            created_at: pod.created_at,
             before: interner.current_resources(pod, target),
             eligibility: eligibility::check_eligibility(pod, target, &context),
             effective: BeforeAfter::default(),

@@ -20,40 +20,46 @@ pub(crate) struct Trace {
     pub reference: Option<Reference>,
 }
 
-/// `runs` is oldest first, and `values` are those of the pods. `window` is how far back a baseline reaches.
-pub(crate) fn trace(
-    runs: &[RunSummary],
-    values: BTreeSet<ContainerResources>,
-    template: &ContainerResources,
-    (now, window): (Timestamp, Duration),
-) -> Trace {
-    let mut trace = Trace { values, reference: None };
-    let is_unvalidated = |run: &&RunSummary| run.validated_at().is_none() || run.outcome.cause().is_some();
-    for run in runs.iter().rev().take_while(is_unvalidated) {
+/// The pods that a run would resize.
+pub(crate) struct Pods<'a> {
+    pub values: BTreeSet<ContainerResources>,
+    pub template: &'a ContainerResources,
+    /// When the oldest was created. Earlier metrics have no baseline for any of them.
+    pub since: Option<Timestamp>,
+}
+
+/// `runs` is oldest first. `window` is how far back a baseline reaches.
+pub(crate) fn trace(runs: &[RunSummary], pods: Pods<'_>, (now, window): (Timestamp, Duration)) -> Trace {
+    let mut trace = Trace { values: pods.values, reference: None };
+    // A validated run settles only its own keys.
+    let mut settled = BTreeSet::new();
+    for run in runs.iter().rev() {
+        let target = run.started.target.iter();
+        let target = target.flat_map(|(name, values)| values.present().map(move |(key, value)| (name, key, value)));
+        if run.validated_at().is_some() && run.outcome.cause().is_none() {
+            settled.extend(target.map(|(name, key, _)| (name, key)));
+            continue;
+        }
         let Some((baseline, _)) = run.baselines.first() else { continue };
-        let mut left = ContainerResources::new();
-        let undone = trace.values.iter().cloned().map(|mut values| {
-            for (name, resources) in &mut values {
-                for key in ResourceKey::ALL {
-                    let of = |values: &ContainerResources| values.get(name).and_then(|resources| resources.get(key));
-                    let value = resources.get(key);
-                    if value.is_some()
-                        && value == of(&run.started.target)
-                        && ![of(baseline), of(template)].contains(&value)
-                    {
-                        left.entry(name.clone()).or_default().set(key, value);
-                        resources.set(key, of(baseline));
-                    }
+        let (mut left, mut set_memory_limit) = (ContainerResources::new(), false);
+        for (name, key, value) in target.filter(|(name, key, _)| !settled.contains(&(*name, *key))) {
+            let of = |values: &ContainerResources| values.get(name).and_then(|resources| resources.get(key));
+            set_memory_limit |= key == ResourceKey::LimitsMemory;
+            let undo = |mut values: ContainerResources| {
+                if of(&values) == Some(value) && ![of(baseline), of(pods.template)].contains(&Some(value)) {
+                    left.entry(name.clone()).or_default().set(key, Some(value));
+                    values.entry(name.clone()).or_default().set(key, of(baseline));
                 }
-            }
-            values
-        });
-        trace.values = undone.collect();
+                values
+            };
+            trace.values = std::mem::take(&mut trace.values).into_iter().map(undo).collect();
+        }
         let baseline_at = trace.reference.as_ref().map_or(now, |reference| reference.at);
-        if !left.is_empty() || after(run.ended, window) > baseline_at {
-            let mut unvalidated = trace.reference.take().map(|reference| reference.unvalidated).unwrap_or_default();
-            unvalidated.extend((!left.is_empty()).then_some(left));
-            trace.reference = Some(Reference { at: run.at, unvalidated });
+        if !left.is_empty() || (after(run.ended, window) > baseline_at && pods.since < Some(run.at)) {
+            let reference = trace.reference.get_or_insert_default();
+            reference.at = run.at;
+            reference.set_memory_limit |= set_memory_limit;
+            reference.unvalidated.extend((!left.is_empty()).then_some(left));
         }
     }
     trace

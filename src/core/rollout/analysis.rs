@@ -83,10 +83,12 @@ pub(super) fn advance(
 
 pub(super) fn baseline_at(run: &Run) -> BaselineAt {
     match &run.started.reference {
-        Some(reference) => BaselineAt::Earlier(reference.at),
-        None if run.superseded_targets.is_empty() => BaselineAt::RunStart(run.at),
-        // An older version started the run, or its preflight did not see the superseded run's pods.
-        None => BaselineAt::Unknown,
+        Some(reference) => {
+            BaselineAt { rates: Some(reference.at), totals: Some(run.at).filter(|_| !reference.set_memory_limit) }
+        }
+        None if run.superseded_targets.is_empty() => BaselineAt { rates: Some(run.at), totals: Some(run.at) },
+        // An older version started the run, or its preflight did not see the superseded run.
+        None => BaselineAt::default(),
     }
 }
 

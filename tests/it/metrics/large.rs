@@ -143,7 +143,7 @@ fn check_measurement_time(result: &QueryResult) {
         lookback: policy.lookback,
     };
     let end = Timestamp::from_second(1_796_000_000 + (POINTS - 1) * 15 + 1).unwrap();
-    let request = build_queries(&evaluators, &[0], &selector, end, BaselineAt::Unknown).remove(0);
+    let request = build_queries(&evaluators, &[0], &selector, end, BaselineAt::default()).remove(0);
     assert!(request.queries.iter().all(|query| query.len() < 200), "{:?}", request.queries);
     let server = ServerTiming { interval: Duration::from_secs(15), ..ServerTiming::default() };
     let start = Instant::now();

@@ -188,6 +188,36 @@ async fn a_later_run_is_compared_with_the_last_validated_values(
     assert_eq!((exit_code, baselines.collect::<Vec<_>>()), (3, vec![Some(0.0); 2]), "{}", output.stderr);
 }
 
+/// The aborted run throttles the pod in half of its periods.
+#[rstest]
+#[case::the_same_values(None, "100m")]
+#[case::after_a_run_on_another_key(Some("rollout deployment/web --set limits.memory=2Gi --yes"), "120m")]
+#[tokio::test(start_paused = true)]
+async fn values_after_an_aborted_cut_are_analyzed(#[case] between: Option<&str>, #[case] limit: &str) {
+    let cluster = Cluster::web(1).await;
+    assert_eq!(cluster.run("rollout deployment/web --set limits.cpu=100m --pause 1h --timeout 1m --yes").await.0, 5);
+    for line in ["abort deployment/web --yes"].into_iter().chain(between) {
+        assert_eq!(cluster.run(line).await.0, 0);
+    }
+    let (exit_code, output) =
+        cluster.run(&format!("rollout deployment/web --set limits.cpu={limit} --verify --yes")).await;
+    assert_eq!(exit_code, 3, "{output:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_is_newer_than_the_superseded_run_has_its_own_baseline() {
+    let cluster = Cluster::web(1).await;
+    assert_eq!(cluster.run("rollout deployment/web --set limits.cpu=300m --pause 1h --timeout 1m --yes").await.0, 5);
+    // The new pod is always throttled.
+    cluster.sandbox.behave(NAMESPACE, "", |pod| pod.cpu_demand = 500);
+    let old = text(&cluster.sandbox.view().list("pods", NAMESPACE)[0]["metadata"]["name"]).to_owned();
+    let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{old}");
+    cluster.sandbox.request("DELETE", &path, "application/json", "{}".into()).await.unwrap();
+    sleep(Duration::from_mins(8)).await;
+    let (exit_code, output) = cluster.run("rollout deployment/web --set limits.cpu=395m --verify --yes").await;
+    assert_eq!(exit_code, 0, "{output:?}");
+}
+
 #[rstest]
 #[tokio::test(start_paused = true)]
 async fn a_heap_that_shrinks_at_the_next_start_is_not_checked(#[values("", "--verify")] flag: &str) {

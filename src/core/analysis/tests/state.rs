@@ -322,7 +322,13 @@ fn the_baseline_is_queried_only_for_evaluators_that_use_it() {
     let selector =
         SeriesSelector { scope: SelectorScope::Workload(&workload), source, lookback: harness.policy.lookback };
     let (now, baseline_at) = (at(1000), at(100));
-    let sets = build_queries(&harness.evaluators, &[0, 1, 2], &selector, now, BaselineAt::RunStart(baseline_at));
+    let sets = build_queries(
+        &harness.evaluators,
+        &[0, 1, 2],
+        &selector,
+        now,
+        BaselineAt { rates: Some(baseline_at), totals: Some(baseline_at) },
+    );
     assert_eq!(
         sets.iter().map(|set| (set.evaluator.as_str(), set.is_baseline, set.queries.is_empty())).collect::<Vec<_>>(),
         [
