@@ -168,6 +168,8 @@ fn median_interval<'a>(series: impl Iterator<Item = &'a Series>) -> Option<Durat
 
 /// The lookback must span four scrapes and four kubelet refreshes.
 pub(crate) fn check_lookback(policy: &AnalysisPolicy, interval: Duration) -> Result<(), String> {
+    // A measured interval is some milliseconds off, which must not decide.
+    let interval = Duration::from_secs(interval.as_secs());
     let (scrapes, refreshes) = (interval.saturating_mul(4), policy.collection_lag.saturating_mul(4));
     let min_lookback = scrapes.max(refreshes);
     if policy.lookback >= min_lookback {

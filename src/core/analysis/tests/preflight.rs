@@ -116,7 +116,7 @@ fn the_lookback_must_span_four_scrapes_and_refreshes(
         collection_lag: Duration::from_secs(lag),
         ..AnalysisPolicy::default()
     };
-    let got = check_lookback(&policy, Duration::from_secs(interval));
+    let got = check_lookback(&policy, Duration::from_secs(interval) + Duration::from_millis(26));
     match want {
         None => assert_eq!(got, Ok(())),
         Some(text) => assert!(got.as_ref().is_err_and(|message| message.ends_with(text)), "{got:?}"),
