@@ -25,15 +25,20 @@ impl RunViewModel {
             };
             let cutoff =
                 pod.cutoff.map_or(String::new(), |cutoff| format!(" (cutoff {})", measurement.unit().format(cutoff)));
-            let marker = if pod.fails == Fails::Yes { format!("{} ", state_style::BAD) } else { String::new() };
+            let marker = match pod.fails {
+                Fails::Yes => format!("{} ", state_style::BAD),
+                Fails::Perhaps if measurement.shows_harm() => format!("{} ", state_style::WARNING),
+                Fails::Perhaps | Fails::No => String::new(),
+            };
             let value = pod
                 .oom_kills
                 .as_ref()
                 .map_or_else(|| measurement.unit().format_state(&pod.sample.state) + &cutoff, ToString::to_string);
             // The row has space for one evaluator, and a failing one takes precedence.
             let shows_this_evaluator = row.measurement_text.contains(&format!(" {name} "));
-            let shows_other_failure = row.measurement_text.starts_with(state_style::BAD) && !shows_this_evaluator;
-            if pod.fails == Fails::Yes || !shows_other_failure {
+            let is_marked =
+                [state_style::BAD, state_style::WARNING].iter().any(|mark| row.measurement_text.starts_with(mark));
+            if pod.fails == Fails::Yes || shows_this_evaluator || !is_marked {
                 row.measurement_text = format!("{marker}{name} {}", text::sanitize(&value));
             }
         }
@@ -57,6 +62,8 @@ impl RunViewModel {
                 };
                 let (symbol, style) = verdict_style(latest);
                 let why = measurement::verdict_reason(latest).map_or(String::new(), |why| format!(": {why}"));
+                // A narrow terminal cuts the line, and harm is best explained by its numbers.
+                let why = if latest.shows_harm() { String::new() } else { why };
                 let values = match latest.outcome {
                     MeasurementOutcome::Judged(_) => format!("  {}", measurement::values(latest)),
                     MeasurementOutcome::Error { .. } => String::new(),

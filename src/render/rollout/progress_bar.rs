@@ -52,7 +52,8 @@ impl RunViewModel {
         let current = self.steps.iter().find(|row| matches!(row.phase, StepPhase::InProgress | StepPhase::AtTarget));
         let spent = current.and_then(|row| row.began).map_or(SignedDuration::ZERO, |began| now.duration_since(began));
         let is_overdue = spent > step_duration * 2;
-        if step_duration.is_zero() || is_overdue {
+        let needs_more_windows = self.analysis.iter().flat_map(|(_, latest)| latest).any(|latest| latest.shows_harm());
+        if step_duration.is_zero() || is_overdue || needs_more_windows {
             return None;
         }
         let eligible = self.rows.len() + self.not_started;
