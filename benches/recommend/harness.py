@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 import urllib.request
+from typing import Optional
 
 UNITS = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40}
 
@@ -29,28 +30,35 @@ def kubectl(*args, stdin=None):
     return subprocess.run(command, input=stdin, text=True, check=True, stdout=subprocess.PIPE).stdout
 
 
-def create_deployments(namespace, resources_by_name, replicas, pod_fields=None, container_fields=None):
-    """Creates the Deployments that do not exist yet, and waits until all pods are ready."""
-    def deployment(name, resources):
-        container = {"name": "app", "image": "example.com/app:1", "resources": resources, **(container_fields or {})}
-        pod = {"containers": [container], "nodeSelector": {"type": "fleet"}, **(pod_fields or {})}
-        return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": namespace},
-                "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}},
-                         "template": {"metadata": {"labels": {"app": name}}, "spec": pod}}}
+def deployment(namespace: str, name: str, resources: dict, replicas: int, pod_fields: Optional[dict] = None,
+               container_fields: Optional[dict] = None) -> dict:
+    container = {"name": "app", "image": "example.com/app:1", "resources": resources, **(container_fields or {})}
+    pod = {"containers": [container], "nodeSelector": {"type": "fleet"}, **(pod_fields or {})}
+    return {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name, "namespace": namespace},
+            "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}},
+                     "template": {"metadata": {"labels": {"app": name}}, "spec": pod}}}
 
-    def deployments(field):
-        return kubectl("get", "deployments", "-n", namespace, f"-o=jsonpath={{.items[*].{field}}}").split()
 
-    existing = set(deployments("metadata.name"))
-    items = [deployment(name, resources) for name, resources in resources_by_name.items() if name not in existing]
-    if items:
-        items.insert(0, {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}})
-        kubectl("apply", "--server-side", "-f-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
-    deadline = time.monotonic() + 900
-    while sum(map(int, deployments("status.readyReplicas"))) < replicas * len(existing | set(resources_by_name)):
+def deployment_fields(namespace: str, field: str) -> list[str]:
+    return kubectl("get", "deployments", "-n", namespace, f"-o=jsonpath={{.items[*].{field}}}").split()
+
+
+def create(namespace: str, items: list[dict]) -> None:
+    """Applies the objects, and waits until the pods of all Deployments are ready."""
+    items = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}}, *items]
+    kubectl("apply", "--server-side", "-f-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
+    deadline, replicas = time.monotonic() + 900, sum(map(int, deployment_fields(namespace, "spec.replicas")))
+    while sum(map(int, deployment_fields(namespace, "status.readyReplicas"))) < replicas:
         if time.monotonic() > deadline:
             sys.exit(f"the pods in namespace {namespace} did not become ready")
-        time.sleep(5)
+        time.sleep(2)
+
+
+def create_deployments(namespace, resources_by_name, replicas, pod_fields=None, container_fields=None):
+    """Creates the Deployments that do not exist yet."""
+    existing = set(deployment_fields(namespace, "metadata.name"))
+    create(namespace, [deployment(namespace, name, resources, replicas, pod_fields, container_fields)
+                       for name, resources in resources_by_name.items() if name not in existing])
 
 
 def running_pods(namespace: str) -> dict[str, list[str]]:
@@ -120,27 +128,26 @@ def quantity(text):
     return float(number) * UNITS[unit]
 
 
+def values(resources: dict[str, dict[str, str]]) -> dict[str, float]:
+    """A container's `resources` as {"limits.memory": bytes, "requests.cpu": cores, ...}."""
+    return {f"{kind}.{name}": quantity(value) for kind, section in resources.items() for name, value in section.items()}
+
+
 def run_kapr(url, namespace, *flags):
-    """Returns the values by workload, as {"limits.memory": bytes, "requests.cpu": cores, "peak": bytes, ...}, and the usage."""
+    """Returns the values by workload, with the memory "peak", and the usage."""
     output, usage = measure([required_env("KAPR_BENCH_BINARY"), "recommend", "-n", namespace,
                              f"--prometheus-url={url}", "-o=json", *flags])
-    values = {}
-    for workload in json.loads(output)["workloads"]:
-        for container in workload["containers"]:
-            values[workload["workload"]["name"]] = {
-                f"{kind}.{resource}": quantity(value) for kind, resources in container["recommended"].items()
-                for resource, value in resources.items()}
-            values[workload["workload"]["name"]]["peak"] = container["usage"]["memoryPeak"]
-    return values, usage
+    return {workload["workload"]["name"]: {**values(container["recommended"]), "peak": container["usage"]["memoryPeak"]}
+            for workload in json.loads(output)["workloads"] for container in workload["containers"]}, usage
 
 
-def run_krr(url, namespace, *flags):
+def run_krr(url, namespace, *flags, prefix=()):
     """Like `run_kapr`. Without --quiet, KRR contacts its vendor and GitHub."""
-    output, usage = measure([required_env("KAPR_BENCH_KRR"), "simple", "--quiet", "-n", namespace, "-p", url,
+    output, usage = measure([*prefix, required_env("KAPR_BENCH_KRR"), "simple", "--quiet", "-n", namespace, "-p", url,
                              "-f", "json", *flags])
-    values = {}
+    found = {}
     for scan in json.loads(output)["scans"]:
         cells = {f"{kind}.{resource}": cell["value"] for kind in ("requests", "limits")
                  for resource, cell in scan["recommended"][kind].items()}
-        values[scan["object"]["name"]] = {key: value for key, value in cells.items() if value not in (None, "?")}
-    return values, usage
+        found[scan["object"]["name"]] = {key: value for key, value in cells.items() if value not in (None, "?")}
+    return found, usage

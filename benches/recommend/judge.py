@@ -1,0 +1,98 @@
+"""The five properties of a recommendation, judged by a workload's true demand. They use none of kapr's statistics."""
+
+import array
+import bisect
+import collections
+import math
+from collections.abc import Iterator
+
+from demand import ASK, DAY, END, HOUR, HPA_TARGET, WEEK, Pod, Workload
+
+RESOURCES = "cpu", "memory"
+REQUEST_MARGIN = 1.15
+TOLERANCE = 1.1
+
+Values = dict[str, float]
+
+
+class Truth:
+    """What the properties need to know about a workload's demand."""
+
+    def __init__(self, workload: Workload, pods: list[Pod]) -> None:
+        self.workload = workload
+        self.recurring_peak, self.has_new_peak, self.supported, self.third_week = {}, {}, {}, {}
+        for name in RESOURCES:
+            def peak(start: int, end: int) -> float:
+                return max((max(pod.during(name, start, end)) for pod in pods if pod.start < end and start < pod.end), default=0)
+
+            days = sorted(peak(start, start + DAY) for start in range(0, ASK, DAY))
+            self.recurring_peak[name] = days[-2]
+            self.has_new_peak[name] = peak(ASK, ASK + HOUR) > days[-1]
+            self.supported[name] = max(often_reached(pod.during(name, ASK - WEEK, ASK)) for pod in pods)
+            self.third_week[name] = array.array("f", sorted(value for pod in pods for value in pod.during(name, ASK, END)))
+        totals: dict[int, float] = collections.defaultdict(float)
+        for pod in pods if workload.kind == "hpa" else []:
+            for minute, cores in enumerate(pod.usage["cpu"], pod.start):
+                totals[minute] += cores
+        self.cpu_totals = array.array("f", totals.values())
+
+    def minutes_above(self, key: str, values: Values) -> int:
+        """Pod minutes of the third week."""
+        usage = self.third_week[key.split(".")[1]]
+        return len(usage) - bisect.bisect_right(usage, values.get(key, math.inf))
+
+
+def often_reached(usage: list[float]) -> float:
+    """The usage that some minute reaches in a twentieth of the 5-minute windows."""
+    windows = sorted(max(usage[start:start + 5]) for start in range(0, len(usage), 5))
+    return windows[len(windows) * 19 // 20] if windows else 0
+
+
+def follows_limit(name: str, values: Values) -> bool:
+    return values[f"requests.{name}"] == values.get(f"limits.{name}")
+
+
+def differences(first: Values, second: Values, keys: list[str]) -> Iterator[str]:
+    for key in keys:
+        if key in first and max(first[key], second[key]) > TOLERANCE * min(first[key], second[key]):
+            yield f"{key} is {first[key]:.4g} and {second[key]:.4g}"
+
+
+def exceeded_limits(truth: Truth, values: Values) -> Iterator[str]:
+    """1. No lowered limit is exceeded by a peak that recurred in the history."""
+    for name, peak in truth.recurring_peak.items():
+        key = f"limits.{name}"
+        if key in values and values[key] < min(peak, truth.workload.resources[key]):
+            yield f"{key} is {values[key]:.4g}, below a recurring peak of {peak:.4g}"
+
+
+def changes_with_time(truth: Truth, now: Values, later: Values) -> Iterator[str]:
+    """2. Asking up to an hour later changes no value by more than 10 %, if that hour brought no new peak."""
+    return differences(now, later, [key for key in now if not truth.has_new_peak[key.split(".")[1]]])
+
+
+def changes_with_pods(workload: Workload, few: Values, many: Values) -> Iterator[str]:
+    """3. More pods change no value by more than 10 %, except a limit that covers a peak or a request that an HPA measures."""
+    keys = ["limits.cpu", "requests.cpu"] if workload.kind != "hpa" else []
+    return differences(few, many, keys + ([] if follows_limit("memory", workload.resources) else ["requests.memory"]))
+
+
+def added_pods(truth: Truth, values: Values) -> Iterator[str]:
+    """4. By the HPA's formula on one-minute usage, a lowered request adds no pod, in any of the three weeks."""
+    def wanted(total: float, request: float) -> int:
+        return max(truth.workload.replicas, math.ceil(total / request / HPA_TARGET))
+
+    old, new = truth.workload.resources["requests.cpu"], values["requests.cpu"]
+    minutes = sum(wanted(total, new) > wanted(total, old) for total in truth.cpu_totals)
+    if minutes:
+        yield f"requests.cpu {new:.4g} adds pods in {minutes} minutes"
+
+
+def unsupported_raises(truth: Truth, values: Values, unrounded: Values) -> Iterator[str]:
+    """5. No request is raised unless the last week supports it, or it must follow its limit."""
+    for name, supported in truth.supported.items():
+        key = f"requests.{name}"
+        is_raised = values[key] > truth.workload.resources[key] and not follows_limit(name, values)
+        # Usage is measured in whole millicores.
+        if is_raised and unrounded[key] > supported * REQUEST_MARGIN * 1.02 + 0.002:
+            yield f"{key} is raised to {unrounded[key]:.4g}, but the last week supports {supported:.4g}"
