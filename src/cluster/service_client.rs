@@ -23,7 +23,7 @@ use super::errors::format_error;
 /// A response with a streaming body.
 pub(crate) struct ServiceResponse {
     pub status: u16,
-    pub content_type: String,
+    pub headers: http::HeaderMap,
     /// An error describes a connection that broke mid-body.
     pub body: BoxStream<'static, Result<Bytes, String>>,
 }
@@ -202,13 +202,8 @@ where
     B::Error: std::fmt::Display,
 {
     let (head, body) = response.into_parts();
-    let content_type = head.headers.get(http::header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let stream = body.into_data_stream().map_err(|error| error.to_string());
-    ServiceResponse {
-        status: head.status.as_u16(),
-        content_type: content_type.unwrap_or_default().to_owned(),
-        body: stream.boxed(),
-    }
+    ServiceResponse { status: head.status.as_u16(), headers: head.headers, body: stream.boxed() }
 }
 
 fn service_error(error: &kube::Error) -> ServiceError {

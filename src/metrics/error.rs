@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use regex::{Captures, Regex};
+
 use crate::core::analysis::secrets::REDACTED;
 
 /// A failed query and its server.
@@ -55,7 +57,7 @@ pub enum MetricsErrorKind {
     TooLong(u16),
     /// 429, 5xx, or an API server error for an unreachable Service.
     #[error("temporarily unavailable ({status}): {message}")]
-    Unavailable { status: u16, message: String },
+    Unavailable { status: u16, message: String, retry_after: Option<Duration> },
     /// More series than any workload could have.
     #[error("the result has more than {0} series: narrow the query")]
     TooLarge(usize),
@@ -93,23 +95,32 @@ pub(super) fn redact(text: &mut String, secrets: &[String]) {
     }
 }
 
+/// The cause in a server's message. `VictoriaMetrics` puts it last, after quoting the query and each part that failed.
+pub(super) fn without_query(message: &str) -> String {
+    const OMITTED: &str = "\"…\"";
+    let Ok(quoted) = Regex::new(r#""(?:[^"\\]|\\.)*""#) else { return message.to_owned() };
+    let omit = |found: &Captures<'_>| if found[0].contains('{') { OMITTED.to_owned() } else { found[0].to_owned() };
+    let message = quoted.replace_all(message, omit);
+    let cause = message.rsplit_once(OMITTED).and_then(|(_, rest)| rest.split_once(": "));
+    cause.map_or(&*message, |(_, cause)| cause).to_owned()
+}
+
 impl MetricsError {
     pub fn new(server: &str, kind: MetricsErrorKind) -> Self {
         Self { server: server.to_owned(), kind }
     }
 
-    /// Whether a smaller query may succeed: this one hit a sample limit, a size limit or a timeout.
+    /// Whether a smaller query may succeed: this one could not be evaluated, or hit a size limit or a timeout.
     pub(crate) fn is_too_expensive(&self) -> bool {
         const KEYWORDS: [&str; 5] = ["too many", "exceed", "limit", "timed out", "timeout"];
         match &self.kind {
             MetricsErrorKind::Timeout(_)
+            | MetricsErrorKind::Execution(_)
             | MetricsErrorKind::TooLong(_)
             | MetricsErrorKind::TooLarge(_)
             | MetricsErrorKind::Unavailable { status: 504, .. } => true,
             // Servers agree on neither the status nor the wording.
-            MetricsErrorKind::Execution(message)
-            | MetricsErrorKind::BadQuery(message)
-            | MetricsErrorKind::Unavailable { status: 500.., message } => {
+            MetricsErrorKind::BadQuery(message) | MetricsErrorKind::Unavailable { status: 500.., message, .. } => {
                 KEYWORDS.iter().any(|keyword| message.contains(keyword))
             }
             _ => false,
@@ -117,11 +128,12 @@ impl MetricsError {
     }
 
     /// The pause before sending the same history query again, after it was retried `retries` times. `None` to give up.
-    /// The client itself retries 429 and 401.
+    /// The client itself retries 429, 401 and any response with `Retry-After`.
     pub(crate) fn retry_delay(&self, retries: u32) -> Option<Duration> {
         let max_retries = match &self.kind {
             _ if self.is_too_expensive() => 0,
-            MetricsErrorKind::Unavailable { status: 408 | 500.., .. } | MetricsErrorKind::Truncated(_) => 3,
+            MetricsErrorKind::Unavailable { status: 408 | 500.., retry_after: None, .. }
+            | MetricsErrorKind::Truncated(_) => 3,
             // More often a wrong address than a dropped connection.
             MetricsErrorKind::Unreachable(_) => 2,
             _ => 0,
@@ -166,8 +178,27 @@ mod tests {
     #[case::needs_a_smaller_query(503, "query timed out", &[])]
     #[case::no_such_service(404, "not found", &[])]
     fn retries_are_bounded(#[case] status: u16, #[case] message: &str, #[case] want: &[u64]) {
-        let error = MetricsError::new("store", MetricsErrorKind::Unavailable { status, message: message.to_owned() });
+        let error = MetricsError::new(
+            "store",
+            MetricsErrorKind::Unavailable { status, message: message.to_owned(), retry_after: None },
+        );
         let delays = (0..10).map_while(|retries| error.retry_delay(retries)).map(|delay| delay.as_secs());
         assert_eq!(delays.collect::<Vec<_>>(), want);
+    }
+
+    #[rstest]
+    #[case::victoria_metrics(
+        r#"error when executing query="max(up{pod=~\"limit-.*\"})" for (time=1, step=2): cannot evaluate "up{pod=~\"limit-.*\"}": not enough memory: 9 series"#,
+        "not enough memory: 9 series"
+    )]
+    #[case::cause_first(r#"cannot parse "up{a=\"b\"}""#, "cannot parse \"…\"")]
+    #[case::no_query(r#"invalid parameter "query": bad"#, r#"invalid parameter "query": bad"#)]
+    fn a_message_has_the_cause_without_the_query(#[case] message: &str, #[case] want: &str) {
+        assert_eq!(without_query(message), want);
+    }
+
+    #[test]
+    fn any_failed_evaluation_may_need_a_smaller_query() {
+        assert!(MetricsError::new("store", MetricsErrorKind::Execution("not enough memory".into())).is_too_expensive());
     }
 }

@@ -50,13 +50,12 @@ impl HttpTransport {
         };
         request = request.headers(headers(&self.source)?).headers(authorization(&self.source).await?);
         let response = request.send().await.map_err(|error| MetricsErrorKind::Unreachable(root_cause(&error)))?;
-        let content_type = response.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-        let (status, content_type) = (response.status().as_u16(), content_type.unwrap_or_default().to_owned());
+        let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let body = stream::try_unfold(response, |mut response| async move {
             let chunk = response.chunk().await.map_err(|error| MetricsErrorKind::Truncated(root_cause(&error)))?;
             Ok(chunk.map(|chunk| (chunk, response)))
         });
-        Ok(QueryResponse { status, content_type, body: Box::pin(body) })
+        Ok(QueryResponse { status, headers, body: Box::pin(body) })
     }
 }
 

@@ -9,15 +9,18 @@ use bytes::{Buf, Bytes};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
+use http::header::{CONTENT_TYPE, DATE, HeaderMap, HeaderName, RETRY_AFTER};
 use jiff::Timestamp;
+use jiff::fmt::rfc2822;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::sync::mpsc;
 
 use super::Metrics;
-use super::error::{MetricsError, MetricsErrorKind, redact};
+use super::error::{MetricsError, MetricsErrorKind, redact, without_query};
 use super::parse::{self, Body, ParseOptions};
 use crate::core::analysis::series::QueryResult;
 use crate::core::analysis::source::LabelNames;
+use crate::core::time::elapsed;
 
 /// The path of the query API, without the transport's prefix.
 pub(super) const QUERY_PATH: &str = "/api/v1/query";
@@ -31,6 +34,9 @@ const SERVER_TIMEOUT: &str = "25s";
 
 /// With pauses from 1 to 16 seconds. A server that throttles is healthy, and its queue drains.
 const MAX_THROTTLED_RETRIES: u32 = 5;
+
+/// A query fails at once if the server asks for a longer pause.
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(2);
 
 /// Thanos sends the informational notes of `PromQL` as warnings, although nothing is missing from the result.
 const INFO_PREFIX: &str = "PromQL info:";
@@ -68,8 +74,25 @@ impl QueryRequest {
 /// A response with a streaming body.
 pub struct QueryResponse {
     pub status: u16,
-    pub content_type: String,
+    pub headers: HeaderMap,
     pub body: BoxStream<'static, Result<Bytes, MetricsErrorKind>>,
+}
+
+impl QueryResponse {
+    fn header(&self, name: HeaderName) -> &str {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
+    fn is_html(&self) -> bool {
+        self.header(CONTENT_TYPE).starts_with("text/html")
+    }
+
+    /// The header has seconds or a date.
+    fn retry_after(&self) -> Option<Duration> {
+        let date = |name| Some(rfc2822::parse(self.header(name)).ok()?.timestamp());
+        let until_date = || Some(elapsed(date(DATE).unwrap_or_else(Timestamp::now), date(RETRY_AFTER)?));
+        self.header(RETRY_AFTER).parse().ok().map(Duration::from_secs).or_else(until_date)
+    }
 }
 
 /// Sends requests to the server: directly, through the API server proxy, or through a port-forward.
@@ -133,8 +156,11 @@ impl Prometheus {
         loop {
             let request = tokio::time::timeout(CLIENT_TIMEOUT, self.exchange(form.to_owned()));
             match request.await.unwrap_or(Err(MetricsErrorKind::Timeout(CLIENT_TIMEOUT))) {
-                Err(MetricsErrorKind::Unavailable { status: 429, .. }) if throttled < MAX_THROTTLED_RETRIES => {
-                    tokio::time::sleep(Duration::from_secs(1 << throttled)).await;
+                Err(MetricsErrorKind::Unavailable { status, retry_after, .. })
+                    if throttled < MAX_THROTTLED_RETRIES
+                        && retry_after.map_or(status == 429, |pause| pause <= MAX_RETRY_AFTER) =>
+                {
+                    tokio::time::sleep(Duration::from_secs(1 << throttled).max(retry_after.unwrap_or_default())).await;
                     throttled += 1;
                 }
                 Err(MetricsErrorKind::Forbidden { status: 401, message }) if self.transport.renew_token() => {
@@ -210,7 +236,7 @@ fn form(query: &str, at: Option<Timestamp>) -> String {
 
 /// Parses a 200 response on a blocking thread as it arrives. The bounded channel provides backpressure.
 async fn read_success(response: QueryResponse, options: &ParseOptions) -> Result<QueryResult, MetricsErrorKind> {
-    if response.content_type.starts_with("text/html") {
+    if response.is_html() {
         return Err(MetricsErrorKind::NotPrometheus("a web page".to_owned()));
     }
     let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
@@ -247,14 +273,14 @@ fn query_result(mut body: Body) -> Result<QueryResult, MetricsErrorKind> {
     match body.status.as_str() {
         "success" if body.is_partial => Err(MetricsErrorKind::Partial),
         "success" => Ok(body.result),
-        "error" => Err(MetricsErrorKind::Execution(body.error)),
+        "error" => Err(MetricsErrorKind::Execution(without_query(&body.error))),
         _ => Err(MetricsErrorKind::NotPrometheus("unrelated JSON".to_owned())),
     }
 }
 
 /// Classifies a non-200 response.
 async fn read_error(response: QueryResponse) -> MetricsErrorKind {
-    let (status, content_type) = (response.status, response.content_type);
+    let (status, is_html, retry_after) = (response.status, response.is_html(), response.retry_after());
     let mut text = Vec::new();
     let mut body = response.body;
     while let Some(Ok(chunk)) = body.next().await {
@@ -265,30 +291,29 @@ async fn read_error(response: QueryResponse) -> MetricsErrorKind {
     }
     let parsed = parse::parse(text.as_slice(), &ParseOptions::default()).unwrap_or_default();
     let first_line = || {
-        let line = String::from_utf8_lossy(&text).lines().next().unwrap_or_default().trim().to_owned();
+        let line = without_query(String::from_utf8_lossy(&text).lines().next().unwrap_or_default().trim());
         if line.is_empty() || line.starts_with('<') {
             "no reason given".to_owned()
         } else {
             line.chars().take(200).collect()
         }
     };
-    let message = [parsed.error, parsed.message].into_iter().find(|text| !text.is_empty()).unwrap_or_else(first_line);
+    let message = [parsed.error, parsed.message].into_iter().find(|text| !text.is_empty());
+    let message = message.map_or_else(first_line, |message| without_query(&message));
     match status {
         300..=399 => MetricsErrorKind::NotPrometheus("a redirect".to_owned()),
         // A 404 from the API server itself: the Service does not exist.
-        404 if parsed.kind == "Status" => MetricsErrorKind::Unavailable { status, message },
+        404 if parsed.kind == "Status" => MetricsErrorKind::Unavailable { status, message, retry_after },
         404 => MetricsErrorKind::NoApi(message),
         401 | 403 | 407 => MetricsErrorKind::Forbidden { status, message },
         413 | 414 | 431 => MetricsErrorKind::TooLong(status),
         400 if parsed.error_type == "bad_data" => MetricsErrorKind::BadQuery(message),
         422 => MetricsErrorKind::Execution(message),
         // Not a query error: a multi-tenant proxy returns 400 for a request without a namespace.
-        400 if !content_type.starts_with("text/html") => MetricsErrorKind::Forbidden { status, message },
+        400 if !is_html => MetricsErrorKind::Forbidden { status, message },
         // A proxy may throttle with an error page.
-        _ if content_type.starts_with("text/html") && status < 500 && status != 429 => {
-            MetricsErrorKind::NotPrometheus("a web page".to_owned())
-        }
-        _ => MetricsErrorKind::Unavailable { status, message },
+        _ if is_html && status < 500 && status != 429 => MetricsErrorKind::NotPrometheus("a web page".to_owned()),
+        _ => MetricsErrorKind::Unavailable { status, message, retry_after },
     }
 }
 

@@ -38,9 +38,9 @@ impl InClusterTransport {
                 self.client.through_port_forward(namespace, name, port.as_deref(), tls, request).await
             }
         };
-        let ServiceResponse { status, content_type, body } = response.map_err(into_error_kind)?;
+        let ServiceResponse { status, headers, body } = response.map_err(into_error_kind)?;
         let body = body.map(|chunk| chunk.map_err(MetricsErrorKind::Truncated)).boxed();
-        Ok(QueryResponse { status, content_type, body })
+        Ok(QueryResponse { status, headers, body })
     }
 }
 

@@ -54,9 +54,7 @@ impl Transport for LargeTransport {
         let series = (0..total).map(move |i| series(i, &points) + if i + 1 < total { "," } else { "" });
         let parts = std::iter::once(head).chain(series).chain(std::iter::once("]}}".to_owned()));
         let body = stream::iter(parts.map(|part| Ok(Bytes::from(part))));
-        Box::pin(async {
-            Ok(QueryResponse { status: 200, content_type: "application/json".to_owned(), body: Box::pin(body) })
-        })
+        Box::pin(async { Ok(QueryResponse { status: 200, headers: http::HeaderMap::new(), body: Box::pin(body) }) })
     }
 }
 

@@ -3,6 +3,7 @@
 
 mod large;
 mod responses;
+mod retry_after;
 pub mod servers;
 mod transports;
 
@@ -36,11 +37,10 @@ impl Transport for SandboxTransport {
             let response = self.0.handle(request.expect("a request")).await;
             let response = response.map_err(|lost| MetricsErrorKind::Unreachable(lost.to_string()))?;
             let (head, body) = response.into_parts();
-            let content_type = head.headers.get("content-type").and_then(|v| v.to_str().ok()).unwrap_or_default();
-            let (status, content_type) = (head.status.as_u16(), content_type.to_owned());
+            let (status, headers) = (head.status.as_u16(), head.headers);
             let Ok(body) = body.collect().await;
             let body = futures::stream::iter([Ok(body.to_bytes())]);
-            Ok(QueryResponse { status, content_type, body: Box::pin(body) })
+            Ok(QueryResponse { status, headers, body: Box::pin(body) })
         })
     }
 }
