@@ -338,6 +338,7 @@ fn pages(
         holder: LeaseHolder::Unknown(payload.into()),
         uid: String::new(),
         managed_by: None,
+        has_owner: false,
         final_check: None,
     });
     let (all_namespaces, wide) = (true, true);

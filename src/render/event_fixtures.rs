@@ -196,6 +196,7 @@ impl EventScript {
             holds_workload: false,
             is_rolling_back: false,
             preempted: Vec::new(),
+            owner: None,
             next: next.iter().map(|line| suggestion(line)).collect(),
         })));
     }

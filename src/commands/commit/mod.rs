@@ -26,7 +26,7 @@ use super::validated_values::{add_defaulted_requests, drop_injected_sidecars, re
 use crate::core::evidence::preflight::unhealthy_refusal;
 use crate::core::exit::Exit;
 use crate::core::journal::Record;
-use crate::core::model::workload::WorkloadRef;
+use crate::core::model::workload::{WorkloadRef, WorkloadView};
 use crate::error::{CommandError, CommandResult};
 use crate::render::commit_message::CommitEvidence;
 use crate::render::term::text::{plural, shell_quote};
@@ -224,8 +224,9 @@ async fn load_item(
         let added = add_defaulted_requests(session, live, &mut recommendation).await;
         added.or_else(|error| if args.allow_unhealthy { Ok(()) } else { Err(error) })?;
     }
+    let owner = live.as_ref().and_then(WorkloadView::owner);
     let is_adopted = live.is_some_and(|live| live.new_pods_have(recommendation.containers()));
-    Ok(CommitItem { recommendation, evidence, is_adopted, placement: Placement::default(), commit: None })
+    Ok(CommitItem { recommendation, evidence, is_adopted, owner, placement: Placement::default(), commit: None })
 }
 
 fn workload_label(workload: &WorkloadRef) -> String {
@@ -252,7 +253,8 @@ async fn plan_edits(
             Ok(placement) => reject_dirty(git, &dirty, &placement).map(|()| placement),
             // A repository need not contain everything that runs in a cluster.
             Err(refusal) if args.workloads.is_empty() && matches!(refusal.error, PlacementError::Absent { .. }) => {
-                not_in_repository.push(name);
+                not_in_repository
+                    .push(item.owner.map_or(name.clone(), |owner| format!("{name} (set its values in {owner})")));
                 continue;
             }
             Err(refusal) => Err(refusal::explain(*refusal, &item, args, git)),

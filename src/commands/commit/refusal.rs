@@ -3,6 +3,7 @@
 use super::CommitArgs;
 use super::output::CommitItem;
 use super::planner::Refusal;
+use crate::core::status::owner_advice;
 use crate::error::CommandError;
 use crate::render::term::text::shell_quote;
 use crate::repository::PlacementOptions;
@@ -49,8 +50,9 @@ pub(super) fn explain(
         }
         _ => format!("{remedy}, or pass --allow-shared to accept the risk"),
     });
+    let owner = item.owner.as_deref().filter(|_| matches!(error, PlacementError::Absent { .. }));
     let mut error = CommandError::from(error);
-    if let Some(hint) = hint {
+    if let Some(hint) = owner.map(owner_advice).or(hint) {
         error.hints = vec![hint.into()];
     }
     if !advice.release_files.is_empty() {

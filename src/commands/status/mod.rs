@@ -219,6 +219,7 @@ pub(crate) async fn list_records(session: &Session, all_namespaces: bool) -> Com
             record,
             holder,
             managed_by: None,
+            has_owner: false,
             final_check: None,
         }
     });
@@ -235,7 +236,7 @@ async fn read_present(session: &Session, rows: &mut [StatusRow]) {
         let owner = RecordOwner { workload: row.workload.clone(), uid: row.uid.clone() };
         row.final_check = Some(match read_cached(&session.cluster, &owner).await {
             Ok(Some((workload, pods))) => {
-                row.managed_by = workload.managed_by;
+                (row.managed_by, row.has_owner) = (workload.managed_by, workload.owner().is_some());
                 FinalCheck::of(record, &workload, pods.iter(), session.clock.now())
             }
             Ok(None) => FinalCheck::WorkloadGone,

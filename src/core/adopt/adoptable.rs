@@ -10,6 +10,7 @@ use crate::core::evidence::preflight::{startup_note, unhealthy_refusal};
 use crate::core::evidence::recheck;
 use crate::core::evidence::scope::Gap;
 use crate::core::journal::Record;
+use crate::core::model::operator_owner::unknown_owner_warning;
 use crate::core::model::pod::PodView;
 use crate::core::model::resources::ContainerResources;
 use crate::core::model::workload::WorkloadView;
@@ -70,6 +71,7 @@ impl Adoptable {
         if waits_for_external_apply {
             warnings.extend(hold_warnings(&workload, &kept.target_with_earlier_values, pods));
         }
+        warnings.extend(unknown_owner_warning(&workload));
         Ok(Self { workload, validated, values: kept.target, new_pods, warnings, startup_gap: None })
     }
 

@@ -34,7 +34,7 @@ pub(crate) fn require_on_target(
     target: &ContainerResources,
 ) -> Result<(), OffTargetError> {
     if let Some(differences) = replacement_differences(workload, record, target) {
-        let next_subcommand = if record.active().is_some() {
+        let next_subcommand = if record.active().is_some() || workload.owner().is_some() {
             "status"
         } else {
             persist_subcommand(&workload.reference, workload.managed_by)
@@ -118,7 +118,10 @@ pub(crate) fn warnings(
         }
         (None, _) => {
             let persist = command(persist_subcommand(reference, workload.managed_by), reference);
-            format!("replacement pods lose the validated values of run {}. `{persist}` keeps them.", started.run)
+            let advice = workload
+                .owner()
+                .map_or_else(|| format!("`{persist}` keeps them"), |owner| format!("Only {owner} keeps them"));
+            format!("replacement pods lose the validated values of run {}. {advice}.", started.run)
         }
     };
     out.push(format!("The template of {reference} has {differences}: {consequence}"));

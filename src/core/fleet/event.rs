@@ -288,6 +288,8 @@ pub(crate) struct WorkloadOutcome {
     pub reason: String,
     /// The run's first suggested command.
     pub next: Option<Suggestion>,
+    /// The custom resource that controls the workload, as `Kind name`.
+    pub owner: Option<String>,
     /// Only if a run ended.
     pub checks: Option<Box<(Checks, CheckScope)>>,
 }
@@ -314,7 +316,7 @@ struct Fields<'a> {
 
 impl WorkloadOutcome {
     pub(crate) fn new(outcome: Outcome, reason: impl Into<String>) -> Self {
-        Self { outcome, reason: reason.into(), next: None, checks: None }
+        Self { outcome, reason: reason.into(), next: None, owner: None, checks: None }
     }
 
     pub(crate) fn of(result: &RunResult) -> Self {
@@ -353,7 +355,13 @@ impl WorkloadOutcome {
         let parts = std::iter::once(reason).filter(|reason| !reason.is_empty()).chain(findings).chain(held);
         let reason = parts.collect::<Vec<_>>().join("; ");
         let checks = Some(Box::new((result.checks, result.check_scope.clone())));
-        Self { outcome: result.outcome.clone(), reason, next: result.next.first().cloned(), checks }
+        Self {
+            outcome: result.outcome.clone(),
+            reason,
+            next: result.next.first().cloned(),
+            owner: result.owner.clone(),
+            checks,
+        }
     }
 
     pub(crate) const fn is_success(&self) -> bool {

@@ -1,10 +1,12 @@
 //! Operators that own a workload, from its owner references. Some set pod resources from their own custom resource and
 //! revert other changes on the next reconcile.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::core::model::workload::{ConflictingController, WorkloadView};
+use crate::core::model::workload::{ConflictingController, WorkloadKind, WorkloadView};
 
 /// The owner of a workload.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -16,6 +18,15 @@ pub struct OperatorOwner {
     /// Where the operator takes pod resources from; `None` if its behavior is unknown.
     #[serde(rename = "writes")]
     pub resource_source: Option<ResourceSource>,
+    /// It is the workload's controller, and of a kind that kapr does not itself support.
+    #[serde(skip)]
+    pub is_controller: bool,
+}
+
+impl fmt::Display for OperatorOwner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.kind, self.name)
+    }
 }
 
 /// The field from which an operator sets pod resources.
@@ -130,13 +141,19 @@ impl OperatorOwner {
             let (group, _) = reference["apiVersion"].as_str()?.split_once('/')?;
             let (kind, name) = (reference["kind"].as_str()?, reference["name"].as_str()?);
             let resource_source = find_resource_source(group, kind, name, meta);
-            let owner = Self { group: group.to_owned(), kind: kind.to_owned(), name: name.to_owned(), resource_source };
-            (!matches!(group, "apps" | "batch")).then_some((reference["controller"] == true, owner))
+            let is_rollout = group == WorkloadKind::Rollout.group() && kind == WorkloadKind::Rollout.name();
+            let is_controller = reference["controller"] == true && !is_rollout;
+            let owner = Self {
+                group: group.to_owned(),
+                kind: kind.to_owned(),
+                name: name.to_owned(),
+                resource_source,
+                is_controller,
+            };
+            (!matches!(group, "apps" | "batch")).then_some(owner)
         });
         // Prefer a known operator to the controller reference: not every operator sets `controller: true`.
-        references
-            .max_by_key(|(is_controller, owner)| (owner.resource_source.is_some(), *is_controller))
-            .map(|(_, owner)| owner)
+        references.max_by_key(|owner| (owner.resource_source.is_some(), owner.is_controller))
     }
 
     /// Why the workload's pods must not be resized, as the rest of a sentence that starts with the workload's name.
@@ -193,13 +210,22 @@ pub(crate) fn operator_owner(workload: &WorkloadView) -> Option<&OperatorOwner> 
     })
 }
 
+/// The custom resource whose operator decides the workload's template. Only that resource keeps new values.
+pub(crate) fn controlling_operator(workload: &WorkloadView) -> Option<&OperatorOwner> {
+    operator_owner(workload).filter(|owner| owner.is_controller || owner.resource_source.is_some())
+}
+
 /// The warning that an unknown owner may overwrite the template.
 pub(crate) fn unknown_owner_warning(workload: &WorkloadView) -> Option<String> {
     let reference = &workload.reference;
     let owner = operator_owner(workload)
         .filter(|owner| owner.resource_source.is_none() && !reference.kind.has_immutable_template());
-    let OperatorOwner { group, kind, name, .. } = owner?;
-    Some(format!("{reference} belongs to {kind} {name} ({group}), whose controller may overwrite its template"))
+    let owner = owner?;
+    let effect = if owner.is_controller { ", which replaces the pods and loses the values" } else { "" };
+    Some(format!(
+        "{reference} belongs to {owner} ({}), whose controller may overwrite its template{effect}",
+        owner.group
+    ))
 }
 
 #[cfg(test)]

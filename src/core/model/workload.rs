@@ -67,6 +67,11 @@ pub struct WorkloadView {
 }
 
 impl WorkloadView {
+    /// The custom resource that controls it, as `Kind name`.
+    pub(crate) fn owner(&self) -> Option<String> {
+        super::operator_owner::controlling_operator(self).map(ToString::to_string)
+    }
+
     /// Whether new pods get every target value.
     pub fn new_pods_have(&self, target: &ContainerResources) -> bool {
         !self.is_paused && contains_values(&self.template, target)

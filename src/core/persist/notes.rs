@@ -46,6 +46,9 @@ fn new_pods_note(
 fn drift_warning(workload: &WorkloadView, persist: Persist) -> Option<String> {
     let managed_by =
         workload.managed_by.filter(|_| matches!(persist, Persist::AdmissionOnNextPodTemplateChange | Persist::Pods))?;
+    if workload.owner().is_some() {
+        return None;
+    }
     let (reference, source) = (&workload.reference, managed_by.source());
     Some(format!(
         "{reference} is managed by {managed_by}: with --persist={} its template permanently drifts from {source}. \

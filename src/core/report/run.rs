@@ -10,13 +10,14 @@ use crate::core::evidence::recheck::UnhealthyPod;
 use crate::core::evidence::scope::CheckScope;
 use crate::core::final_check::FinalCheck;
 use crate::core::journal::{PodDisposition, Record, Run, StepRecord};
+use crate::core::model::operator_owner::{OperatorOwner, controlling_operator};
 use crate::core::model::resources::{self, ContainerResources, ResourceKey};
 use crate::core::model::workload::WorkloadRef;
 use crate::core::preflight::start_decision::can_roll_back;
 use crate::core::run::outcome::RunOutcome;
 use crate::core::status::history::{HistoryEntry, history_entries};
 use crate::core::status::{LeaseHolder, next_subcommands};
-use crate::core::suggestion::command;
+use crate::core::suggestion::{Suggestion, command};
 
 /// The inputs for one workload's report.
 #[derive(Clone, Copy, Debug)]
@@ -324,8 +325,10 @@ fn measurement_gaps(series: &EvaluatorMeasurements) -> Vec<ObservationGap> {
 
 /// Whether new pods get the values of a validated run.
 fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
-    let (template, managed_by) = match inputs.live {
-        LiveWorkload::Present { workload, .. } => (&workload.template, workload.managed_by),
+    let (template, managed_by, owner) = match inputs.live {
+        LiveWorkload::Present { workload, .. } => {
+            (&workload.template, workload.managed_by, controlling_operator(workload))
+        }
         LiveWorkload::Unreadable(_) => return NewPodValues::NotKnown,
         LiveWorkload::Gone => return NewPodValues::NotApplicable,
     };
@@ -337,10 +340,12 @@ fn new_pod_values(run: &Run, inputs: ReportInputs<'_>) -> NewPodValues {
     } else {
         let template_values = resources::template_differences(&run.started.target, template);
         let verb = next_subcommands(inputs.workload, managed_by, run, inputs.holder).first().copied();
-        NewPodValues::OnThesePodsOnly {
-            template_values,
-            persist_command: command(verb.unwrap_or("adopt"), inputs.workload).to_string(),
-        }
+        let edit = |owner: &OperatorOwner| {
+            let object = format!("{}.{}/{}", owner.kind.to_ascii_lowercase(), owner.group, owner.name);
+            Suggestion::kubectl("edit").operand(&object).in_namespace(&inputs.workload.namespace)
+        };
+        let persist = owner.map_or_else(|| command(verb.unwrap_or("adopt"), inputs.workload), edit);
+        NewPodValues::OnThesePodsOnly { template_values, persist_command: persist.to_string() }
     }
 }
 

@@ -79,6 +79,9 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         }
     };
     let check_scope = CheckScope::of(&rollout.run.started, &rollout.run.steps);
+    let (owner, mut next) =
+        (observation.workload.owner(), next_commands(rollout, conclusion, &new_pod_values, observation.workload));
+    next.retain(|command| owner.is_none() || !status::bypasses_operator(&command.verb, &command.flags));
     RunResult {
         conclusion: conclusion.clone(),
         outcome: outcome(rollout, conclusion, &pods),
@@ -90,7 +93,8 @@ pub(super) fn result(rollout: &Rollout, conclusion: &Conclusion, observation: &O
         checks: checks(rollout, conclusion, observation),
         startup_untested: validated && !check_scope.explains_startup() && is_startup_untested(rollout, observation),
         check_scope,
-        next: next_commands(rollout, conclusion, &new_pod_values, observation.workload),
+        owner,
+        next,
         new_pod_values,
         old_values,
         template_restored: rollout.adopting.is_restored,

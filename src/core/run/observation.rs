@@ -99,6 +99,11 @@ pub enum ObservedWorkload {
 
 impl ObservedWorkload {
     /// The tool that manages the workload's manifest.
+    /// The custom resource that controls the workload, as `Kind name`.
+    pub(crate) fn owner(&self) -> Option<String> {
+        if let Self::Present(view) = self { view.owner() } else { None }
+    }
+
     pub fn managed_by(&self) -> Option<ManagedBy> {
         if let Self::Present(view) = self { view.managed_by } else { None }
     }

@@ -160,6 +160,9 @@ pub struct RunResult {
     /// The process stopped during a rollback.
     #[serde(skip)]
     pub is_rolling_back: bool,
+    /// The custom resource that controls the workload, as `Kind name`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// Suggested next commands, most likely first.
     pub next: Vec<Suggestion>,
 }

@@ -51,7 +51,8 @@ impl Status {
         let mut values = validated.target;
         let in_template = self.record.run.as_ref()?.started.template_target();
         values.retain(|name, _| in_template.contains_key(name));
-        (super::persist_subcommand(&self.workload, self.managed_by) == "adopt").then_some(values)
+        (super::persist_subcommand(&self.workload, self.managed_by) == "adopt" && self.owner.is_none())
+            .then_some(values)
     }
 
     /// Whether a later change of the template has overtaken the last run, so that no command keeps its values.

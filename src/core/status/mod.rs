@@ -14,7 +14,7 @@ use jiff::Timestamp;
 
 use self::adoption::AdoptionBlocker;
 
-pub(crate) use self::suggestions::{next_subcommands, persist_subcommand};
+pub(crate) use self::suggestions::{bypasses_operator, next_subcommands, owner_advice, persist_subcommand};
 use super::adopt::preflight;
 use super::evidence::recheck::UnhealthyPod;
 use super::evidence::{CheckResult, Checks};
@@ -42,6 +42,8 @@ pub struct Status {
     pub parent: Option<WorkloadRef>,
     /// The tool that manages its manifest.
     pub managed_by: Option<ManagedBy>,
+    /// The custom resource that controls it, as `Kind name`.
+    pub owner: Option<String>,
     /// Rules out that an adoption still pauses the workload: it is deleted, or is a Deployment or Rollout that is not
     /// paused. `false` for the other kinds, where only the record tells.
     pub is_unpaused: bool,
@@ -262,6 +264,7 @@ pub fn status(
         gone,
         parent,
         managed_by,
+        owner: observation.workload.owner(),
         is_unpaused,
         holder,
         foreign_record: false,

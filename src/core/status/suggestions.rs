@@ -17,6 +17,16 @@ pub(crate) const fn persist_subcommand(workload: &WorkloadRef, managed_by: Optio
     }
 }
 
+/// Whether the subcommand with these flags writes values where an operator would overwrite them, or not read them.
+pub(crate) fn bypasses_operator(subcommand: &str, flags: &str) -> bool {
+    matches!(subcommand, "adopt" | "commit") || flags.contains("--persist=adopt")
+}
+
+/// What to do in place of such a subcommand.
+pub(crate) fn owner_advice(owner: &str) -> String {
+    format!("to keep the values, set them in {owner}, which controls the template")
+}
+
 /// The subcommands to suggest, most likely first. `managed_by` is the tool that manages the manifest, if known.
 pub(crate) fn next_subcommands(
     workload: &WorkloadRef,

@@ -352,6 +352,7 @@ mod tests {
             holds_workload: false,
             is_rolling_back: false,
             preempted: Vec::new(),
+            owner: None,
             next: Vec::new(),
         };
         let inspection = RunInspection { result: Some(result), ..inspection_of(&[PodState::Ready, PodState::Ready]) };

@@ -190,6 +190,10 @@ fn next_commands(totals: &FleetTotals, flags: &ConnectionFlags) -> String {
     for (matches, label, default_verb) in follow_ups {
         let mut merged = Vec::<(&FleetItem, Suggestion)>::new();
         for item in totals.items.iter().filter(|item| matches(&item.outcome.outcome)) {
+            if let Some(owner) = item.outcome.owner.as_ref().filter(|_| default_verb == "adopt") {
+                add(label, &text::sanitize(&format!("set those of {} in {owner}", item.member.workload)));
+                continue;
+            }
             let next = item.outcome.next.clone().unwrap_or_else(|| command(default_verb, &item.member.workload));
             if !merged
                 .iter_mut()

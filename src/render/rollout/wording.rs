@@ -15,6 +15,7 @@ use crate::core::run::event::{IneligiblePod, PodState, Started};
 use crate::core::run::outcome::{Conclusion, OldValues, RunOutcome, RunResult, StopReason};
 use crate::core::run::wait_reason::{WaitReason, WaitingOn};
 use crate::core::status::history::HistoryEntry;
+use crate::core::status::owner_advice;
 use crate::core::suggestion::Suggestion;
 use crate::render::term::style::TextStyle;
 use crate::render::term::text;
@@ -310,7 +311,14 @@ pub(crate) fn final_notes(result: &RunResult) -> Vec<String> {
     let held = result
         .holds_workload
         .then(|| "the workload may still be held, until the run is resumed or rolled back".to_owned());
-    result.final_notes().into_iter().chain(held).map(|note| format!("Warning: {}.", text::sanitize(&note))).collect()
+    let owner = result.owner.as_deref().filter(|_| result.conclusion.is_validated()).map(owner_advice);
+    result
+        .final_notes()
+        .into_iter()
+        .chain(held)
+        .chain(owner)
+        .map(|note| format!("Warning: {}.", text::sanitize(&note)))
+        .collect()
 }
 
 /// Maximum preempted pods listed. The rest are counted.

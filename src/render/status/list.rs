@@ -9,7 +9,7 @@ use crate::core::lease::format_holder;
 use crate::core::model::managed_by::ManagedBy;
 use crate::core::model::workload::WorkloadRef;
 use crate::core::run::outcome::RunOutcome;
-use crate::core::status::{LeaseHolder, next_subcommands, state_name, state_since, step_of};
+use crate::core::status::{LeaseHolder, bypasses_operator, next_subcommands, state_name, state_since, step_of};
 use crate::render::rollout::wording;
 use crate::render::term::page::Page;
 use crate::render::term::table::{Column, Table, TruncateAt};
@@ -26,6 +26,8 @@ pub(crate) struct StatusRow {
     pub uid: String,
     /// The tool that manages the manifest, once the workload has been read.
     pub managed_by: Option<ManagedBy>,
+    /// A custom resource controls the workload.
+    pub has_owner: bool,
     /// `None` until the workload and its pods have been read.
     pub final_check: Option<FinalCheck>,
 }
@@ -38,7 +40,11 @@ impl StatusRow {
             Some(FinalCheck::WorkloadGone) => Vec::new(),
             Some(check) if run.is_ended() && check.keeps_values() => vec!["rollback"],
             Some(check) if run.is_ended() && check.alarm().is_some() => vec!["status"],
-            _ => next_subcommands(&self.workload, self.managed_by, run, &self.holder),
+            _ => {
+                // `status` names the owner.
+                let verbs = next_subcommands(&self.workload, self.managed_by, run, &self.holder).into_iter();
+                verbs.map(|verb| if self.has_owner && bypasses_operator(verb, "") { "status" } else { verb }).collect()
+            }
         }
     }
 }

@@ -19,7 +19,8 @@ use crate::core::run::event::PodState;
 use crate::core::run::outcome::{RunOutcome, StopReason};
 use crate::core::status::adoption::AdoptionBlocker;
 use crate::core::status::{
-    Drift, LeaseHolder, PodStatus, Status, next_subcommands, persist_subcommand, state_name, state_since, step_of,
+    Drift, LeaseHolder, PodStatus, Status, bypasses_operator, next_subcommands, owner_advice, persist_subcommand,
+    state_name, state_since, step_of,
 };
 use crate::core::suggestion::{command, hint};
 use crate::render::connection_flags::ConnectionFlags;
@@ -185,6 +186,9 @@ fn run_fields(view: &StatusView<'_>, run: &Run, page: &mut Page) {
     if let Some(AdoptionBlocker::Workload(refusal)) = &status.adoption_blocker {
         page.messages("note", [format!("cannot be adopted now: {refusal}")]);
     }
+    if run.outcome().is_some_and(RunOutcome::is_validated) {
+        page.messages("note", status.owner.as_deref().map(owner_advice));
+    }
     let next = verbs(status, run).into_iter().map(|verb| command(&verb, &status.workload));
     page.hints("next", next.map(|command| hint![wording::command_label(&command), ": ", command]));
 }
@@ -201,7 +205,11 @@ pub(crate) fn verbs(status: &Status, run: &Run) -> Vec<String> {
         Some(AdoptionBlocker::Workload(_) | AdoptionBlocker::NoEligiblePods) => "export".to_owned(),
         None => verb.to_owned(),
     };
-    candidate_verbs(status, run).into_iter().map(resolve).collect()
+    candidate_verbs(status, run)
+        .into_iter()
+        .filter(|verb| status.owner.is_none() || !bypasses_operator(verb, ""))
+        .map(resolve)
+        .collect()
 }
 
 /// The next verbs for the run's state, before adoption blockers are considered. A deleted workload gets only `history`.

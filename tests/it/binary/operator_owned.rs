@@ -37,7 +37,7 @@ async fn an_unknown_owner_is_a_warning() {
     let cluster = Cluster::with_manifest(&workdir, owned_by("example.com/v1", "Widget")).await;
     let planned = workdir.run(&["plan", "deploy/web", "-n", "shop", "--set=app=requests.cpu=150m", "--exit-code"]);
     assert_eq!(planned.code, Some(10), "{planned:?}");
-    let want = "note       deployment/web belongs to Widget hello (example.com), whose controller may overwrite its template\n";
+    let want = "note       deployment/web belongs to Widget hello (example.com), whose controller may overwrite its template, which replaces the pods";
     assert!(planned.stdout.contains(want), "{}", planned.stdout);
     cluster.assert_untouched();
 }

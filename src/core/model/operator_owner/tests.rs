@@ -67,7 +67,7 @@ fn an_unknown_owner_gets_a_warning() {
         .map(ConflictingController::Owner)
         .into_iter()
         .collect();
-    let want = "deployment/api belongs to Widget w (example.com), whose controller may overwrite its template";
+    let want = "deployment/api belongs to Widget w (example.com), whose controller may overwrite its template, which replaces the pods and loses the values";
     assert_eq!(unknown_owner_warning(&workload).as_deref(), Some(want));
     assert_eq!(operator_managed_error(&workload), None);
     workload.reference.kind = WorkloadKind::Job;

@@ -5,6 +5,7 @@ use std::fmt;
 use crate::core::model::resources::{ContainerResources, format_values, template_differences};
 use crate::core::model::workload::WorkloadView;
 use crate::core::persist::Persist;
+use crate::core::status::owner_advice;
 use crate::core::suggestion::command;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,10 +33,11 @@ impl NodeAutoscaler {
         if !persist.is_none() || from_template.is_empty() || reference.kind.runs_to_completion() {
             return None;
         }
-        let advice = match workload.managed_by {
+        let advice = match (workload.owner(), workload.managed_by) {
+            (Some(owner), _) => owner_advice(&owner),
             _ if !reference.kind.rolls_out_template() => "set them in the template to keep them".to_owned(),
-            Some(managed_by) => format!("`{}` writes them into {}", command("commit", reference), managed_by.source()),
-            None => "--persist=adopt keeps them".to_owned(),
+            (None, Some(tool)) => format!("`{}` writes them into {}", command("commit", reference), tool.source()),
+            (None, None) => "--persist=adopt keeps them".to_owned(),
         };
         Some(format!(
             "{self} manages this cluster's nodes: a rescheduled pod gets {} from the template, not these \

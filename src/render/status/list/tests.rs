@@ -14,6 +14,7 @@ fn status_row(name: &str, record: Result<Record, String>, holder: LeaseHolder) -
         holder,
         uid: String::new(),
         managed_by: None,
+        has_owner: false,
         final_check: None,
     }
 }
